@@ -543,12 +543,20 @@ def splitting_branches(network: DcNetwork) -> BoolArray:
 
 def splitting_lines(from_node: IntArray, to_node: IntArray) -> BoolArray:
     """Return True for each line that is the only connection between two parts of a graph."""
-    import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
-
-    ends = list(zip(from_node.tolist(), to_node.tolist(), strict=True))
-    graph: nx.MultiGraph[int] = nx.MultiGraph(ends)
-    bridges = {frozenset(pair) for pair in nx.bridges(graph)}  # type: ignore[call-overload]  # The stubs say nodes.
-    return np.array([frozenset(pair) in bridges for pair in ends], dtype=np.bool_)
+    root = int(max(from_node.max(initial=0), to_node.max(initial=0))) + 1
+    firsts = np.unique(component_labels(from_node, to_node, root), return_index=True)[1]
+    ends = np.r_[from_node, np.full_like(firsts, root)], np.r_[to_node, firsts]
+    graph = sp.csr_matrix((np.ones(len(ends[0])), ends), shape=(root + 1, root + 1))
+    order, parent = sp.csgraph.depth_first_order(graph, root, directed=False)
+    # In a depth-first tree, each line joins a node to one of its ancestors. Count the lines that leave each subtree.
+    rank = np.argsort(order)
+    is_later = rank[from_node] > rank[to_node]
+    lower = np.where(is_later, from_node, to_node)
+    upper = np.where(is_later, to_node, from_node)
+    leaving = np.bincount(lower, minlength=root + 1) - np.bincount(upper, minlength=root + 1)
+    for node in order[:0:-1].tolist():
+        leaving[parent[node]] += leaving[node]
+    return np.asarray((parent[lower] == upper) & (leaving[lower] == 1))
 
 
 def splitting_sets(from_node: IntArray, to_node: IntArray, sets: Sequence[IntArray]) -> list[bool]:

@@ -90,7 +90,7 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
         ]
         if grid.terminals:
             found["outages that leave no unit to pick up the power, and are left out"] = [
-                joint.name for joint, lines in zip(joints, failing, strict=True) if pickup.injection(lines) is None
+                joint.name for joint, lines in zip(joints, failing, strict=True) if pickup.shares(lines) is None
             ]
         else:
             found["outages of units or links, which the market does not secure"] = injection_outages(grid)

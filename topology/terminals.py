@@ -118,38 +118,48 @@ class Pickup:
     def of(network: DcNetwork) -> Pickup | None:
         return Pickup(network) if network.terminals else None
 
-    def injection(self, failing: IntArray) -> FloatArray | None:
-        """Return how each bus's injection changes, per W on each of the `failing` branches that has a terminal.
+    def shares(self, failing: IntArray) -> FloatArray | None:
+        """Return the power that each bus picks up, per W on each of the `failing` branches that has a terminal.
 
         Return None if an island has no unit left that picks up the power.
         """
         island = self._network.components
-        terminals = [self._terminals[self._network.branch_ids[line]] for line in failing[self.is_terminal[failing]]]
-        share = self._share.copy()
-        share[[self._position[terminal.id] for terminal in terminals]] = 0
-        change = np.zeros((len(share), len(terminals)))
+        terminals = self._terminals_of(failing)
+        weight = self._share.copy()
+        weight[[self._position[terminal.id] for terminal in terminals]] = 0
+        shares = np.zeros((len(weight), len(terminals)))
         for column, terminal in enumerate(terminals):
-            bus = self._position[terminal.bus]
-            other_end = self._terminals.get(terminal.other_end)
-            if other_end and island[far := self._position[other_end.bus]] == island[bus]:
-                # The island loses no power. Each end stands for half of the link, and so gets half of its rent.
-                change[bus, column] -= 0.5
-                change[far, column] += 0.5
-                continue
-            own_share = share * (island == island[bus])
-            if not own_share.any():
-                return None
-            change[:, column] = own_share / own_share.sum()
-            change[bus, column] -= 1
-        return change
+            if self._other_end_in_island(terminal) is None:
+                own_weight = weight * (island == island[self._position[terminal.bus]])
+                if not own_weight.any():
+                    return None
+                shares[:, column] = own_weight / own_weight.sum()
+        return shares
 
     def factors(self, failing: IntArray) -> FloatArray:
-        """Return the flow that `injection` causes on each branch of the intact grid."""
+        """Return how the flows of the intact grid change, with the columns of `shares`."""
         network = self._network
-        change = self.injection(failing)
+        change = self.shares(failing)
         assert change is not None, "an outage that nobody picks up is left out"
+        for column, terminal in enumerate(self._terminals_of(failing)):
+            change[self._position[terminal.bus], column] -= 1
+            if (other_end := self._other_end_in_island(terminal)) is not None:
+                # The island loses no power. Each end stands for half of the link, and so gets half of its rent.
+                change[other_end, column] += 1
+                change[:, column] /= 2
         angles = np.column_stack([self._transfer.solve(column) for column in change.T])
         return np.asarray(network.susceptance_w_per_rad[:, None] * (network.incidence @ angles))
+
+    def _terminals_of(self, failing: IntArray) -> list[Terminal]:
+        return [self._terminals[self._network.branch_ids[line]] for line in failing[self.is_terminal[failing]]]
+
+    def _other_end_in_island(self, terminal: Terminal) -> int | None:
+        """Return the real bus at the other end of a link without losses, if that lies in the same island."""
+        if not terminal.other_end:
+            return None
+        far = self._position[self._terminals[terminal.other_end].bus]
+        island = self._network.components
+        return far if island[far] == island[self._position[terminal.bus]] else None
 
     @cached_property
     def _transfer(self) -> PowerTransferFactors:

@@ -204,7 +204,7 @@ def joints_on(
     """Return the joint outages of these lines, except those that would split their graph, or that nobody picks up."""
     found = [Joint(one.name, lines) for one in outages if (lines := one.places(line_ids)).size]
     if pickup is not None:
-        found = [one for one in found if pickup.injection(one.lines) is not None]
+        found = [one for one in found if pickup.shares(one.lines) is not None]
     real = [one.lines[~pickup.is_terminal[one.lines]] if pickup else one.lines for one in found]
     return list(compress(found, (not splits for splits in splitting_sets(*ends, real))))
 

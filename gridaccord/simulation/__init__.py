@@ -23,6 +23,7 @@ ac_check     the AC check of the dispatches
 outcome      the result of one interval
 transfers    the payments between regions, and the refunds of losses
 tally        fills the tables of `figures`, and adds them up
+headroom     warns if units lack the room to pick up their share of an outage
 simulation   offers, clearing and payments, one interval after another
 result       the data frames of a simulation
 environment  the simulation as a PettingZoo environment

@@ -40,6 +40,7 @@ from gridaccord.simulation.commitment import Due
 from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
+from gridaccord.simulation.headroom import Headroom, headroom_warnings
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
@@ -104,6 +105,7 @@ class _Network:
         kinds = ((grid.branches, set(network.branch_ids)), (grid.links, set(network.link_ids)))
         self.in_service = np.array([one.id in ids for lines, ids in kinds for one in lines], np.bool_)
         self.refiner = Refiner(network, market.parameters.rules)
+        self.headroom = Headroom.of(setting, network)
         self.coupled: CoupledClearing | None = None
 
     @cached_property
@@ -151,6 +153,7 @@ class Simulation:
         identities = dict(zip(setting.tables.names, setting.identities, strict=True))
         self.monitor = Monitor(Roster(identities, setting.market.parameters.rules, stores, setting.market.case))
         self._connections = Connections(setting)
+        self._without_headroom: frozenset[str] = frozenset()
         self.tap_positions: Mapping[str, float] = {}
         """Where the last interval has left the tap changers that are not at their saved positions."""
         self._network: _Network | None = None
@@ -275,6 +278,7 @@ class Simulation:
             self.step()
         self._take_fixed_levels()
         self.monitor.log = IncidentLog()
+        self._without_headroom = frozenset()
         if self.days:
             self.days.forget_warnings()
 
@@ -335,6 +339,8 @@ class Simulation:
         zonal_book = self._books(self._zonal_refiner(), {})[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
+        if network.headroom:
+            self._without_headroom |= set(network.headroom.lacking(book, cleared))
         start = datetime.fromtimestamp(timed.start_s, UTC)
         auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         settlement = self._rule(auction)
@@ -534,7 +540,7 @@ class Simulation:
     def warnings(self) -> tuple[str, ...]:
         """The warnings of the setting, and those about the intervals so far."""
         planned = self.days.warnings if self.days else ()
-        own = (*planned, *self._connections.warnings)
+        own = (*planned, *self._connections.warnings, *headroom_warnings(self._without_headroom))
         own += self.setting.previews.warnings if self.setting.previews else ()
         return (*self.setting.warnings, *own, *self.monitor.warnings)
 

@@ -48,7 +48,9 @@ class OutageSieve:
         self._filled: IntArray = np.zeros(count, dtype=np.int64)
         known = 0 if earlier is None else self._take_over(earlier)
         self._noise_w = np.where(lines.is_tighter, -1.0, NO_EFFECT * self._usual_w.min(initial=np.inf) / 2)
-        for block in blocks(np.arange(known, count) if known else np.flatnonzero(lines.can_fail)):
+        # Outages of large flows come first. They raise each line's rest early, so that few others have to be sorted.
+        largest_first = np.argsort(-self._usual_w, kind="stable")
+        for block in blocks(np.arange(known, count) if known else largest_first[lines.can_fail[largest_first]]):
             response = lines.response(block)
             if known:
                 factors = self._limiting(block, response[:known].T / self._divisor[:known])

@@ -112,6 +112,14 @@ def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
     assert any("by their max_mw, even if they are full or off" in warning for warning in found["warnings"])
 
 
+@pytest.mark.parametrize(("gas_mw", "is_short"), [(139, True), (140, False)])
+def test_a_unit_without_room_for_its_share_is_named(tmp_path, gas_mw, is_short):
+    """Gas makes 90 MW, and is to pick up 50."""
+    case = written(tmp_path / "city", CITY | {"units": CITY["units"].replace("400", str(gas_mw))})
+    warnings = [text for text in cleared(case, "unit-coal")["warnings"] if text.startswith("units without room")]
+    assert [text.endswith("1 (gas)") for text in warnings] == [True] * is_short
+
+
 def test_remaining_overloads_name_their_unit_once(tmp_path):
     """An overload at 20 is cheaper than gas. The two names mean one outage, which pays once."""
     case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
