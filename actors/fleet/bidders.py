@@ -387,9 +387,14 @@ class Strategic(Bidder):
 
     def offer_within(self, number: int, planned: Curve) -> Curve:
         """Return the strategy's offer within another plan, in which the unit has this cost. Raises FleetError."""
+        offered = self.whole_offer(number)
+        return self._within(offered, planned) if self._running else planned
+
+    def whole_offer(self, number: int) -> Curve:
+        """Return the strategy's offer before a plan narrows it. Raises FleetError."""
         self.offer(number)
         assert self._offered is not None
-        return self._within(self._offered, planned) if self._running else planned
+        return self._offered
 
     def offer_ahead(self, interval: Interval, cost: Curve, number: int = 0) -> Curve:
         """Return the offer for the day-ahead market's period that begins with `number`. Raises FleetError."""

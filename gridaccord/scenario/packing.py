@@ -7,12 +7,14 @@ that holds a copy of it. Like any strategy's code, this module travels inside th
 from __future__ import annotations
 
 import base64
+import inspect
 import io
 import sys
 import sysconfig
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import date
+from functools import partial
 from os import PathLike, fspath
 from pathlib import Path
 from typing import Any
@@ -82,7 +84,7 @@ def _of_program(name: str) -> type:
 def _pickled(given: object) -> bytes:
     file = io.BytesIO()
     try:
-        with _own_modules_copied(given if isinstance(given, type) else type(given)):
+        with _own_modules_copied(given):
             _RepeatablePickler(file).dump(given)
     except Exception as error:
         remedy = "open files and connections in its methods, when they are first needed"
@@ -90,11 +92,24 @@ def _pickled(given: object) -> bytes:
     return file.getvalue()
 
 
+def _defining_modules(given: object) -> set[str]:
+    if isinstance(given, partial):
+        return _defining_modules(given.func)
+    if inspect.ismethod(given):
+        return _defining_modules(given.__self__)
+    if inspect.isfunction(given):
+        return {given.__module__}
+    return {kind.__module__ for kind in (given if isinstance(given, type) else type(given)).__mro__}
+
+
 @contextmanager
-def _own_modules_copied(kind: type) -> Iterator[None]:
-    """Include the code of a class and its bases if their modules are not installed, as other machines lack them."""
+def _own_modules_copied(given: object) -> Iterator[None]:
+    """Include the code of a function, or of a class and its bases, if their modules are not installed.
+
+    Other machines lack these modules, and a resumed sweep must notice that the code has changed.
+    """
     installed = [sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")]
-    names = {one.__module__ for one in kind.__mro__} - {_MAIN} - cloudpickle.list_registry_pickle_by_value()
+    names = _defining_modules(given) - {_MAIN} - cloudpickle.list_registry_pickle_by_value()
     modules = [
         module
         for name in names

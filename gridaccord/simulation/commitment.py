@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Unit, UnitPlan
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
 from coordinator.commitment.pricing.availability import missing_reserve_w
 from coordinator.commitment.pricing.settlement import Payment, payments
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
@@ -92,6 +92,7 @@ class Due(NamedTuple):
     """What an interval adds to the bill for its energy, by resource. Only a day with prices has `sold`.
 
     `missing_reserve_w` has what holders could not deliver, and `uplift` what consumers pay as their day ends.
+    `redispatch_payment` is for the starts and stops that differ from those of a zonal market.
     """
 
     switching_cost: FloatArray
@@ -99,6 +100,7 @@ class Due(NamedTuple):
     sold: Sold | None = None
     missing_reserve_w: Mapping[str, int] = MappingProxyType({})
     uplift: Sequence[Uplift] = ()
+    redispatch_payment: FloatArray | float = 0.0
 
 
 class _Billed(NamedTuple):
@@ -106,6 +108,7 @@ class _Billed(NamedTuple):
     power_w: IntArray
     deliveries: Mapping[str, Delivery]
     for_energy: FloatArray
+    offers: Mapping[str, Output]
 
 
 class DayAccounts:
@@ -166,11 +169,14 @@ class DayAccounts:
         operated: Operated | None = None,
         instructions: Sequence[Instruction] = (),
         highest_w: FloatArray | None = None,
+        offers: Mapping[str, Output] = MappingProxyType({}),
+        zonal_day: PlannedDay | None = None,
     ) -> Due:
         """Settle an interval. `price` is the LMP of each resource, in the unit of schedules.
 
         If units can leave their plan, give `operated` and `instructions` with the last interval of a day.
         Without the `highest_w` that each resource offers, all reserve counts as deliverable.
+        Uplift covers no more than these final `offers`. `zonal_day` is the plan of the market before redispatch.
         """
         due = Due(np.zeros(len(self._place)), np.zeros(len(self._place)))
         if not self._days:
@@ -200,13 +206,29 @@ class DayAccounts:
             if payment and payment.forgone_margin:
                 delivery = replace(delivery, forgone_margin=payment.forgone_margin)
             deliveries[unit.name] = delivery
-        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), deliveries, for_energy)
+        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), deliveries, for_energy, offers)
         if timed.end_s == day.intervals[-1].end_s:
             starts_s = range(day.intervals[0].start_s, timed.end_s, timed.duration_s)
             if all(start_s in self._billed for start_s in starts_s):
                 billed = [self._billed.pop(start_s) for start_s in starts_s]
+                if offers:
+                    day = replace(day, final_outputs={name: [one.offers[name] for one in billed] for name in offers})
+                if zonal_day:
+                    billed[-1], paid_for_switching = self._with_switching_paid(billed[-1], day, zonal_day)
+                    due = due._replace(redispatch_payment=paid_for_switching)
                 due = due._replace(uplift=self._end_day(day, billed, operated, instructions, due))
         return due
+
+    def _with_switching_paid(self, last: _Billed, day: PlannedDay, zonal_day: PlannedDay) -> tuple[_Billed, FloatArray]:
+        """Let the operator pay for the starts and stops that redispatch adds, and get back those that it saves."""
+        in_market_micro = zonal_day.switching_micro
+        deliveries = dict(last.deliveries)
+        amounts = np.zeros(len(self._place))
+        for name, real_micro in day.switching_micro.items():
+            added_micro = real_micro - in_market_micro[name]
+            deliveries[name] = replace(deliveries[name], earned=deliveries[name].earned + added_micro)
+            amounts[self._place[name]] = added_micro * day.scale
+        return last._replace(deliveries=deliveries), amounts
 
     def _positions_paid(
         self, day: PlannedDay, timed: MarketInterval, price: FloatArray, highest_w: FloatArray | None

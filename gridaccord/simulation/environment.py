@@ -35,6 +35,10 @@ MARKET_FEATURES = ("hour_utc", "demand_mw")
 RESOURCE_FEATURES = ("available_mw", "cost_per_mwh", "stored_mwh", "last_price", "last_power_mw")
 """These values follow for each of the agent's units and stores. The cost is the mean price of its honest offer."""
 _SECONDS_PER_HOUR, _HOURS_PER_DAY = 3600, 24
+_INSIDE_DAY = (
+    "the episode begins inside a planned day, whose starts and uplift are missing from the rewards; "
+    "let `start` be the first interval of a day"
+)
 _Vector = NDArray[np.float32]
 _Infos = dict[str, dict[str, Any]]
 Agents = Sequence[str] | Mapping[str, Sequence[str]]
@@ -109,6 +113,8 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             self.setting = self._setting_of(int(seed))
         self._simulation = Simulation(self.setting, self._strategies, self._rule)
         self._simulation.go_to(first)
+        if self._simulation.days and not self._simulation.stages and first not in self.setting.day_starts:
+            self._warn_once({_INSIDE_DAY}, [_INSIDE_DAY])
         self.agents = list(self.possible_agents)
         return self._observations(None), {agent: {} for agent in self.agents}
 
@@ -133,8 +139,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         outcome = self._simulation.step(mark_up)
         log = self._simulation.monitor.log
         if self._warn and (new_kinds := log.kinds - self._warned):
-            self._warned |= new_kinds
-            self._warn([notice.text for notice in log.notices() if notice.kind in new_kinds])
+            self._warn_once(new_kinds, [notice.text for notice in log.notices() if notice.kind in new_kinds])
         profit, is_over = outcome.profit, self._simulation.is_over
         rewards = {agent: float(profit[places].sum()) for agent, places in self._owned.items()}
         infos = {
@@ -152,6 +157,11 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
 
     def render(self) -> None:
         """Do nothing: the environment has no picture."""
+
+    def _warn_once(self, kinds: set[str], texts: Sequence[str]) -> None:
+        if self._warn and kinds - self._warned:
+            self._warned |= kinds
+            self._warn(texts)
 
     def _checked(self, agent: str, action: ArrayLike) -> NDArray[np.float64]:
         if agent not in self._steered:

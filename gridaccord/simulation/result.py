@@ -147,7 +147,7 @@ class StudyResult:
     currency: str = "EUR"
     """The market's asset, in which all money is counted."""
     notes: Sequence[str] = ()
-    """The defaults that have changed the results, although you may not know them."""
+    """The defaults that have changed the results, although you may not know them, and any rule but `nodal`."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -361,7 +361,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
             mix_mw, index, pd.MultiIndex.from_tuples(simulation.tally.mix_columns, names=("region", "kind"))
         ),
         currency=setting.scenario.market.asset,
-        notes=tuple(setting.scenario.devices.notes_on_defaults),
+        notes=tuple(setting.notes),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

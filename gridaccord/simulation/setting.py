@@ -283,6 +283,10 @@ class Setting:
         """The plans for the real grid. With two stages, there are none."""
         return _plans_of(self.market)
 
+    def zonal_day(self, timed: MarketInterval) -> PlannedDay | None:
+        """Return the zonal market's plan for the day of an interval, if redispatch follows another plan."""
+        return None if self.tables.market is self.market else _plans_of(self.tables.market).place(timed.start_s)[0]
+
     def _name_resources(self, market: ScenarioMarket) -> None:
         names, stores = self.tables.names, [site.store for site in market.parameters.stores]
         taken = set(names)
@@ -319,6 +323,17 @@ class Setting:
     def days(self) -> list[PlannedDay]:
         """The day-ahead plans of all days."""
         return list(self.plans.days())
+
+    @property
+    def notes(self) -> list[str]:
+        """What readers of the results may not know: defaults that have changed them, and a rule that pays no LMPs."""
+        notes = self.scenario.devices.notes_on_defaults
+        if self.rule is nodal:
+            return notes
+        return [
+            *notes,
+            f"payments and profits follow the rule {rule_name(self.rule)}, but the average prices and charts show LMPs",
+        ]
 
     @property
     def warnings(self) -> tuple[str, ...]:

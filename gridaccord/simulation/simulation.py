@@ -332,6 +332,7 @@ class Simulation:
         setting, timed = self.setting, self.setting.market.intervals[self.number]
         if self.days and (strategic := self._bidders.strategic):
             self.days.balance(lambda: self._trial(network, self._bidders.books(self.number)[0]), strategic)
+            self.days.note_offers(strategic)
         # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.
         is_zonal = setting.tables.market is not setting.market
         plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
@@ -364,6 +365,7 @@ class Simulation:
             due = self.days.close(power_w, lmp, paid_per_h, book.fixed_w + book.offered_w)
         switching_cost, side_payment, sold = due[:3]
         refund = nothing
+        extra_payment = extra * hours + due.redispatch_payment
         if self._rule is nodal and network.venue.network.resistance is not None:
             refund = loss_refunds_per_h(cleared, self.tally.resources, setting.site) * hours
             sold = sold and sold._replace(side_payment=side_payment + refund)
@@ -375,11 +377,11 @@ class Simulation:
             flow_mw=flow_mw,
             power_mw=power_mw,
             redispatch_mw=redispatch_mw,
-            payment=sold.payment if sold else paid_per_h * hours + side_payment + refund,
+            payment=sold.payment if sold else paid_per_h * hours + due.redispatch_payment + side_payment + refund,
             cost=np.where(is_store, setting.fuel_per_mwh * power_mw, cost_per_h) * hours + switching_cost,
             value=np.where(is_store, 0.0, value_per_h) * hours,
             price_paid=price_paid,
-            extra=float(extra.sum() * hours + np.maximum(side_payment, 0).sum()),
+            extra=float(extra_payment.sum() + np.maximum(side_payment, 0).sum()),
             flexed_cost=float(forgone_per_h[setting.is_load].sum()) * hours,
             shed_mwh=float(unserved_w.sum()) * hours / W_PER_MW,
             stored_mwh=self.stored_mwh,
@@ -396,7 +398,7 @@ class Simulation:
             shed_w=unserved_w,
             forgone_value=forgone_per_h * hours,
             switching_cost=switching_cost,
-            extra_payment=extra * hours,
+            extra_payment=extra_payment,
             side_payment=side_payment,
             loss_refund=refund,
         )
@@ -437,6 +439,7 @@ class Simulation:
             self.monitor.check_day_ahead_prices(cleared, outcome.sold.prices, self.setting.market)
         if outcome.zonal:
             self.monitor.check_earlier_prices(cleared, outcome.prices, ZONAL_MARKET)
+            self.monitor.check_redispatch(cleared, outcome.redispatch_mw)
 
     def _open(self) -> _Network:
         """Return the network of the next interval. With planned days, also decide once which units run in it."""

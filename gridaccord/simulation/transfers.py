@@ -25,6 +25,7 @@ from topology.units import W_PER_MW
 Stack = Callable[[str], FloatArray]
 """Returns an attribute of some outcomes, with a row for each."""
 _PER_MWH = MICRO << PRICE_BITS
+_ROUNDING_SHARE = 1e-6
 
 
 def _loss_surpluses_per_h(cleared: Dispatch) -> list[float]:
@@ -59,6 +60,7 @@ class Transfers:
         """Follow the rules of `coupling.congestion_rent`. All `dispatches` have the same network.
 
         Flows are paid at the mean price of their ends. With LMPs, the rent then moves to the lines that are full.
+        If another rule pays out just what it collects, as pay-as-bid does, no operator keeps or lacks anything.
         """
         network = dispatches[0].network
         assert network is not None, "a simulation's dispatch has its network"
@@ -70,16 +72,23 @@ class Transfers:
         is_tie = self._region_of_bus[from_bus] != self._region_of_bus[to_bus]
         paid = np.where(is_tie, flow_mw * (prices[:, from_bus] + prices[:, to_bus]) / 2, 0.0)
         per_h = self._at_buses(paid, from_bus) - self._at_buses(paid, to_bus)
-        if self._is_nodal:
+        if (has_lmps := (prices == stack("lmp")).all(axis=1, keepdims=True)).any():
             beyond_limits = prices[:, network.from_bus] - prices[:, network.to_bus]
             for row, cleared in enumerate(dispatches):
                 if cleared.line_price is not None:
                     beyond_limits[row] -= cleared.line_price / _PER_MWH
             moved = beyond_limits * (flow_w - network.shift_flow_w) / W_PER_MW
-            per_h += self._in_halves(moved, (network.from_bus, network.to_bus))
+            moved_per_h = self._in_halves(moved, (network.from_bus, network.to_bus))
             if network.resistance is not None:
-                per_h += [self._own_loss_rents_per_h(network, cleared) for cleared in dispatches]
-        return _balanced(per_h * hours)
+                moved_per_h += [self._own_loss_rents_per_h(network, cleared) for cleared in dispatches]
+            per_h += moved_per_h * has_lmps
+        if self._is_nodal:
+            return _balanced(per_h * hours)
+        resources = self._resources
+        by_rule = (stack("payment") - stack("side_payment")) * ~resources.is_link_loss
+        is_pooled = np.abs(by_rule.sum(axis=1)) <= _ROUNDING_SHARE * np.abs(by_rule).sum(axis=1)
+        of_regions = summed_by_group(by_rule, resources.region, len(resources.regions))
+        return _balanced(np.where(is_pooled[:, None], of_regions, per_h * hours))
 
     def _own_loss_rents_per_h(self, network: DcNetwork, cleared: Dispatch) -> FloatArray:
         """Return what changes because each region keeps the rent of its own losses, and not half of a tie-line's."""

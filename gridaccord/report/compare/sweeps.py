@@ -29,6 +29,8 @@ _MAIN_OF_MARKETS = {
     "shed_mwh": "Shed demand",
 }
 """The titles of the columns that always have a chart. The reader can choose any other."""
+_MAIN_OF_RULES = {"consumer_payments": "Payments of consumers", "profit": "Profit of units"}
+"""These come first if pricing rules or strategies vary, because they may change nothing else."""
 _SEED = "seed"
 
 
@@ -77,6 +79,8 @@ class SweepFigures:
         if not (rows and self.parameters):
             return None
         titles = _MAIN_OF_RUNS if self.has_chains else _MAIN_OF_MARKETS
+        if not self.has_chains and any(key.partition(".")[0] in ("pricing", "strategies") for key in self.parameters):
+            titles = _MAIN_OF_RULES | titles
         fields = [field for field in list(self.table.schema)[self._first_figure :] if _is_number(field)]
         return {
             "name": self.name,

@@ -73,8 +73,9 @@ def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay]
 
 def rehearse_strategies(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], dict[str, list[Target]]]:
     """Return the plans and the stores' targets of a run in one stage. Raises as `Simulation.step`."""
-    setting = _simulated(scenario, case, say).setting
-    return setting.days, setting.tables.outlook.targets()
+    simulation = _simulated(scenario, case, say)
+    days = [day.planned for day in simulation.days.accounts.passed] if simulation.days else []
+    return days, simulation.setting.tables.outlook.targets()
 
 
 def _simulated(scenario: Scenario, case: Case, say: Say) -> Simulation:

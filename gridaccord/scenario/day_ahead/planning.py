@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import accumulate, pairwise
 from statistics import fmean
 from typing import NamedTuple
 
@@ -30,6 +32,7 @@ from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, 
 from coordinator.commitment.turn import headed
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, SidePayment
 from coordinator.day_ahead.uplift import day_lines
+from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.fixed_point import PRICE_BITS
@@ -107,7 +110,8 @@ class PlannedDay:
     """The inputs and plans of all regions for the intervals of one day.
 
     `cut_off` names the units whose series force them to break a rule as the day begins. `true_outputs` has the
-    costs of the units for which `inputs` has a strategy's offers.
+    costs of the units for which `inputs` has a strategy's offers. After a day without positions, `final_outputs` has
+    what strategies have really offered in each interval.
     """
 
     intervals: Sequence[MarketInterval]
@@ -115,6 +119,7 @@ class PlannedDay:
     stage: Stage
     cut_off: tuple[str, ...] = ()
     true_outputs: Mapping[str, tuple[Output | None, ...]] = field(default_factory=dict)
+    final_outputs: Mapping[str, Sequence[Output]] = field(default_factory=dict)
 
     def at_true_costs(self, true: Mapping[str, RegionDay]) -> PlannedDay:
         """Return the day that knows these costs, which differ from its offers."""
@@ -148,18 +153,20 @@ class PlannedDay:
     def covered_assets(self, region: str) -> Assets:
         """Return a region's assets with the costs that uplift covers.
 
-        These are the offers, but a minimum power counts at no more than its cost. Its mark-up only steers the plan.
+        These are the lower of the planned and the final offers. A minimum power counts at no more than its cost,
+        because its mark-up only steers the plan.
         """
         assets = self.inputs[region].assets
 
         def covered(unit: Unit) -> Unit:
             true = self.true_unit(unit)
             outputs = tuple(_covered(unit.output(number), true.output(number)) for number in range(assets.count))
+            if final := self.final_outputs.get(unit.name):
+                outputs = tuple(planned and _lower(planned, last) for planned, last in zip(outputs, final, strict=True))
             return replace(unit, outputs=outputs if len(set(outputs)) > 1 else outputs[:1])
 
-        return replace(
-            assets, units=tuple(covered(one) if one.name in self.true_outputs else one for one in assets.units)
-        )
+        strategic = {*self.true_outputs, *self.final_outputs}
+        return replace(assets, units=tuple(covered(one) if one.name in strategic else one for one in assets.units))
 
     def offers(self, number: int) -> dict[str, Offer]:
         """Return the honest offers of planned units and stores in an interval, by the names of their resources."""
@@ -194,6 +201,11 @@ class PlannedDay:
     def priced(self) -> dict[str, Priced]:
         """The day-ahead market of each region, if the day has one."""
         return {region: one.priced for region, one in self.stage.planned.items() if one.priced}
+
+    @property
+    def switching_micro(self) -> dict[str, int]:
+        """The cost of each unit's planned starts and stops."""
+        return {unit.name: sum(switching_costs_micro(unit, plan.on)) for _, unit, plan in self.units}
 
     def is_cleared(self, results: Results) -> bool:
         """Return whether the market has cleared all intervals of the day."""
@@ -244,6 +256,23 @@ def _covered(offer: Output | None, cost: Output | None) -> Output | None:
     if offer is None or cost is None:
         return offer
     return replace(offer, min_cost_micro_per_h=min(offer.min_cost_micro_per_h, cost.min_cost_micro_per_h))
+
+
+def _lower(planned: Output, final: Output) -> Output:
+    """Return the planned output, in which no power costs more than in the final offer."""
+    if final.min_w != planned.min_w:
+        return planned
+    planned_ends_w, final_ends_w = ([*accumulate(width_w for width_w, _ in one.steps)] for one in (planned, final))
+    cuts_w = {0, *planned_ends_w, *(end_w for end_w in final_ends_w if end_w < planned.max_w - planned.min_w)}
+    widths_w: dict[tuple[int, int], int] = {}
+    for low_w, high_w in pairwise(sorted(cuts_w)):
+        place = bisect_right(planned_ends_w, low_w)
+        offered = (planned.steps[place], *final.steps[bisect_right(final_ends_w, low_w) :][:1])
+        step = place, min(price for _, price in offered)
+        widths_w[step] = widths_w.get(step, 0) + high_w - low_w
+    steps = tuple((width_w, price) for (_, price), width_w in widths_w.items())
+    min_cost = min(planned.min_cost_micro_per_h, final.min_cost_micro_per_h)
+    return Output(planned.min_w, steps if len(steps) <= STEPS_MAX else planned.steps, min_cost)
 
 
 def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[str]:

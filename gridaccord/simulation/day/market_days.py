@@ -14,12 +14,12 @@ from functools import cached_property, partial
 
 import numpy as np
 
-from actors.fleet.bidders import Committed, Strategic, as_curve, held
+from actors.fleet.bidders import Committed, Strategic, as_curve, as_output, held
 from actors.fleet.plan import Course
 from actors.fleet.previews import Previews
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import CommitmentError, Unit
+from coordinator.commitment.model import CommitmentError, Output, Unit
 from coordinator.commitment.pricing.refinement import Focus, with_focus
 from coordinator.commitment.stage import Say, quiet
 from coordinator.commitment.unit_rows import is_possible
@@ -112,6 +112,7 @@ class MarketDays:
         self._surplus_period = -1
         self._known_to_stores: _Commitment | None = None
         self._failures: list[str] = []
+        self._final_offers: dict[str, Output] = {}
         self._forgotten_days = 0
 
     def _add_bidders(self, strategic: Collection[str]) -> None:
@@ -191,6 +192,11 @@ class MarketDays:
         names = set(fixed)
         if units := [unit for name, unit in self.units.items() if name not in names]:
             restore_balance(units, clear, clear())
+
+    def note_offers(self, strategies: Mapping[str, Strategic]) -> None:
+        """Keep the planned units' offers in the open interval. Without positions, the plan's previews bind nobody."""
+        names = () if self.has_positions else (unit.name for _, unit, _ in self.day.units if unit.name in strategies)
+        self._final_offers = {name: as_output(strategies[name].whole_offer(self._opened)) for name in names}
 
     def _switch_units(self, clear: Clear) -> Trial | None:
         units = list(self.units.values())
@@ -394,7 +400,10 @@ class MarketDays:
             first = Interval(self.day.intervals[0].start_s, timed.duration_s)
             for _, offered, sold in self.day.units:
                 instructed += instructions(self.units[offered.name], offered, sold, self._numbers, first)
-        return self.accounts.close(timed, power_w, price, paid_per_h, operated, instructed, highest_w)
+        zonal_day = self._setting.zonal_day(timed)
+        return self.accounts.close(
+            timed, power_w, price, paid_per_h, operated, instructed, highest_w, self._final_offers, zonal_day
+        )
 
     def totals(self, real_cost: float) -> dict[str, float]:
         """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""

@@ -33,6 +33,7 @@ class Kind(Enum):
     RESERVE = "up to {peak} MW of reserve cannot be delivered ({names})"
     UPLIFT = "consumers pay {total} of uplift, which is more than their energy costs ({names})"
     DEFICIT = "the operators have a deficit of {total} ({names})"
+    REDISPATCH = "redispatch pays stores for up to {peak} MWh in a row, which is more than they hold ({names})"
 
 
 class Notice(NamedTuple):

@@ -18,10 +18,12 @@ from coordinator.market.tree.layout import Tree
 from gridaccord.scenario.market_model import Reshape
 from gridaccord.scenario.packing import packed
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.simulation.pricing import PricingRule
+from gridaccord.simulation.pricing import RULES, PricingRule, rule_name
 from topology.case_files import regions_file
 from topology.errors import GridError
 from topology.grid import Case
+
+_HASH_LENGTH = 16
 
 
 class SentScenario:
@@ -71,8 +73,13 @@ def market_identity(scenario: Scenario) -> dict[str, JsonValue]:
 
 
 def rule_identity(rule: PricingRule | None) -> dict[str, JsonValue]:
-    code = rule and packed({"class": rule})["code"]
-    return {"pricing": hashlib.sha256(code.encode()).hexdigest()} if code else {}
+    """Return the name of a rule. Unless a scenario can name it, a hash of its code and arguments follows."""
+    if rule is None:
+        return {}
+    if any(rule is known for known in RULES.values()):
+        return {"pricing": rule_name(rule)}
+    digest = hashlib.sha256(packed({"class": rule})["code"].encode()).hexdigest()
+    return {"pricing": f"{rule_name(rule)} {digest[:_HASH_LENGTH]}"}
 
 
 def sent_case(scenario: Scenario, case: Case) -> Case:

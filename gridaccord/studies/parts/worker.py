@@ -86,7 +86,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
         accuracy=accuracy_of(simulation, span, float(result.totals["production_cost"])),
-        defaults=scenario.devices.notes_on_defaults,
+        defaults=setting.notes,
         clock_changes=clock_changes(setting),
         outline=outline(setting) if span.warm_up_s == span.start_s else None,
     )

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from math import prod
@@ -156,10 +157,11 @@ def make_sweep(
     axes = [_values(*one) for one in (*parameters.items(), ("seeds", (scenario.seed,) if seeds is None else seeds))]
     if (count := prod(map(len, axes))) > COMBINATIONS_MAX:
         raise ConfigurationError(f"sweep {name} has {count} combinations; give at most {COMBINATIONS_MAX}")
+    keys = (*parameters, "seed")
     made = []
-    for *values, seed in product(*axes):
-        given = dict(zip(parameters, values, strict=True))
-        made.append(_combination(scenario, {**given, "seed": seed}, base, chains))
+    for values, labels in zip(product(*axes), product(*map(_labels, keys, axes)), strict=True):
+        given, point = (dict(zip(keys, row, strict=True)) for row in (values, labels))
+        made.append(_combination(scenario, given, point, base, chains))
     if len({f"{one.scenario!r} {one.study!r} {one.rule_identity}" for one in made}) != len(made):
         raise ConfigurationError(f"sweep {name}: a combination occurs twice; give each value once")
     return Sweep(name, tuple(parameters), tuple(made))
@@ -172,13 +174,24 @@ def _values(key: str, given: Iterable[Any]) -> list[Any]:
     return values if key.endswith(_CLASS) else [plain(value) for value in values]
 
 
-def _labelled(value: Any) -> JsonValue:
-    """Return a value for the table of a sweep, where classes and objects have their names."""
+def _labels(key: str, values: Sequence[Any]) -> list[JsonValue]:
+    """Return the values for the table of a sweep. Objects with the same name also get their places in the list."""
+
+    def label(value: Any, suffix: str = "") -> JsonValue:
+        is_rule = key == _PRICING and callable(value)
+        return rule_name(pricing_rule(value)) + suffix if is_rule else _labelled(value, suffix)
+
+    counts = Counter(repr(label(value)) for value in values)
+    return [label(value, f" #{place}" * (counts[repr(label(value))] > 1)) for place, value in enumerate(values, 1)]
+
+
+def _labelled(value: Any, suffix: str) -> JsonValue:
+    """Return a value in which classes and objects have their names, followed by the suffix."""
     if isinstance(value, dict):
-        return {key: _labelled(item) for key, item in value.items()}
+        return {key: _labelled(item, suffix) for key, item in value.items()}
     if isinstance(value, list):
-        return [_labelled(item) for item in value]
-    return value if value is None or isinstance(value, str | int | float) else class_path(value)
+        return [_labelled(item, suffix) for item in value]
+    return value if value is None or isinstance(value, str | int | float) else class_path(value) + suffix
 
 
 def _check_key(key: str, scenario: Scenario, chains: bool) -> None:
@@ -204,7 +217,9 @@ def _check_key(key: str, scenario: Scenario, chains: bool) -> None:
     raise ConfigurationError(f"sweep: {key}: this key does not change the market; add `chains: true`, or {remedy}")
 
 
-def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path, chains: bool) -> Combination:
+def _combination(
+    scenario: Scenario, given: Mapping[str, Any], point: Mapping[str, JsonValue], base: Path, chains: bool
+) -> Combination:
     document = scenario.model_dump(mode="json") | {_STUDY: Study().model_dump(mode="json")}
     rule = pricing_rule(given[_PRICING]) if callable(given.get(_PRICING)) else None
     for pace in ("pace", "hub_pace"):
@@ -213,8 +228,7 @@ def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path, chain
         _put(document, key, scenario.pricing if rule and key == _PRICING else value)
         if key.endswith(_CLASS) and str(value).startswith("__main__:"):
             _put(document, key.removesuffix(_CLASS) + ".code", None)
-    study, point = document.pop(_STUDY), {key: _labelled(value) for key, value in given.items()}
-    point |= {_PRICING: rule_name(rule)} if rule else {}
+    study = document.pop(_STUDY)
     try:
         made = Combination(point, Scenario.model_validate(document), Study.model_validate(study))
     except ValidationError as error:

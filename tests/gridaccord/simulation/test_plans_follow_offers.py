@@ -355,3 +355,47 @@ def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
     study = ga.Study(tmp_path / "case", commitment=True, strategies=[{"units": ["mid"], "class": Locked}])
     warnings = prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False).warnings
     assert any("expect to offer at cost" in text for text in warnings)
+
+
+FLAT = tables({"base": (0, 100, 20), "mid": (10, 100, 45), "peak": (0, 100, 90)}, [150] * 3)
+
+
+class Undercutting(Bid):
+    """Asks 30 more than its cost until it has its first result, and then 10 more."""
+
+    def __init__(self):
+        super().__init__(30)
+
+    def operate(self, result):
+        self.mark_up = 10
+
+
+@pytest.mark.parametrize("rule", ["nodal", "pay-as-bid", "zonal"])
+def test_uplift_covers_no_preview_above_the_final_offer(rule):
+    """The unit sets the price with 50 MW in each hour. It never sells at the 75 that the plan has expected."""
+    study = ga.Study(FLAT, commitment=True)
+    environment = study.environment(["mid"], rule)
+    environment.reset()
+    rewards = [environment.step({"mid": [mark_up]})[1]["mid"] for mark_up in (30, 10, 10)]
+    result = study.simulate({"mid": Undercutting()}, rule)
+    assert [*rewards, *result.profits["mid"]] == pytest.approx([1500, 500, 500] * 2, abs=0.01)
+    assert result.totals["consumer_payments"] == pytest.approx(
+        300 * 20 + 50 * 185 if rule == "pay-as-bid" else 150 * 185, abs=0.01
+    )
+
+
+def test_chains_pay_no_uplift_for_a_preview_above_the_final_offer(tmp_path):
+    keys = {"commitment": True, "organizations": ["alpha"], "devices": {"meters": 8}}
+    run = ga.Study(FLAT, **keys).run({"mid": Undercutting()}, output=tmp_path / "run", in_process=True)
+    assert run.verified, run.verification.failures
+    assert [run.totals["side_payments_eur"], run.totals["consumer_payments_eur"]] == pytest.approx(
+        [0, 150 * 185], abs=0.01
+    )
+
+
+def test_an_episode_that_begins_inside_a_planned_day_gets_one_warning():
+    environment = ga.Study(EVENING, commitment=True).environment(["mid"])
+    environment.reset(options={"start": 0})
+    with pytest.warns(StudyWarning, match="starts and uplift are missing from the rewards"):
+        environment.reset(options={"start": 2})
+    environment.reset(options={"start": 3})

@@ -1,0 +1,97 @@
+"""The laws of pricing rules: who keeps the money that a rule leaves, and what redispatch may change."""
+
+import numpy as np
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.laws.figures import assert_same, simulated
+from tests.gridaccord.laws.markets import drawn_market, market_of
+
+pytestmark = pytest.mark.slow
+SEEDS = range(4)
+ONE_STAGE = ["plain", "commitment"]
+
+
+def without_stores(seed, mode):
+    """Stores plan and offer differently under each rule."""
+    return drawn_market(seed, mode).with_tables(stores=None)
+
+
+@pytest.mark.parametrize("mode", ONE_STAGE)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_rule_that_returns_the_lmps_changes_nothing(seed, mode):
+    market = without_stores(seed, mode)
+    assert_same(simulated(market, lambda auction: ga.Settlement(auction.lmp)), simulated(market))
+
+
+def test_the_rent_of_a_rule_with_lmps_stays_with_the_full_line():
+    """Only a-c is full, at 60 MW and a shadow price of 60. Region y lies on the loop."""
+    units = {"coal": ("a", "coal", 0, 200, 0, 10), "gas": ("c", "gas", 0, 200, 0, 50)}
+    lines = {ends: (*ends, 0.1, most_mw) for ends, most_mw in {"ab": 100, "bc": 100, "ac": 60}.items()}
+    study = market_of({"a": "x", "b": "y", "c": "x"}, units, {"demand:c": [150] * 2}, lines).study()
+    result = study.simulate(pricing=lambda auction: ga.Settlement(auction.lmp.clip(max=3000)))
+    assert result.regions["congestion_rent"].sum().to_dict() == pytest.approx({"x": 7200, "y": 0}, abs=0.01)
+
+
+@pytest.mark.parametrize("mode", ONE_STAGE)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_pay_as_bid_leaves_no_region_a_rent_or_a_deficit(seed, mode):
+    figures = simulated(drawn_market(seed, mode), "pay-as-bid")
+    for region in ("north", "south"):
+        assert figures["congestion_rent", region] == pytest.approx(0, abs=0.01)
+    assert figures["operator_deficit", ""] == pytest.approx(0, abs=0.01)
+
+
+@pytest.mark.parametrize("mode", ONE_STAGE)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_redispatch_changes_no_surplus_of_one_zone_and_costs_what_the_grid_costs(seed, mode):
+    """The market of a single zone is that of a grid without limits. The narrow lines often make the gas unit start."""
+    market = without_stores(seed, mode)
+    market = market.with_tables(buses=market.tables["buses"].assign(area="all"))
+    free, narrow = (market.with_tables(branches=market.tables["branches"].assign(rating_a_mw=mw)) for mw in (1e4, 15))
+    expected = simulated(free)
+    zonal = simulated(narrow, "zonal")
+    for unit in ("wind", "coal", "gas", "oil", "diesel"):
+        assert np.sum(zonal["profits", unit]) == pytest.approx(np.sum(expected["profits", unit]), abs=0.05)
+    assert zonal["redispatch_cost", ""] > 100
+    added_cost = zonal["total_cost", ""] - expected["total_cost", ""]
+    assert -zonal["operator_surplus", ""] == pytest.approx(added_cost, abs=0.05)
+
+
+def behind_a_line(units, demand_mw, starts):
+    lines = {"ns": ("n", "s", 0.1, 100)}
+    market = market_of({"n": "Z", "s": "Z"}, units, {"demand:s": [demand_mw] * 4}, lines, starts)
+    return market.with_keys(commitment=True, pricing="zonal").study().simulate()
+
+
+def test_the_operator_pays_for_a_start_that_redispatch_needs():
+    """For four hours, 50 MW of gas at 60 replace coal at 20."""
+    units = {"coal": ("n", "coal", 0, 200, 0, 20), "gas": ("s", "gas", 20, 100, 0, 60)}
+    totals = behind_a_line(units, 150, {"gas": 3000}).totals
+    figures = totals[["redispatch_cost", "consumer_payments", "side_payments", "unit_profits"]]
+    assert figures.tolist() == pytest.approx([200 * 40 + 3000, 600 * 20, 0, 0], abs=0.01)
+
+
+def test_a_unit_pays_back_a_start_that_redispatch_saves():
+    """Coal costs 30, and sells 400 MWh at the price of 50. Wind fills the line, so it never runs."""
+    sizes = {"wind": ("n", 0, 100, 1), "coal": ("n", 30, 100, 30), "gas": ("s", 0, 300, 50)}
+    units = {name: (bus, name, least_mw, most_mw, 0, cost) for name, (bus, least_mw, most_mw, cost) in sizes.items()}
+    result = behind_a_line(units, 250, {"coal": 2000})
+    assert [result.profits["coal"].sum(), result.totals["redispatch_cost"]] == pytest.approx([6000] * 2, abs=0.01)
+
+
+@pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
+def test_a_warning_names_a_store_that_redispatch_pays_again_and_again():
+    """In the south, the battery could charge only from gas. It buys its 20 MWh in each hour, and never gets them."""
+    sizes = {"coal": ("n", 170, 20), "mid": ("n", 100, 40), "gas": ("s", 200, 80)}
+    units = {name: (bus, name, 0, most_mw, 0, cost) for name, (bus, most_mw, cost) in sizes.items()}
+    series = {"demand:s": [100] * 3 + [200] * 3}
+    market = market_of({"n": "Z", "s": "Z"}, units, series, {"ns": ("n", "s", 0.1, 100)}).with_keys(pricing="zonal")
+
+    def simulate(bus):
+        battery = ga.Battery(name="b", bus=bus, power_mw=20, energy_mwh=20, initial=0)
+        return market.with_keys(stores=[battery]).study().simulate()
+
+    assert simulate("n").totals["store_profits"] == pytest.approx(20 * (40 * 0.9**0.5 - 20 / 0.9**0.5), abs=0.1)
+    with pytest.warns(UserWarning, match=r"redispatch pays stores .* more than they hold \(battery-b\)"):
+        simulate("s")
