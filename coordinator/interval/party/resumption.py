@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
-from itertools import islice
+from collections.abc import Iterable, Iterator, Mapping
+from heapq import merge
+from itertools import groupby, islice
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import STATED_KEY
 from coordinator.interval.chain.region.resuming import INTERVALS_MAX, LostInterval, Resumption, has_schedule, resumed
-from coordinator.interval.chain.region.suspension import Unsettled, unsettled
+from coordinator.interval.chain.region.suspension import UNSETTLED_KEY, Unsettled, unsettled
 from coordinator.interval.chain.suspension.accounts import ACCOUNT_KEY, find_account
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.view import Records
 
 _EXAMINED_MAX = 1_024
 _Sums = Counter[tuple[Interval, Cargo]]
@@ -37,19 +39,26 @@ def next_resumption(on_hub: HubIntervals, here: RegionIntervals, lost_micro: Map
     before = resumed(here)
     # The hub may have forgotten a part of an older account, and would pay that part twice.
     oldest_s = on_hub.first_open_s - reading_rules(on_hub.context.view).late_limit_s
-    after = None if before.until is None else ACCOUNT_KEY + before.until.encode()
+    first_account = next(_after(on_hub.records, ACCOUNT_KEY, None), None)
+    known = merge(_after(on_hub.records, ACCOUNT_KEY, before.until), _after(here.records, UNSETTLED_KEY, before.until))
     found: list[LostInterval] = []
     until = None
-    for count, (key, _) in enumerate(islice(on_hub.records.items(ACCOUNT_KEY, after), _EXAMINED_MAX), 1):
-        interval = Interval.of_key(key[len(ACCOUNT_KEY) :])
+    for count, (interval, _) in enumerate(islice(groupby(known), _EXAMINED_MAX), 1):
         account = find_account(on_hub, interval)
-        is_open = interval.end_s > oldest_s and not here.is_settled(interval)
-        if account and is_open and (lost := _lost(here, interval, account.stakes[number], under_way, lost_micro)):
+        is_forgotten = first_account is None or interval < first_account
+        is_open = interval.end_s > oldest_s and not is_forgotten and not here.is_settled(interval)
+        stake = Stake() if account is None else account.stakes[number]
+        if is_open and (lost := _lost(here, interval, stake, under_way, lost_micro)):
             found.append(lost)
         if count == _EXAMINED_MAX or len(found) == INTERVALS_MAX:
             until = interval
             break
     return Resumption(before, here.shipments.counts, counts.received, counts.confirmed, tuple(found), until)
+
+
+def _after(records: Records, prefix: bytes, last: Interval | None) -> Iterator[Interval]:
+    entries = records.items(prefix, None if last is None else prefix + last.encode())
+    return (Interval.of_key(key[len(prefix) :]) for key, _ in entries)
 
 
 def _sums(shipments: Iterable[Shipment]) -> _Sums:
@@ -79,6 +88,9 @@ def _lost(
         # The region cannot compute its deviation without the schedule, so the hub keeps the one that it has.
         del lacking[Cargo.SHIFTED], lacking[Cargo.DEVIATED_WH]
     changes = []
+    # A region that has waited in vain bills before it resumes. The hub takes those shipments for ones that it has.
+    if not stake.has_gap and (own.has_gap or (stake.was_coupled and here.is_suspended(interval))):
+        changes.append(Shipment.of_suspension(Cargo.SHIFTED, here.escrow.region, 0, interval))
     for cargo, total in lacking.items():
         if amount := total - under_way[interval, cargo]:
             shipped = Cargo.DEVIATED if cargo is Cargo.SHIFTED and not stake.has_gap else cargo
