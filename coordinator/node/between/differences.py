@@ -20,8 +20,11 @@ from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import INTERVAL_REGION, RegionIntervals
+from coordinator.interval.chain.region.books import SUSPENDED_KEY
+from coordinator.interval.chain.region.charges import Reason, charged_intervals
 from coordinator.interval.chain.region.suspension import UNSETTLED_KEY, Unsettled, open_micro
 from coordinator.interval.chain.suspension.accounts import find_account
+from coordinator.interval.chain.suspension.matching import Stakes, beyond_limits, left_open
 from coordinator.interval.metering.billing import DueBill
 from coordinator.interval.statements.schedules import credit
 from coordinator.interval.statements.topics import Interval
@@ -158,19 +161,27 @@ def market_differences(hub: LedgerState, region: LedgerState) -> Iterator[Differ
             problem = f"the hub takes no votes of region {name} before its epoch {entry.epoch - 1}, while {waiting}"
             remedy = "keep its nodes running; they settle up when the chain has reached that epoch again"
             yield Difference(Cause.SETTLEMENTS, name, "epoch", amount_micro, asset, ("hub",), f"{problem}: {remedy}")
-    yield from _unmatched(on_hub, here, number)
+    if gate := here.gate:
+        parameters = here.parameters
+        waited_s = parameters.gate_closure_s + parameters.billing_delay_s + _PATIENT_INTERVALS * gate.duration_s
+        recent = Interval(max(0, gate.start_s - waited_s), 1)
+        yield from _unmatched(on_hub, here, number, recent)
+        yield from _beyond_limit(on_hub, here, number, recent)
 
 
-def _unmatched(on_hub: HubIntervals, here: RegionIntervals, number: int) -> Iterator[Difference]:
-    """Yield the sum for metered energy that other regions have had time to match, but have not."""
+def _unmatched(on_hub: HubIntervals, here: RegionIntervals, number: int, recent: Interval) -> Iterator[Difference]:
+    """Yield the sum for metered energy that other regions have not matched, although they have billed or had time."""
     amount_micro = open_micro(here)
-    gate = here.gate
-    if gate is None or not amount_micro:
+    if not amount_micro:
         return
     parameters = here.parameters
-    waited_s = parameters.gate_closure_s + parameters.billing_delay_s + _PATIENT_INTERVALS * gate.duration_s
-    recent = Interval(max(0, gate.start_s - waited_s), 1)
-    amount_micro -= sum(open_sum for _, open_sum in _open_sums(here, recent))
+    until_s = recent.start_s
+    for interval, open_sum in _open_sums(here, recent):
+        stakes = _stakes(on_hub, interval) if open_sum else ()
+        if _have_all_stated(stakes) and left_open(stakes)[number] == open_sum:
+            until_s = interval.end_s
+        else:
+            amount_micro -= open_sum
     if abs(amount_micro) < _NOTICED_MICRO:
         return
     found = (interval for interval, open_sum in islice(_open_sums(here), _SEARCHED_INTERVALS) if open_sum)
@@ -179,9 +190,48 @@ def _unmatched(on_hub: HubIntervals, here: RegionIntervals, number: int) -> Iter
     amount = _money(amount_micro, parameters.asset)
     others = ", ".join(parties)
     effect = f"still expects {amount} from {others}" if amount_micro > 0 else f"still holds {amount} for {others}"
-    problem = f"region {name} {effect} for energy that its meters show before {_time(recent.start_s)}"
+    problem = f"region {name} {effect} for energy that its meters show before {_time(until_s)}"
     remedy = "ask them to start their nodes and deliver their readings; if they have, compare the meters of both sides"
     yield Difference(Cause.UNMATCHED, name, "", amount_micro, parameters.asset, parties, f"{problem}: {remedy}")
+
+
+def _beyond_limit(on_hub: HubIntervals, here: RegionIntervals, number: int, recent: Interval) -> Iterator[Difference]:
+    """Yield the region's share of the sums that stay open at others, because its adjustments have reached a limit."""
+    keys = (key[len(SUSPENDED_KEY) :] for key, _ in here.records.items(SUSPENDED_KEY))
+    liable = {*islice(map(Interval.of_key, keys), _SEARCHED_INTERVALS)}
+    is_partial = len(liable) == _SEARCHED_INTERVALS
+    liable.update(islice(charged_intervals(here, Reason.ADJUSTMENT), _SEARCHED_INTERVALS))
+    shares_micro = {}
+    others: set[int] = set()
+    for interval in liable:
+        stakes = _stakes(on_hub, interval)
+        if stakes and (interval < recent or _have_all_stated(stakes)) and (share := beyond_limits(stakes)[number]):
+            shares_micro[interval] = share
+            others.update(other for other, open_sum in enumerate(left_open(stakes)) if open_sum)
+    amount_micro = -sum(shares_micro.values())
+    if abs(amount_micro) < _NOTICED_MICRO:
+        return
+    name = here.escrow.region
+    asset = here.parameters.asset
+    parties = tuple(on_hub.parameters.regions[other] for other in sorted(others - {number}))
+    amount = f"{'at least ' * is_partial}{_money(amount_micro, asset)}"
+    effect = f"have {'paid' if amount_micro < 0 else 'got'} {amount} too little"
+    problem = (
+        f"by the bills of {', '.join(parties)}, the owners of region {name} {effect}"
+        f" for suspended intervals from {_time(min(shares_micro).start_s)} on"
+    )
+    remedy = "the hub's adjustments have reached their limit; compare the meters, and settle this outside the chains"
+    yield Difference(Cause.UNMATCHED, name, "limit", amount_micro, asset, parties, f"{problem}: {remedy}")
+
+
+def _stakes(on_hub: HubIntervals, interval: Interval) -> Stakes:
+    """Return an interval's stakes. Those of a group do not count, since they also have its trade with other groups."""
+    account = find_account(on_hub, interval) if on_hub.tree is None else None
+    return () if account is None else account.stakes
+
+
+def _have_all_stated(stakes: Stakes) -> bool:
+    return bool(stakes) and all(stake.stated is not None or stake.is_outside for stake in stakes)
 
 
 def _open_sums(here: RegionIntervals, first: Interval | None = None) -> Iterator[tuple[Interval, int]]:

@@ -123,6 +123,21 @@ def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:
     return results
 
 
+def left_open(stakes: Stakes) -> list[int]:
+    """Return the part of each region's claim that the matching has left unpaid. It is negative for a debt."""
+    pairs = zip(_with_claims(stakes), stakes, strict=True)
+    return [claimed.received + stake.adjustment - stake.received for claimed, stake in pairs]
+
+
+def beyond_limits(stakes: Stakes) -> list[int]:
+    """Return the sum that each region's owners would still bear of a complete suspension, if there were no limits."""
+    if _is_only_gap(stakes) or not is_complete(stakes):
+        return [0] * len(stakes)
+    is_liable = [not stake.is_outside and (stake.has_gap or not stake.was_coupled) for stake in stakes]
+    borne = [abs(stake.adjustment) * liable for stake, liable in zip(stakes, is_liable, strict=True)]
+    return _shares(sum(left_open(stakes)), borne if any(borne) else is_liable)
+
+
 def _with_claims(stakes: Stakes) -> Stakes:
     """Give each region its claim. Deviations stay matched by energy if the regions with a gap had stated theirs."""
     with_gap = [stake for stake in stakes if stake.has_gap]

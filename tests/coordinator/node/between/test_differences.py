@@ -13,7 +13,7 @@ from coordinator.interval.statements.topics import Step
 from coordinator.market.offers import MICRO
 from coordinator.node.api.member_alerts import uncoupled_alerts
 from coordinator.node.between.differences import market_differences, unbilled
-from tests.coordinator.interval.suspension.valley import Valley, hour, signal
+from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal
 from tests.coordinator.ledger.support import VALIDATORS
 
 pytestmark = pytest.mark.slow
@@ -35,6 +35,20 @@ def test_an_export_that_no_neighbour_has_billed_is_named_until_it_is_matched(tmp
     valley.trade(6)
     valley.bill(1, square=-400)
     assert differences(valley, "upland") == differences(valley, "town") == []
+
+
+def test_both_sides_name_what_an_importer_saves_by_the_limit_once_all_have_billed(tmp_path):
+    """The town pays twice 50 for 400 kWh, while the plant's market clears at 300."""
+    valley = Valley(tmp_path, has_village=True)
+    valley.trade(0)
+    valley.trade(1, cut_off=["town"], hydro=sells(3000, 300))
+    valley.trade(2)
+    valley.bill(1, hydro=500, square=-400)
+    assert differences(valley, "upland") == differences(valley, "town") == [], "the village still has time"
+    valley.bill(1, green=-100)
+    assert differences(valley, "upland") == [("unmatched", "", 80, ("town", "village"))]
+    assert differences(valley, "town") == [("unmatched", "limit", -80, ("upland",))]
+    assert differences(valley, "village") == []
 
 
 def test_readings_without_their_bill_are_named_in_money(tmp_path):
@@ -63,6 +77,29 @@ def test_a_resumption_takes_back_lost_sums_once(tmp_path):
     assert [lost.interval for lost in resumption.intervals if lost.was_coupled] == [hour(2)]
     assert set(signal(valley.chain("town"), RESUME, resumption.encode())) == {"again"}
     assert next_resumption(valley.hub, valley.books("town"), {}).intervals == ()
+
+
+def test_a_resumption_repeats_the_bills_that_the_hub_takes_for_lost_ones(tmp_path):
+    """The restored town bills before it resumes, so its shipments get numbers that the hub has received."""
+    (tmp_path / "lost").mkdir()
+    lost = Valley(tmp_path / "lost")
+    lost.trade(0)
+    for taken_kwh in (450, 480, 500):
+        lost.bill(0, hydro=taken_kwh, square=-taken_kwh)
+    restored = Valley(tmp_path)
+    restored.trade(0)
+    restored.trade(1, cut_off=["town"])
+    restored.bill(0, is_estimated=True, square=-600)
+    restored.bill(1, square=-400)
+    resumption = next_resumption(lost.hub, restored.books("town"), {})
+    changes = {(one.interval, one.cargo.name): one.amount for lost in resumption.intervals for one in lost.changes}
+    assert {key: amount for key, amount in changes.items() if key[1] != "AWARD"} == {
+        (hour(0), "SHIFTED"): 0,
+        (hour(0), "DEVIATED"): -5 * MICRO,
+        (hour(0), "DEVIATED_WH"): 100_000,
+        (hour(1), "BILLED"): -20 * MICRO,
+        (hour(1), "EXPORTED"): -400_000,
+    }
 
 
 def test_only_the_region_that_is_off_is_blamed(tmp_path):
