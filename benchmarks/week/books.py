@@ -17,6 +17,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.run_ledgers import LEDGER, chain_file, read_ledger
 from gridaccord.runs.results.region_history import RegionHistory, read_region_history
+from topology.grid import ELECTRICITY
 
 _OPENING_EUR = 50_000
 
@@ -42,6 +43,8 @@ class Line:
     energy_wh: int
     is_estimated: bool
     paid_eur: float
+    offered_w: int
+    """The highest power of its offer."""
     day_ahead: Sold
 
 
@@ -59,6 +62,21 @@ class Books:
     uncoupled_s: list[int]
     fully_coupled_s: list[int]
     """The starts of the intervals whose schedule comes from a coupling of all regions."""
+    refunds_eur: dict[int, float]
+    """The net refund for undeliverable reserve from other regions, by the start of the interval."""
+    suspension_prices_per_mwh: dict[int, float]
+
+    def for_compensation_eur(self, start_s: int) -> float:
+        """Return the sum that a suspended importer must get back, so that its net energy has the suspension price."""
+        lines = [line for line in self.lines if line.start_s == start_s]
+        net_mwh = sum(line.energy_wh for line in lines) / 1e6
+        if net_mwh >= 0 or start_s not in self.suspension_prices_per_mwh:
+            return 0.0
+        return net_mwh * self.suspension_prices_per_mwh[start_s] - sum(line.paid_eur for line in lines)
+
+    def adjusted_eur(self, start_s: int) -> float:
+        """Return an interval's adjustment, without the part that the region's own compensation explains."""
+        return self.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0) - self.for_compensation_eur(start_s)
 
     def charged_eur(self, *reasons: Reason) -> float:
         return sum(sum(self.charges_eur[reason].values()) for reason in reasons)
@@ -97,7 +115,7 @@ def read_books(folder: Path, region: str) -> Books:
             if bill.version:
                 price = bill.price / (MICRO << PRICE_BITS)
                 paid_eur = bill.credited / MICRO
-                billed = (bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur)
+                billed = (bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur, bill.available_w)
                 lines.append(Line(interval.start_s, name, *billed, _sold(history, interval, name)))
     for interval in history.gates.keys() | history.schedules.keys():
         for reason in Reason:
@@ -110,4 +128,14 @@ def read_books(folder: Path, region: str) -> Books:
         for interval, scheduled in history.schedules.items()
         if scheduled.schedule.suspension is None and not scheduled.is_alone
     ]
-    return Books(lines, charges_eur, income_eur, neutral / MICRO, uncoupled_s, fully_coupled_s)
+    refunds_eur = {
+        interval.start_s: transferred.refund / MICRO
+        for interval, scheduled in history.schedules.items()
+        if (transferred := scheduled.schedule.for_positions)
+    }
+    prices = {
+        interval.start_s: terms.prices_micro_per_mwh[ELECTRICITY] / MICRO
+        for interval, scheduled in history.schedules.items()
+        if (terms := scheduled.suspension)
+    }
+    return Books(lines, charges_eur, income_eur, neutral / MICRO, uncoupled_s, fully_coupled_s, refunds_eur, prices)

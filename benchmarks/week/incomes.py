@@ -1,7 +1,8 @@
 """Calculates each owner's income from meters and prices, by the rules of docs/explanation/settlement.md.
 
-The ledgers give the prices, the day-ahead positions and awards, and the regions that were coupled. They also give the
-energy of a gap in the readings, the penalties, and the proportions in which several liable regions bear one difference.
+The ledgers give the prices, the day-ahead positions and awards, the offered power, and the regions that were coupled.
+They also give the energy of a gap in the readings, the penalties, and the proportions in which several liable regions
+bear one difference. If a region has lost an interval's awards with its disk, they give the refunds for reserve.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import groupby
 
-from benchmarks.week.books import Books
+from benchmarks.week.books import Books, Line
 from coordinator.interval.chain.region.charges import Reason
 from examples.unattended.physics import HARBOUR, HOUR_S, SQUARE, weather_w
 
@@ -40,7 +41,7 @@ _Trades = dict[str, _Trade]
 
 def fair_incomes_eur(starts_s: range, books: dict[str, Books], true_wh: Meter) -> dict[str, float]:
     hours = starts_s.step / HOUR_S
-    intervals = [{owner: _trade(own, start_s, hours, true_wh) for owner, own in books.items()} for start_s in starts_s]
+    intervals = [{owner: _trade(owner, books, start_s, hours, true_wh) for owner in books} for start_s in starts_s]
     incomes_eur = {
         owner: sum(trades[owner].worth_eur for trades in intervals) + own.charged_eur(Reason.UNOPENED_OFFER)
         for owner, own in books.items()
@@ -52,24 +53,37 @@ def fair_incomes_eur(starts_s: range, books: dict[str, Books], true_wh: Meter) -
     return incomes_eur
 
 
-def _trade(books: Books, start_s: int, hours: float, true_wh: Meter) -> _Trade:
+def _undeliverable_w(line: Line) -> int:
+    """Return the part of an award that lies above the holder's offer."""
+    sold = line.day_ahead
+    return max(0, min(sold.reserve_w, sold.power_w + sold.reserve_w - line.offered_w))
+
+
+def _trade(owner: str, regions: dict[str, Books], start_s: int, hours: float, true_wh: Meter) -> _Trade:
+    books = regions[owner]
     lines = [line for line in books.lines if line.start_s == start_s]
+    everywhere = [line for region in regions.values() for line in region.lines if line.start_s == start_s]
+    has_all_awards = all(start_s in region.fully_coupled_s for region in regions.values())
+    missing_w = sum(map(_undeliverable_w, everywhere))
     demand_w = {load: weather_w(start_s)[load] for load in (SQUARE, HARBOUR)}
     total_wh = 0.0
-    worth_eur = 0.0
+    worth_eur = 0.0 if has_all_awards else books.refunds_eur.get(start_s, 0.0)
     deviation_eur = 0.0
     for line in lines:
         energy_wh = line.energy_wh if line.is_estimated else true_wh(line.resource, start_s)
         sold = line.day_ahead
         sold_wh = sold.power_w * hours
-        required_w = _REQUIRED_RESERVE_W * demand_w.get(line.resource, 0) / sum(demand_w.values())
+        share = demand_w.get(line.resource, 0) / sum(demand_w.values())
+        required_w = (_REQUIRED_RESERVE_W - missing_w) * share if has_all_awards else _REQUIRED_RESERVE_W * share
+        delivered_w = sold.reserve_w - _undeliverable_w(line) * has_all_awards
         total_wh += energy_wh
         deviation_eur += (energy_wh - line.scheduled_w * hours) * line.price_per_mwh / _MEGA
         worth_eur += sold_wh * sold.price_per_mwh / _MEGA
         worth_eur += (energy_wh - sold_wh) * line.price_per_mwh / _MEGA
-        worth_eur += (sold.reserve_w - required_w) * hours * sold.reserve_price_per_mwh / _MEGA
+        worth_eur += (delivered_w - required_w) * hours * sold.reserve_price_per_mwh / _MEGA
     is_liable = start_s in books.uncoupled_s or any(line.is_estimated for line in lines)
-    adjusted_eur = books.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0)
+    worth_eur += books.for_compensation_eur(start_s)
+    adjusted_eur = books.adjusted_eur(start_s)
     return _Trade(total_wh, worth_eur, deviation_eur, start_s in books.fully_coupled_s, is_liable, adjusted_eur)
 
 

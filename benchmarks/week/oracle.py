@@ -135,6 +135,10 @@ def unfair_charges(outcome: Outcome) -> Iterator[str]:
     week = outcome.week
     for start_s in week.starts_s:
         surplus_eur = -sum(line.paid_eur for line in outcome.lines if line.start_s == start_s)
+        surplus_eur -= sum(books.for_compensation_eur(start_s) for books in outcome.books.values())
+        # Positions and reserve sum to zero, unless a region has lost its own with its disk.
+        for reason in (Reason.POSITIONS, Reason.RESERVE):
+            surplus_eur -= sum(books.charges_eur[reason].get(start_s, 0.0) for books in outcome.books.values())
         for region, books in outcome.books.items():
             place = f"{region} at {iso_time(start_s)}"
             lines = [line for line in books.lines if line.start_s == start_s]
@@ -142,7 +146,7 @@ def unfair_charges(outcome: Outcome) -> Iterator[str]:
             lowest_eur = min(0, surplus_eur) if has_gap or start_s in books.uncoupled_s else 0
             may_gain = has_gap or sum(line.energy_wh for line in lines) > 0 or _had_bought(outcome, region, start_s)
             highest_eur = max(0, surplus_eur) if may_gain else 0
-            adjustment_eur = books.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0)
+            adjustment_eur = books.adjusted_eur(start_s)
             if not lowest_eur - _LATE_READINGS_EUR <= adjustment_eur <= highest_eur + _LATE_READINGS_EUR:
                 yield f"{place}: an adjustment of {adjustment_eur:,.2f} EUR, where the bills leave {surplus_eur:,.2f}"
             size_mwh = _SIZES_MW[region] * week.starts_s.step / HOUR_S

@@ -5,8 +5,8 @@ results   the hub accepts the shared result of the day-ahead market
 newer_records  refuses records that are too new for a chain's version
 board     the hub's module: rounds in which regions exchange their messages
 planning  accepts the models of units, and the region's plan
-fitting   fits the offers of each interval to the plan
 settling  pays positions and reserves
+fitting   fits the offers of each interval to the plan
 uplift    the credits and debits at the end of a day, also for studies
 paying    collects what uplift needs, and pays it
 module    the region's module

@@ -9,7 +9,7 @@ released/<day><name>    the first interval in which the resource no longer follo
 rules/<day>             PlanRules, for a plan that was set under protocol version 4 or later
 orders/<day><number>    Instructions, in the order of their arrival
 fitted                  the last interval whose offers were fitted to a plan
-due/<interval>          present from its schedule to its first bill, if the interval's positions count
+due/<interval>          present from its schedule to its first bill, if the interval's positions count; has its refund
 billed/<interval>       Deliveries; kept until the side payments of the day are made
 withdrawn/<day><owner>  the electricity in Wh that an owner's resources have withdrawn so far; kept as long
 other/<day><carrier><owner>  the same for the other carriers of planned units, each as 8 bytes of its hash

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
 from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
+from coordinator.day_ahead.settling import note_refunds
 from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.connections import resource_at_gate
@@ -41,6 +42,7 @@ def fit_offers(context: Context) -> None:
     if planned is None or gate is None or not are_offers_final(context.view, gate):
         return
     context.records.put(FITTED_KEY, gate.encode())
+    note_refunds(region, planned, gate)
     if planned.priced is not None or region.is_suspended(gate):
         return
     given = region.offers(gate)

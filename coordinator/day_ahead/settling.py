@@ -2,30 +2,64 @@
 
 The positions of an interval count if the hub has settled the same result between the regions, or if the region has
 planned alone and expected no trade. Otherwise they lapse, and only the real-time bill is paid.
+
+Other regions have paid for the region's reserve too. The coupling refunds them the part that the offers cannot deliver.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cache, partial
 
 from coordinator.commitment.pricing.availability import missing_reserve_w
-from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments
+from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments, reserve_refunds_micro
 from coordinator.day_ahead.books import DUE_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.interval.chain.region import RegionIntervals, pay
+from coordinator.interval.chain.region.books import REFUNDS_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note
 from coordinator.interval.chain.region.recovery import expect_payment
 from coordinator.interval.chain.region.sites import electric_demand_w, has_carriers
+from coordinator.interval.statements.positions import REFUND_MAX_MICRO, Refunds
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 _LINES_PER_EVENT = 100
+_DUE = b"\x01"
+"""The start of an interval's entry. Its net refund from other regions follows, if it has one."""
 
 
-def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval) -> dict[str, Payment]:
+def _missing_w(
+    region: RegionIntervals, planned: DayPlan, interval: Interval, highest_w: Mapping[str, int]
+) -> dict[str, tuple[int, int]]:
+    """Return the upward and downward reserve that is not paid. `highest_w` has the highest power of each offer."""
+    assert planned.priced is not None
+    if not DayAhead.of(region.context.view).rules(planned.day).has(Rule.DELIVERABLE_RESERVE):
+        return {}
+    before = cache(partial(region.positions, Interval(interval.start_s - interval.duration_s, interval.duration_s)))
+    return missing_reserve_w(
+        planned.assets,
+        planned.priced,
+        interval.start_s - planned.day.start_s,
+        interval.duration_s,
+        lambda name: highest_w.get(name, 0),
+        lambda name: before()[name].power_w if name in before() else 0,
+    )
+
+
+def note_refunds(region: RegionIntervals, planned: DayPlan, gate: Interval) -> None:
+    """Store the refunds that follow from the final offers, so that the region states them in the coupling."""
+    if planned.priced is None or not planned.priced.terms.borders:
+        return
+    missing_w = _missing_w(region, planned, gate, {name: one.highest_w for name, one in region.offers(gate).items()})
+    if amounts := reserve_refunds_micro(planned.priced, gate.start_s - planned.day.start_s, gate.duration_s, missing_w):
+        possible = tuple(max(0, min(amount, REFUND_MAX_MICRO)) for amount in amounts)
+        region.records.put(REFUNDS_KEY, Refunds(gate, possible).encode())
+
+
+def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval, refund_micro: int) -> dict[str, Payment]:
     """Return the payment of each resource that has a position and a real-time price."""
     assert planned.priced is not None
     scheduled, after_s = region.positions(interval), interval.start_s - planned.day.start_s
@@ -34,19 +68,15 @@ def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval) -> 
     demand_w: Callable[[str, int], int] = any_withdrawal_w
     if rules.has(Rule.CHARGES_BY_CARRIER) and has_carriers(region):
         demand_w = partial(electric_demand_w, region)
-    missing_w = {}
-    if rules.has(Rule.DELIVERABLE_RESERVE):
-        before = cache(partial(region.positions, Interval(interval.start_s - interval.duration_s, interval.duration_s)))
-        missing_w = missing_reserve_w(
-            planned.assets,
-            planned.priced,
-            after_s,
-            interval.duration_s,
-            lambda name: scheduled[name].available_w if name in scheduled else 0,
-            lambda name: before()[name].power_w if name in before() else 0,
-        )
+    missing_w = _missing_w(region, planned, interval, {name: one.available_w for name, one in scheduled.items()})
     found = payments(
-        planned.priced, after_s, interval.duration_s, lambda one: price_of.get(one.name, 0), demand_w, missing_w
+        planned.priced,
+        after_s,
+        interval.duration_s,
+        lambda one: price_of.get(one.name, 0),
+        demand_w,
+        missing_w,
+        refund_micro,
     )
     return {name: payment for name, payment in found.items() if name in scheduled}
 
@@ -59,24 +89,33 @@ def due_micro(context: Context, interval: Interval) -> int | None:
     terms, transferred = planned.priced.terms, region.for_positions
     if len(terms.regions) > 1 and (transferred is None or transferred.digest != terms.digest):
         return None
-    return sum(payment.total for payment in _payments(region, planned, interval).values())
+    return sum(payment.total for payment in _payments(region, planned, interval, _last_refund_micro(region)).values())
+
+
+def _last_refund_micro(region: RegionIntervals) -> int:
+    transferred = region.for_positions
+    return 0 if transferred is None else transferred.refund
 
 
 def on_dispatch(context: Context, payload: bytes) -> None:
     """Note that the positions of a new schedule count, so that the neutral account knows what it will pay."""
     interval = Dispatch.decode(payload).interval
     if (amount := due_micro(context, interval)) is not None:
-        context.records.put(DUE_KEY + interval.encode(), b"\x01")
+        refund_micro = _last_refund_micro(RegionIntervals(context))
+        entry = _DUE + (refund_micro.to_bytes(8, signed=True) if refund_micro else b"")
+        context.records.put(DUE_KEY + interval.encode(), entry)
         expect_payment(context, interval, amount)
 
 
 def settle(context: Context, planned: DayPlan, interval: Interval) -> dict[str, Payment]:
     """Pay the positions of an interval if they are due, and return the payment of each resource."""
-    if context.records.get(DUE_KEY + interval.encode()) is None:
+    entry = context.records.get(DUE_KEY + interval.encode())
+    if entry is None:
         return {}
     context.records.delete(DUE_KEY + interval.encode())
     region, sums = RegionIntervals(context), Counter[tuple[str, Reason]]()
-    found, scheduled = _payments(region, planned, interval), region.positions(interval)
+    found = _payments(region, planned, interval, int.from_bytes(entry.removeprefix(_DUE), signed=True))
+    scheduled = region.positions(interval)
     for name, payment in found.items():
         sums[scheduled[name].owner, Reason.POSITIONS] += payment.day_ahead + payment.bought_back
         sums[scheduled[name].owner, Reason.RESERVE] += payment.reserve + payment.reserve_charge

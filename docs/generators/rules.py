@@ -71,6 +71,7 @@ BEFORE = {
     "readings, and its bills are estimated.",
     Rule.CHARGES_BY_CARRIER: "The withdrawals of all carriers count alike, and those of converters do not count.",
     Rule.DELIVERABLE_RESERVE: "Each award is paid in full.",
+    Rule.OWN_COMPENSATION: "They pay it by their schedules. The difference changes what the exporters are paid.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
     Rule.DEVIATIONS: "A deviation is a deficit or a surplus of the region that makes up for it.",

@@ -32,7 +32,7 @@ class RunPayments:
         note_uplift(monitor, cleared, [uplift for region in regions for uplift in _uplift(region, interval)])
         if lines := [line for region in regions for line in region.day_ahead.settled.get(interval, ())]:
             missing_w = {line.resource: line.missing_reserve_w for line in lines}
-            note_missing_reserve(monitor, cleared, missing_w, len(regions))
+            note_missing_reserve(monitor, cleared, missing_w)
             refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
             lacking = deficits(cleared, self._rents.get(interval.start_s, {}), refund)
             note_deficits(monitor, cleared, lacking, [text for name, text in self._covered.items() if name in lacking])

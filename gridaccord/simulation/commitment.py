@@ -12,7 +12,7 @@ import numpy as np
 
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
 from coordinator.commitment.pricing.availability import missing_reserve_w
-from coordinator.commitment.pricing.settlement import Payment, payments
+from coordinator.commitment.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.day_ahead.uplift import day_lines
 from coordinator.interval.statements.positions import Sales
@@ -182,11 +182,11 @@ class DayAccounts:
         if not self._days:
             return due
         day = next(day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s)
-        paid = self._positions_paid(day, timed, price, highest_w) if day.priced else {}
+        paid, refunds_micro = self._positions_paid(day, timed, price, highest_w) if day.priced else ({}, {})
         self._last_power_w = {timed.end_s: power_w}
         for_energy = paid_per_h * timed.hours
         if day.priced:
-            sold = self._sold(day, timed, paid, paid_per_h, due)
+            sold = self._sold(day, timed, paid, refunds_micro, paid_per_h, due)
             for_energy = sold.day_ahead_payment + sold.real_time_payment
             missing_w = {name: payment.missing_reserve_w for name, payment in paid.items() if payment.missing_reserve_w}
             due = due._replace(sold=sold, missing_reserve_w=missing_w)
@@ -232,15 +232,17 @@ class DayAccounts:
 
     def _positions_paid(
         self, day: PlannedDay, timed: MarketInterval, price: FloatArray, highest_w: FloatArray | None
-    ) -> dict[str, Payment]:
+    ) -> tuple[dict[str, Payment], dict[str, int]]:
+        """Return the payment of each resource, and each region's net refund for undeliverable reserve."""
         price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
         after_s = timed.start_s - day.intervals[0].start_s
         paid: dict[str, Payment] = {}
         last_w = self._last_power_w.get(timed.start_s, np.zeros(len(price)))
+        missing_w: dict[str, dict[str, tuple[int, int]]] = {}
+        given_micro = {}
         for region, priced in day.priced.items():
-            missing_w = {}
             if highest_w is not None:
-                missing_w = missing_reserve_w(
+                missing_w[region] = missing_reserve_w(
                     day.inputs[region].assets,
                     priced,
                     after_s,
@@ -248,18 +250,28 @@ class DayAccounts:
                     lambda name: round(highest_w[self._place[name]]),
                     lambda name: round(last_w[self._place[name]]),
                 )
+                given_micro[region] = reserve_refunds_micro(priced, after_s, timed.duration_s, missing_w[region])
+        refunds_micro = net_refunds_micro(priced.terms.regions, given_micro)
+        for region, priced in day.priced.items():
             paid |= payments(
                 priced,
                 after_s,
                 timed.duration_s,
                 lambda position: price_of[position.name],
                 lambda site, power_w: self._special_sites.get(site, _ELECTRIC).withdrawn(power_w),
-                missing_w,
+                missing_w.get(region, {}),
+                refunds_micro.get(region, 0),
             )
-        return paid
+        return paid, refunds_micro
 
     def _sold(
-        self, day: PlannedDay, timed: MarketInterval, paid: Mapping[str, Payment], paid_per_h: FloatArray, due: Due
+        self,
+        day: PlannedDay,
+        timed: MarketInterval,
+        paid: Mapping[str, Payment],
+        refunds_micro: Mapping[str, int],
+        paid_per_h: FloatArray,
+        due: Due,
     ) -> Sold:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
         price_at: dict[str, int] = {}
@@ -276,6 +288,14 @@ class DayAccounts:
         self.totals["reserve_payments"] += reserve.sum()
         self.totals["reserve_cost"] += asked.sum()
         position_mw, up_mw, down_mw = powers_w / W_PER_MW
+        sales = Sales.of(priced.terms, period, bytes(32))
+        # The hub adds the refunds to the transfers for these sales.
+        refunded = (
+            replace(
+                sale, worth=sale.worth + refunds_micro[sale.region] * MILLION * SECONDS_PER_HOUR // timed.duration_s
+            )
+            for sale in sales.regions
+        )
         return Sold(
             np.array([price_at.get(bus, np.nan) for bus in self._buses]) / MILLION,
             position_mw,
@@ -287,7 +307,7 @@ class DayAccounts:
             paid_per_h * timed.hours + bought_back,
             due.side_payment,
             due.switching_cost,
-            Sales.of(priced.terms, period, bytes(32)),
+            replace(sales, regions=tuple(refunded)),
         )
 
     def _end_day(

@@ -433,7 +433,7 @@ class Simulation:
         self.monitor.check(cleared, has_shed=outcome.shed_mwh > 0)
         note_uplift(self.monitor, cleared, due.uplift)
         if outcome.sold:
-            note_missing_reserve(self.monitor, cleared, due.missing_reserve_w, len(self.tally.resources.regions))
+            note_missing_reserve(self.monitor, cleared, due.missing_reserve_w)
             lacking = deficits(cleared, self.tally.rents(outcome, timed), outcome.loss_refund.sum())
             note_deficits(self.monitor, cleared, lacking)
             self.monitor.check_day_ahead_prices(cleared, outcome.sold.prices, self.setting.market)

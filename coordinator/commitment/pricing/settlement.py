@@ -46,10 +46,10 @@ def amount_micro(power_times_price: int, duration_s: int, price_bits: int = 0) -
     return divide_half_even(power_times_price * duration_s, (MILLION * SECONDS_PER_HOUR) << price_bits)
 
 
-def _reserve_bill(terms: Terms, part: Part, number: int) -> int:
-    """Return a region's share of what all reserves earn, as power times price. It follows its part of each product."""
+def _reserve_bill(terms: Terms, part: Part, number: int, reserves_w: Sequence[int] = ()) -> int:
+    """Return a region's share of what these or all reserves earn, as power times price, by its part of each product."""
     total, prices = terms.total(number), terms.intervals[number].reserve_prices
-    products = zip(prices, total.held_w, part[number].required_w, total.required_w, strict=True)
+    products = zip(prices, reserves_w or total.held_w, part[number].required_w, total.required_w, strict=True)
     return sum(price * held_w * own_w // whole_w for price, held_w, own_w, whole_w in products if whole_w)
 
 
@@ -69,6 +69,33 @@ def _worth(prices: Sequence[int], powers_w: Sequence[int]) -> int:
     return sum(price * power_w for price, power_w in zip(prices, powers_w, strict=True))
 
 
+def reserve_refunds_micro(
+    priced: Priced, start_s: int, duration_s: int, missing_w: Mapping[str, tuple[int, int]]
+) -> tuple[int, ...]:
+    """Return the sum that each region of a result gets back for the `missing_w` of this region's holders.
+
+    Regions share it as they share the bill. A result from before protocol version 5 has no refunds between regions.
+    """
+    terms = priced.terms
+    if not (missing_w and terms.borders):
+        return ()
+    number = start_s // priced.duration_s
+    sides = priced.book.reserves.sides()
+    lacking = [award for name in missing_w for award in zip(sides.get(name, NO_SIDES), missing_w[name], strict=True)]
+    unheld_w = [sum(power_w for side, power_w in lacking if one.name in side.counts_for) for one in terms.products]
+    return tuple(amount_micro(_reserve_bill(terms, part, number, unheld_w), duration_s) for part in terms.parts)
+
+
+def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence[int]]) -> dict[str, int]:
+    """Return the sum that each region gets of the `reserve_refunds_micro` of all, less the sum that it gives."""
+    net_micro = dict.fromkeys(regions, 0)
+    for giver in regions:
+        for receiver, amount in zip(regions, given_micro.get(giver, ()), strict=False):
+            net_micro[giver] -= amount
+            net_micro[receiver] += amount
+    return net_micro
+
+
 def any_withdrawal_w(site: str, power_w: int) -> int:
     """Return what a position withdraws if every site is a bus of one carrier."""
     return max(0, -power_w)
@@ -81,11 +108,13 @@ def payments(
     real_time_price: Callable[[Position], int],
     electric_demand_w: Callable[[str, int], int] = any_withdrawal_w,
     missing_w: Mapping[str, tuple[int, int]] = MappingProxyType({}),
+    refund_micro: int = 0,
 ) -> dict[str, Payment]:
     """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
 
     Real-time prices are in 2**-20 micro-units per MWh. Consumers pay for reserves by the `electric_demand_w` of their
-    site and position. `missing_w` has the upward and downward reserve that is not paid, and lowers their bill.
+    site and position. `missing_w` has the upward and downward reserve that is not paid, and lowers their bill. So does
+    the region's net refund from other regions.
     """
     terms = priced.terms
     number = start_s // priced.duration_s
@@ -100,10 +129,10 @@ def payments(
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
     bill = _reserve_bill(terms, terms.parts[terms.regions.index(priced.book.region)], number)
-    bill -= min(max(bill, 0), sum(earned for earned, _ in withheld.values()))
+    bill_micro = amount_micro(bill - sum(earned for earned, _ in withheld.values()), duration_s) - refund_micro
     demands_w = [electric_demand_w(position.site, position.power_w[number]) for position in priced.positions]
     found = {}
-    for position, charge in zip(priced.positions, shares_micro(amount_micro(bill, duration_s), demands_w), strict=True):
+    for position, charge in zip(priced.positions, shares_micro(max(0, bill_micro), demands_w), strict=True):
         if name := position.name:
             power_w = position.power_w[number]
             earned, asked = for_awards(name, (position.up_w[number], position.down_w[number]))

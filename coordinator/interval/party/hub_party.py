@@ -37,7 +37,7 @@ from coordinator.interval.statements.decisions import (
     Transfer,
     decode_hub_message,
 )
-from coordinator.interval.statements.positions import Border, Sales, for_flows, for_positions
+from coordinator.interval.statements.positions import Border, Sales, for_flows, for_positions, with_refunds
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
 from coordinator.market.coupling.agreement import PublicOutcome
@@ -94,6 +94,7 @@ class HubParty:
         self._excluded: list[ExcludedRegion] = []
         self._can_suspend = False
         self._silent = NOBODY_SILENT
+        self._refunds_micro: dict[str, Sequence[int]] = {}
         self._spare_collateral: Mapping[int, int] = {}
         self._result = b""
         self._messages: list[bytes] = []
@@ -159,7 +160,10 @@ class HubParty:
         try:
             hub.resume(closure.openings)
             hub.start(interval, parts, closure.beacon, silent=closure.excluded)
-            self._silent = _silent_power(parts)
+            parsed = [pb.OfferCommitment.FromString(message) for message in parts]
+            self._silent = _silent_power(parsed)
+            named = zip(self._public.interconnection.region_names, parsed, strict=True)
+            self._refunds_micro = {name: tuple(item.reserve_refunds_micro) for name, item in named}
         except ProtocolError as error:
             self._blame = Blamed((error.region,), str(error))
         if unusable := sorted(self._known.unusable.keys() - {*closure.excluded}):
@@ -298,7 +302,7 @@ class HubParty:
                 more = for_positions(sales, {one.region: Border(*own, one.total) for one, own in pairs}, duration_s)
             elif fits_grid(sales.flows, self._known.public.interconnection, self._public.interconnection):
                 crossings = at_real_time_prices(sales.flows, self._known.public.interconnection, self._public, outcome)
-                more = for_flows(sales, crossings, duration_s)
+                more = with_refunds(for_flows(sales, crossings, duration_s), sales, self._refunds_micro)
         return tuple(
             Transfer(one.region, one.total + (own.amount if own else 0), own)
             for one in real_time
@@ -390,8 +394,7 @@ def _exports_and_prices(public: PublicNetwork, outcome: PublicOutcome) -> list[t
     return [(sum(w for w, _ in own), divide_half_even(sum(price for _, price in own), len(own) or 1)) for own in ends]
 
 
-def _silent_power(commitments: Sequence[bytes]) -> SilentPower:
-    parsed = [pb.OfferCommitment.FromString(message) for message in commitments]
+def _silent_power(parsed: Sequence[pb.OfferCommitment]) -> SilentPower:
     return SilentPower(sum(item.silent_supply_w for item in parsed), sum(item.silent_demand_w for item in parsed))
 
 

@@ -221,6 +221,7 @@ class RegionDuty:
             here.unoffered(interval),
             silent,
             is_zero_a_price=prices_every_interval(on_hub, here),
+            refunds_micro=here.refunds_micro(interval),
         )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
@@ -329,7 +330,8 @@ class RegionDuty:
         if can_suspend(on_hub, here):
             ties_out = open_ties(on_hub, here, self._number, interval)
             prices = suspension_prices(on_hub, here, self.grid_in(here.context.view, interval).network, self._rules)
-            prices = replace(prices, silent=silent_power(here, interval))
+            has_rule = Rule.OWN_COMPENSATION.applies(here.context.view)
+            prices = replace(prices, silent=silent_power(here, interval), has_own_compensation=has_rule)
         known = self.known.public.interconnection
         ties_out = tuple(name for name in ties_out if name in (*known.tie_names, *known.joining_links))
         key = interval, held, ties_out, prices

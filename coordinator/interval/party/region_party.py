@@ -105,12 +105,14 @@ class RegionParty:
         silent: SilentPower = NOBODY_SILENT,
         *,
         is_zero_a_price: bool = False,
+        refunds_micro: Sequence[int] = (),
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
         `last_prices` are the prices of the previous interval, by resource. In the first round, the region publishes the
         offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
+        The region gives `refunds_micro` for reserve that it cannot deliver.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -127,7 +129,7 @@ class RegionParty:
             return
         # Protobuf merges messages that follow each other, and zeros take no bytes.
         commitment += pb.OfferCommitment(
-            silent_supply_w=silent.supply_w, silent_demand_w=silent.demand_w
+            silent_supply_w=silent.supply_w, silent_demand_w=silent.demand_w, reserve_refunds_micro=refunds_micro
         ).SerializeToString()
         self._messages[topic] = Committed(self._public.topology_id, commitment).encode()
         self._awaits = topic

@@ -132,6 +132,8 @@ def suspended_schedule(
     prices = {row.resource: row.price for row in priced(resources, network, clearing)}
     rows = _compensated([replace(row, price=prices.get(row.resource, row.price)) for row in dispatch.rows], offers)
     losses = scheduled_losses(clearing, duration_s)
+    if not dispatch.is_suspended[grid.boundary[[export.is_tied for export in dispatch.exports]]].all():
+        terms = replace(terms, has_own_compensation=False)  # The imports of a short region have its price of scarcity.
     return Schedule(
         0,
         rows,

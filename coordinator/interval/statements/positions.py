@@ -6,15 +6,19 @@ rule of one stage. So each region keeps the rent of its own lines, and shares th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import ClassVar, NamedTuple
 
 from coordinator.commitment.pricing import result
-from coordinator.commitment.pricing.settlement import amount_micro, worth_of_part, worth_of_reserve
+from coordinator.commitment.pricing.settlement import amount_micro, net_refunds_micro, worth_of_part, worth_of_reserve
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Hash, Int64, Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.fixed_point import PRICE_BITS
+
+REFUND_MAX_MICRO = 2**48
+"""With this limit, the refunds of all regions stay within int64."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +55,24 @@ class Sales(Record):
 
 @dataclass(frozen=True, slots=True)
 class ForPositions(Record):
-    """The part of a region's transfer that is due to the day-ahead result with this digest, in micro-units."""
+    """The part of a region's transfer that is due to the day-ahead result with this digest, in micro-units.
+
+    It includes the `refund` for reserve that other regions cannot deliver, less that which the region gives them.
+    """
 
     MAGIC: ClassVar[bytes] = b"\xffP"
+    ADDED: ClassVar[int] = 1
     digest: Hash
     amount: Int64
+    refund: Int64 = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Refunds(Record):
+    """The sum that each region of a day-ahead result gets back for reserve that this region cannot deliver."""
+
+    interval: Interval
+    amounts_micro: tuple[Int128, ...]
 
 
 class Border(NamedTuple):
@@ -74,6 +91,18 @@ def for_flows(sales: Sales, real_time: Iterable[Crossing], duration_s: int) -> d
     bought_back = worth_of_flows(real_time)
     amounts = {sale.region: amount_micro(sale.worth - bought_back[sale.region], duration_s) for sale in sales.regions}
     return _balanced(sales.digest, amounts)
+
+
+def with_refunds(
+    amounts: Mapping[str, ForPositions], sales: Sales, given_micro: Mapping[str, Sequence[int]]
+) -> dict[str, ForPositions]:
+    """Add the refunds that regions give each other. Each pays what it states, so a lie can only withhold its own."""
+    regions = [sale.region for sale in sales.regions]
+    limited = {name: [min(amount, REFUND_MAX_MICRO) for amount in given] for name, given in given_micro.items()}
+    return {
+        name: replace(amounts[name], amount=amounts[name].amount + refund, refund=refund)
+        for name, refund in net_refunds_micro(regions, limited).items()
+    }
 
 
 def for_positions(sales: Sales, borders: Mapping[str, Border], duration_s: int) -> dict[str, ForPositions]:

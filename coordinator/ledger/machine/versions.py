@@ -91,6 +91,7 @@ class Rule(Enum):
     DELIVERABLE_RESERVE = 5, "An award of reserve is paid only as far as its holder could deliver it."
     RENT_BY_LINE = 5, "With day-ahead prices too, a region keeps the rent of its lines, and shares that of tie-lines."
     DEVIATIONS = 5, "Without tie meters, coupled regions settle their deviations by the sums of their bills."
+    OWN_COMPENSATION = 5, "The consumers of a suspended importer pay exactly the compensation that its resources get."
     LATER_METERS_AND_CLOCK = 5, "New terms can set `tie_meters`, and a quorum can change or remove a `stepper`."
     OPEN_ITEMS = 5, "An invoice deducts its own payments, pending bank orders and free credit, and follows instalments."
     FINAL_INVOICES = 5, "A supplier can invoice some customers before the others, such as those who leave."

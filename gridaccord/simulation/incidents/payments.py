@@ -26,14 +26,10 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
         monitor.log.add(Kind.UPLIFT, cleared.interval, {uplift.region: uplift.amount}, causes)
 
 
-def note_missing_reserve(
-    monitor: Monitor, cleared: ClearedInterval, missing_w: Mapping[str, int], region_count: int
-) -> None:
+def note_missing_reserve(monitor: Monitor, cleared: ClearedInterval, missing_w: Mapping[str, int]) -> None:
     """Note the awards that their holders could not deliver."""
     sizes = {monitor.shown(name): power_w / W_PER_MW for name, power_w in missing_w.items() if power_w}
     cause = "their holders offer too little power in real time, and are not paid for this part"
-    if region_count > 1:
-        cause += "; only their own region gets the refund, and what exceeds its bill counts in its congestion_rent"
     monitor.log.add(Kind.RESERVE, cleared.interval, sizes, {cause: []})
 
 

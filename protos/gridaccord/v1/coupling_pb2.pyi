@@ -77,16 +77,18 @@ class LinkEnd(_message.Message):
     def __init__(self, link: _Optional[int] = ..., bus: _Optional[int] = ..., internal_component: _Optional[int] = ..., delivers: _Optional[bool] = ...) -> None: ...
 
 class OfferCommitment(_message.Message):
-    __slots__ = ("scope", "intervals", "silent_supply_w", "silent_demand_w")
+    __slots__ = ("scope", "intervals", "silent_supply_w", "silent_demand_w", "reserve_refunds_micro")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     INTERVALS_FIELD_NUMBER: _ClassVar[int]
     SILENT_SUPPLY_W_FIELD_NUMBER: _ClassVar[int]
     SILENT_DEMAND_W_FIELD_NUMBER: _ClassVar[int]
+    RESERVE_REFUNDS_MICRO_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     intervals: _containers.RepeatedCompositeFieldContainer[IntervalCommitment]
     silent_supply_w: int
     silent_demand_w: int
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ...) -> None: ...
+    reserve_refunds_micro: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ..., reserve_refunds_micro: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class IntervalCommitment(_message.Message):
     __slots__ = ("interval", "offers_root", "offers_size")

@@ -148,19 +148,21 @@ def test_a_derated_unit_is_paid_for_the_reserve_that_it_still_has(tmp_path):
     assert warning(study, "reserve").endswith(warning(run, "reserve"))
 
 
-def test_the_warning_says_that_a_neighbour_still_pays_for_missing_reserve():
-    """All 60 MW at 12 are held in the north, but the south has three quarters of the demand."""
+def test_each_region_gets_back_its_share_of_missing_reserve(tmp_path):
+    """All 60 MW at 12 are held in the north, and then only 20 MW. The south has three quarters of the demand."""
     units = {"base": unit("s", 10, 110, 20), "turbine": unit("n", 10, 100, 60), "oil": unit("s", 0, 100, 100)}
     market = market_of(TWO_REGIONS, units, {"demand:n": [30] * 2, "demand:s": [90] * 2}, TIE).with_tables(
-        actual=hourly({"unit_in_service:turbine": [1, 0]}),
+        actual=hourly({"available:turbine": [100, 30]}),
         **{
             "commitment/reserves": rows(["required_mw"], spin=(60,)),
             "commitment/reserve_offers": rows(["up_price"], base=(12,), turbine=(12,)),
         },
     )
-    result = simulated(market)
-    assert sums(result.regions["congestion_rent"]) == {"N": 45 * 12, "S": 0}
-    assert "only their own region gets the refund" in warning(result, "60 MW of reserve cannot be delivered")
+    study, run = in_both_ways(market, tmp_path)
+    assert sums(study.reserve_payments) == {"turbine": 960, "load-n": -240, "load-s": -720, "base": 0, "oil": 0}
+    assert sums(study.regions["congestion_rent"]) == {"N": 0, "S": 0}
+    for result in (study, run):
+        assert "(turbine)" in warning(result, "40 MW of reserve cannot be delivered")
 
 
 def test_a_transit_region_keeps_the_rent_of_its_line_at_a_negative_price():

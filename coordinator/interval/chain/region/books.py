@@ -8,6 +8,7 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 for_positions                    ForPositions of the last schedule, if its transfer has such a part
+refunds                          Refunds of the last interval in which a holder could not deliver its reserve
 shed                             the demand that the last schedule sheds, in W (16 bytes); only without a stepper
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 limit_rules                      LimitRules, if schedules give limits to connections
@@ -44,7 +45,7 @@ from coordinator.interval.chain.region_ties import RegionTies
 from coordinator.interval.conduct.scores import RegionScores
 from coordinator.interval.conduct.suspects import RegionSuspects
 from coordinator.interval.statements.connection_limits import LimitOrder, LimitRules
-from coordinator.interval.statements.positions import ForPositions
+from coordinator.interval.statements.positions import ForPositions, Refunds
 from coordinator.interval.statements.schedules import (
     BillTotals,
     Curve,
@@ -74,6 +75,7 @@ DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
 GRID_CHANGE, GRID_EVENT = "grid_change", "grid_changed"
 NEW_ENDS = "ties"
 FOR_POSITIONS_KEY = b"for_positions"
+REFUNDS_KEY = b"refunds"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
@@ -283,6 +285,11 @@ class RegionIntervals:
     def for_positions(self) -> ForPositions | None:
         """The part of the last schedule's transfer that is due to a day-ahead market, or None."""
         return self.records.find(FOR_POSITIONS_KEY, ForPositions)
+
+    def refunds_micro(self, gate: Interval) -> tuple[int, ...]:
+        """Return the refunds for undeliverable reserve that the region gives in the coupling after a gate closure."""
+        refunds = self.records.find(REFUNDS_KEY, Refunds)
+        return refunds.amounts_micro if refunds is not None and refunds.interval == gate else ()
 
     @property
     def shed_w(self) -> int:

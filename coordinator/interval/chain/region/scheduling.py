@@ -75,6 +75,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         if not books.applies(Rule.TAPS_STAY, interval):
             raise DecodeError(f"lasting positions of tap changers need protocol version {Rule.TAPS_STAY.since}")
         keep_scheduled_taps(books, schedule.voltages.taps)
+    if has_additions(schedule.for_positions) and not books.applies(Rule.DELIVERABLE_RESERVE, interval):
+        raise DecodeError(f"refunds for reserve need protocol version {Rule.DELIVERABLE_RESERVE.since}")
     has_reactive = any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
     if has_reactive and not books.applies(Rule.REACTIVE_SETPOINTS, interval):
         raise DecodeError(f"reactive set points need protocol version {Rule.REACTIVE_SETPOINTS.since}")

@@ -5,6 +5,9 @@ ships this sum to the hub (`chain/suspension`). It stays open until the hub has 
 deficit nor a surplus. The rest becomes one when the interval's bills can no longer change. The hub also sends
 adjustments, so that both sides pay and get the same. These go on to the owners.
 
+The prices of a suspended region's loads cover the compensation of its plants only if all follow their schedules. So an
+importer states the worth of its net energy at the suspension prices, and adjusts its own bills by the difference.
+
 A gap in the readings shifts energy between intervals. So a fully coupled interval takes part too, once the validators
 have marked one of its bills as `FILLS_GAP`.
 
@@ -13,7 +16,7 @@ from losses or wrong meters, for which no other region pays. So it never stays o
 
 Key                       entry
 suspension                the Suspension of the last schedule at suspension prices
-suspended/<interval>      present if the interval has suspension prices
+suspended/<interval>      present if the interval has suspension prices; these, with `has_own_compensation`
 unsettled/<interval>      Unsettled; kept like the schedule
 unsettled_sum             the sum of all open amounts
 exchanged/<interval>      the amount for metered exchange, in case a gap is filled later; kept like the schedule
@@ -36,6 +39,7 @@ from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECON
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, SUSPENDED_KEY, Paid, RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges, share
 from coordinator.interval.chain.region.deviation import deviation_of
+from coordinator.interval.chain.region.sites import site_of_resource
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.shipments import Cargo, Shipment, within_int64
@@ -51,6 +55,7 @@ EXCHANGED_KEY = b"exchanged/"
 UNSETTLED_KEY = b"unsettled/"
 _LAST = b"suspension"
 _SUM = b"unsettled_sum"
+_WITHOUT_PRICES = b"\x01"
 _RULE_OF_MARK = {FILLS_GAP: Rule.SUSPENSION, DEVIATES: Rule.DEVIATIONS}
 
 
@@ -61,7 +66,7 @@ class Unsettled(Record):
     With `was_fully_coupled`, the sum leaves out the transfer and the metered exchange.
     """
 
-    ADDED: ClassVar[int] = 1
+    ADDED: ClassVar[int] = 2
     transfer: Int64
     stated: Int128 | None = None
     awarded: Int128 = 0
@@ -70,6 +75,8 @@ class Unsettled(Record):
     was_fully_coupled: bool = False
     has_gap: bool = False
     deviation_wh: Int128 = 0
+    for_compensation: Int128 = 0
+    """The sum that the owners get back, because their bills have paid more for compensation than it has cost."""
 
     @property
     def is_ordinary(self) -> bool:
@@ -80,7 +87,7 @@ class Unsettled(Record):
         """The income that the neutral account has counted on so far."""
         if self.is_ordinary:
             return self.awarded
-        return self.transfer if self.stated is None else self.stated
+        return self.transfer if self.stated is None else self.stated - self.for_compensation
 
     @property
     def open_micro(self) -> int:
@@ -108,9 +115,16 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
         return
     if not Rule.SUSPENSION.applies(books.context.view):
         raise DecodeError(f"a schedule with a suspension needs protocol version {Rule.SUSPENSION.since}")
+    terms = schedule.suspension
+    if terms.has_own_compensation and not Rule.OWN_COMPENSATION.applies(books.context.view):
+        raise DecodeError(f"these terms of a suspension need protocol version {Rule.OWN_COMPENSATION.since}")
     if topic.attempt == ALONE:
-        books.records.put(_LAST, schedule.suspension.encode())
-        books.records.put(SUSPENDED_KEY + topic.interval.encode(), b"\x01")
+        books.records.put(_LAST, terms.encode())
+        # Owners may read this entry, so it has only the prices.
+        prices = Suspension(terms.usual_prices, terms.fixed_price).encode()
+        books.records.put(
+            SUSPENDED_KEY + topic.interval.encode(), prices if terms.has_own_compensation else _WITHOUT_PRICES
+        )
     if books.ties.owners() and (schedule.rows or schedule.unoffered) and not unsettled(books, topic.interval):
         books.records.put(UNSETTLED_KEY + topic.interval.encode(), Unsettled(schedule.transfer).encode())
 
@@ -142,14 +156,31 @@ def ship_bill(books: RegionIntervals, topic: Topic, by_resource: Mapping[str, Po
         if position.version
     )
     worth = divide_half_even(exact, WATT_SECONDS_PER_MWH << PRICE_BITS)
-    stated = before.transfer + worth - money(books.records, EXCHANGED_KEY + interval.encode())
+    imports = _imports_micro(books, interval, by_resource)
+    for_compensation = -imports - worth if imports else 0
+    stated = before.transfer + worth + for_compensation - money(books.records, EXCHANGED_KEY + interval.encode())
     exported_wh = 0 if before.was_fully_coupled else sum(position.metered_wh for position in positions)
     after = replace(before, stated=stated, exported_wh=exported_wh, has_gap=before.has_gap or fills_gap)
+    after = replace(after, for_compensation=for_compensation)
     _state(books, interval, before, after)
-    if after.adjustment:
-        _adjust_bills(books, interval, after, 0)
-    if uncovered := stated - before.counted_micro:
+    if after.adjustment or for_compensation or before.for_compensation:
+        _adjust_bills(books, interval, after, for_compensation - before.for_compensation)
+    if uncovered := stated - for_compensation - before.counted_micro:
         books.context.emit(UNSETTLED_EVENT, Paid(interval, within_int64(uncovered)).encode())
+
+
+def _imports_micro(books: RegionIntervals, interval: Interval, positions: Mapping[str, Position]) -> int:
+    """Return the worth of the net imports at the suspension prices, or 0 if the bills give the region's sum."""
+    stored = books.records.get(SUSPENDED_KEY + interval.encode())
+    if stored is None or stored == _WITHOUT_PRICES:
+        return 0
+    prices = Suspension.decode(stored).prices_micro_per_mwh
+    exact = sum(
+        energy_wh * WATT_SECONDS_PER_WH * prices.get(carrier, 0)
+        for name, position in positions.items()
+        for carrier, energy_wh in site_of_resource(books, name).by_carrier(position.metered_wh).items()
+    )
+    return max(0, -divide_half_even(exact, WATT_SECONDS_PER_MWH))
 
 
 def book_exchange(books: RegionIntervals, interval: Interval, amount: int) -> None:
@@ -205,7 +236,8 @@ def _adjust_bills(books: RegionIntervals, interval: Interval, state: Unsettled, 
     for position in books.positions(interval).values():
         if position.metered_wh * state.exported_wh >= 0:
             energies_wh[position.owner] += abs(position.metered_wh)
-    due = state.adjustment - sum(line.amount for line in charges(books, Reason.ADJUSTMENT, interval).values())
+    paid = sum(line.amount for line in charges(books, Reason.ADJUSTMENT, interval).values())
+    due = state.adjustment + state.for_compensation - paid
     shared = share(books, Reason.ADJUSTMENT, interval, energies_wh, within_int64(due))
     if shared:
         books.context.emit(ADJUSTED_EVENT, Paid(interval, -shared).encode())

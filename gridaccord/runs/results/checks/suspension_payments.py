@@ -84,13 +84,18 @@ class SuspensionPayments:
         """Check that each adjustment has reached the owners, by the energy of the latest bills."""
         books = RegionIntervals.of(region.view)
         delivered = _totals(shipment for shipment in region.delivered if shipment.cargo is Cargo.ADJUSTMENT)
-        adjusted = sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered)})
+        suspended = (interval for interval in region.schedules if books.is_suspended(interval))
+        adjusted = sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered), *suspended})
         if resumed(books).time_ms:  # The dropped blocks had some of the deliveries.
             for interval in adjusted:
                 if entry := unsettled(books, interval):
                     delivered[Cargo.ADJUSTMENT, interval] = entry.adjustment
         for interval in adjusted:
-            positions = books.positions(interval).values()
+            by_resource = books.positions(interval)
+            positions = by_resource.values()
+            if imports := _imports(region, interval, {name: one.metered_wh for name, one in by_resource.items()}):
+                exact = sum(position.metered_wh * position.price for position in positions)
+                delivered[Cargo.ADJUSTMENT, interval] -= imports + round(Fraction(exact, 10**6 * PRICES_PER_MICRO))
             is_gap = region.schedules[interval].schedule.suspension is None
             exported_wh = 0 if is_gap else sum(position.metered_wh for position in positions)
             energies_wh = Counter[str]()
@@ -218,9 +223,24 @@ def _billed(region: RegionHistory, ordinary: Collection[Interval], exchanged_mic
         if signed.schedule.suspension is None:
             totals[Cargo.SHIFTED, interval] = worth - exchanged_micro.get(interval, 0)
         else:
-            totals[Cargo.BILLED, interval] = worth + signed.schedule.transfer
+            totals[Cargo.BILLED, interval] = (
+                -_imports(region, interval, energies_wh) or worth
+            ) + signed.schedule.transfer
             totals[Cargo.EXPORTED, interval] = sum(energies_wh.values())
     return totals
+
+
+def _imports(region: RegionHistory, interval: Interval, energies_wh: Mapping[str, int]) -> int:
+    """Return the worth of a region's net imports at its suspension prices, if it settles its compensation itself."""
+    terms = region.schedules[interval].schedule.suspension
+    if terms is None or not terms.has_own_compensation:
+        return 0
+    certificates = Certificates.of(region.view)
+    net_wh = Counter[str]()
+    for name, energy_wh in energies_wh.items():
+        net_wh.update(certificates.site(region.resources[name].bus).by_carrier(energy_wh))
+    worth = sum(net_wh[carrier] * price for carrier, price in terms.prices_micro_per_mwh.items())
+    return max(0, round(Fraction(-worth, 10**6)))
 
 
 def _deviation(region: RegionHistory, interval: Interval, energies_wh: Mapping[str, int]) -> _Totals:

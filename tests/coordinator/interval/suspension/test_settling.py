@@ -113,6 +113,23 @@ def test_silence_saves_nothing_until_the_price_has_doubled(tmp_path: Path, price
 
 
 @pytest.mark.slow
+def test_an_importer_pays_exactly_for_its_dear_plant_and_its_imports(tmp_path: Path) -> None:
+    """The price is 50. The engine is to give 300 kWh at 290, so the load of 400 kWh has a price of 230."""
+    valley = Valley(tmp_path, has_village=True)
+    valley.trade(0)
+    valley.trade(1, cut_off=valley.names, engine=sells(300, 290))
+    assert (valley.schedule(1, "engine"), valley.schedule(1, "square")) == ((300, 290), (-400, 230))
+    valley.bill(1, engine=300, square=-320, green=-100, hydro=120)
+    assert valley.settle(2) == {"upland": 25 + 6, "town": -20 - 1, "village": -5 - 5}
+    assert [valley.adjustment_eur(name) for name in ("town", "village", "upland")] == [-14.4, 0, 0], "73.6 of 87 + 1"
+    valley.bill(1, engine=0, square=-400, hydro=500)
+    assert valley.settle(3) == {"upland": 25 + 25, "town": -20 - 20, "village": -5 - 5}
+    assert [valley.adjustment_eur(name) for name in ("town", "village", "upland")] == [72, 0, 0], "92 for 20"
+    assert (valley.open_eur, valley.deficit_eur("town")) == ({}, 0)
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
 def test_a_claim_that_nobody_admits_lapses_with_its_records(tmp_path: Path) -> None:
     valley = Valley(tmp_path, parameters={"late_limit_s": "7200"})
     valley.trade(0)

@@ -13,7 +13,7 @@ from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
-from gridaccord.runs.results.checks.day_ahead.market_rules import lines_micro, undeliverable_w
+from gridaccord.runs.results.checks.day_ahead.market_rules import given_refunds_micro, lines_micro, undeliverable_w
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.interval_outcome import RULES
@@ -33,6 +33,8 @@ class PositionChecks:
         self._days = [(region, day, day.planned.priced) for region, day in days if day.planned.priced]
         self.positions = Check("positions", 0.0, "")
         self.payments = Check("position_payments", 0.0, "micro-units")
+        self._refunds: dict[tuple[Interval, bytes], dict[str, tuple[int, dict[str, int]]]] = {}
+        """Each region's net refund for reserve and the sums that it must give, by interval and result."""
 
     @property
     def checks(self) -> tuple[Check, ...]:
@@ -59,12 +61,22 @@ class PositionChecks:
             for interval in day.planned.intervals_of(region.parameters.duration_s):
                 if region.bills_of(interval):
                     self._payments(region, interval, day, priced)
+        self._check_refunds()
         if self._record.folder.is_apart:
             self._gaps["day-ahead prices against the grid, which needs all regions"] += len(together)
             return
         grid = GridChecks(self._record, case, self.positions, self._gaps)
         for (start_s, _), results in together.items():
             grid.run(start_s, results)
+
+    def _check_refunds(self) -> None:
+        """Check each region's net refund for reserve. Without the bills of all regions, only its least is known."""
+        for (interval, _), refunds in self._refunds.items():
+            for name, (net_micro, given_micro) in refunds.items():
+                received_micro = sum(given.get(name, 0) for _, given in refunds.values())
+                excess = net_micro - received_micro + sum(given_micro.values())
+                miss = abs(excess) if given_micro.keys() <= refunds.keys() else max(0, -excess)
+                self.payments.add_deviation(miss, interval, name, "refund for reserve")
 
     def _optimum(self, region: RegionHistory, day: PlannedDay, priced: Priced) -> bool:
         """Check a region's result, and return whether its certificate holds."""
@@ -103,7 +115,11 @@ class PositionChecks:
             )
             is_asked = day.rules.has(Rule.DELIVERABLE_RESERVE)
             missing_w = undeliverable_w(region, planned, priced, interval) if is_asked else {}
-            due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w)
+            refund_micro = schedule.for_positions.refund if schedule.for_positions else 0
+            due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w, refund_micro)
+            if priced.terms.borders:
+                given_micro = given_refunds_micro(priced, number, interval.duration_s, missing_w)
+                self._refunds.setdefault((interval, priced.terms.digest), {})[region.name] = refund_micro, given_micro
         else:
             self._lapsed.add(interval)
         made = {line.resource: astuple(line)[1:] for line in region.day_ahead.settled.get(interval, ())}

@@ -63,6 +63,21 @@ def undeliverable_w(
     return missing_w
 
 
+def given_refunds_micro(
+    priced: Priced, number: int, duration_s: int, missing_w: Mapping[str, tuple[int, int]]
+) -> dict[str, int]:
+    """Return the sum that each other region gets back for the reserve that this region's holders lack."""
+    terms = priced.terms
+    holders = [one for one in priced.book.reserves.holders if one.name in missing_w]
+    worths = dict.fromkeys(terms.regions, 0)
+    for place, (product, price) in enumerate(zip(terms.products, terms.intervals[number].reserve_prices, strict=True)):
+        lacking_w = sum(missing_w[one.name][product.is_down] for one in holders if product.name in one.counts_for)
+        if required_w := sum(part[number].required_w[place] for part in terms.parts):
+            for region, part in zip(terms.regions, terms.parts, strict=True):
+                worths[region] += price * lacking_w * part[number].required_w[place] // required_w
+    return {region: _micro(worth, duration_s) for region, worth in worths.items() if region != priced.book.region}
+
+
 def lines_micro(
     priced: Priced,
     number: int,
@@ -70,6 +85,7 @@ def lines_micro(
     scheduled: Mapping[str, Scheduled],
     electric_w: Mapping[str, int],
     missing_w: Mapping[str, tuple[int, int]],
+    refund_micro: int,
 ) -> Mapping[str, tuple[int, ...]]:
     """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`.
 
@@ -86,7 +102,7 @@ def lines_micro(
         return earned, awards_w[0] * holder.up_price + awards_w[1] * holder.down_price
 
     unpaid = sum(worth(name, awards_w)[0] for name, awards_w in missing_w.items())
-    bill = _micro(max(0, _owed_for_reserve(terms, priced.book.region, number) - unpaid), duration_s)
+    bill = max(0, _micro(_owed_for_reserve(terms, priced.book.region, number) - unpaid, duration_s) - refund_micro)
     bought_w = [
         electric_w[one.name] if one.name and electric_w else max(0, -one.power_w[number]) for one in priced.positions
     ]
