@@ -18,6 +18,7 @@ from topology.screening.wanted import ALLOWANCE_W, Wanted
 KEPT_OUTAGES = 128
 NO_EFFECT = 2.0**-30
 _BLOCK_LINES = 48
+_COLUMN_MASK = (1 << 24) - 1
 
 
 class Lines(NamedTuple):
@@ -53,8 +54,11 @@ class OutageSieve:
         for block in blocks(np.arange(known, count) if known else largest_first[lines.can_fail[largest_first]]):
             response = lines.response(block)
             if known:
-                factors = self._limiting(block, response[:known].T / self._divisor[:known])
-                self._keep_strongest(block, np.tile(np.arange(known), (len(block), 1)), factors)
+                # A region knows no factor between two lines of others, so most earlier outages need no place.
+                earlier_factors = response[:known] / self._divisor[:known, None]
+                outages = np.flatnonzero(~np.isnan(earlier_factors).all(axis=1))
+                factors = self._limiting(block, np.ascontiguousarray(earlier_factors[outages].T))
+                self._keep_strongest(block, np.tile(outages, (len(block), 1)), factors)
             diagonal = block, np.arange(len(block))
             divisor = np.where(lines.can_fail[block], lines.susceptance[block] - response[diagonal], np.nan)
             self._divisor[block] = divisor
@@ -105,10 +109,11 @@ class OutageSieve:
         width = factors.shape[1]
         if (dropped := width - KEPT_OUTAGES) > 0:
             strength_w = np.fmax(np.abs(factors) * self._usual_w[outages], -1.0)
-            order = np.argpartition(strength_w, dropped - 1, axis=1) + width * np.arange(len(lines))[:, None]
-            self._rest_w[lines] = np.maximum(self._rest_w[lines], strength_w.take(order[:, dropped - 1]))
-            factors = factors.take(order[:, dropped:])
-            outages = outages.take(order[:, dropped:])
+            strongest, rest_w = _without_weakest(strength_w, dropped)
+            self._rest_w[lines] = np.maximum(self._rest_w[lines], rest_w)
+            places = strongest + width * np.arange(len(lines))[:, None]
+            factors = factors.take(places)
+            outages = outages.take(places)
         kept = factors.shape[1]
         self._filled[lines] = kept
         self._outage[lines, :kept] = outages
@@ -137,6 +142,17 @@ class OutageSieve:
             excess_w = wanted.excess_w(block, moved_w)
             rows, columns = np.divmod(np.flatnonzero(excess_w > wanted.needed_above_w(block, excess_w)), len(flow_w))
             yield block[rows], columns, moved_w[rows, columns]
+
+
+def _without_weakest(strength_w: FloatArray, dropped: int) -> tuple[IntArray, FloatArray]:
+    """Return the columns that stay in each row, and a bound on the dropped strengths. It is negative if all are.
+
+    Positive floats sort like their bits. With the column in the last of these, a plain `partition` replaces
+    `argpartition`, which takes several times as long.
+    """
+    keys = (strength_w.view(np.int64) & ~_COLUMN_MASK) | np.arange(strength_w.shape[1])
+    keys.partition(dropped - 1, axis=1)
+    return keys[:, dropped:] & _COLUMN_MASK, (keys[:, dropped - 1] | _COLUMN_MASK).view(np.float64)
 
 
 def blocks(lines: IntArray) -> Iterator[IntArray]:
