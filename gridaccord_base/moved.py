@@ -482,7 +482,9 @@ NAMES = {
     "coordinator.node.setup.interval_genesis": {
         "ConnectionLimits": "coordinator.settings.chains",
         "Founding": "coordinator.node.setup.interval_genesis:CutGrid",
+        "OutageList": "coordinator.settings.chains",
         "RENEWABLE_KINDS": "coordinator.node.setup.interval_settings",
+        "Seconds": "coordinator.settings.chains",
         "SuspectSettings": "coordinator.settings.chains",
         "TieMeters": "coordinator.node.setup.interval_settings",
     },
