@@ -54,7 +54,7 @@ class Headroom:
         highest_w = np.maximum(book.fixed_w + book.offered_w, self._planned_max_w * (cleared.power_w > 0))
         own_w = (highest_w - cleared.power_w).clip(min=0) * self._setting.is_unit
         room_w = np.bincount(self._setting.site, own_w, self._network.bus_count)
-        needed_w = (self._picked_up @ cleared.flow_w).reshape(self._outages, -1).max(axis=0)
+        needed_w = np.asarray(self._picked_up @ cleared.flow_w).reshape(self._outages, -1).max(axis=0)
         pairs = zip(self._holders, needed_w.tolist(), strict=True)
         return [unit for (bus, unit), power_w in pairs if power_w > room_w[bus] + _TOLERANCE_W]
 
