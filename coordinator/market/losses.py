@@ -8,9 +8,11 @@ A slope is a marginal loss. The row is an equation, so no price can make it pay 
 a slope acts like a shadow price on that line. This gives each LMP its loss component.
 
 A market first clears without losses. It then refines the rows and clears again, until every zone produces its true
-losses within `TOLERANCE_PER_MILLE`. The limit makes a row exact at the last flows. A linear market jumps between
-extremes, so the slopes belong to the average of the flows so far. After a few passes only the limit changes, and the
-passes converge. Equally good dispatches could still alternate forever, so the tolerance finally grows with each pass.
+losses within `TOLERANCE_PER_MILLE`, with slopes that fit its flows. The limit makes a row exact at the last flows. The
+slopes move to those flows too, because earlier ones may predate a line's limit. But a linear market can jump between
+extremes. If the flows swing back, the slopes therefore belong to their average. After a few passes only the limit
+changes, and the passes converge. Equally good dispatches could still alternate forever, so the tolerance finally grows
+with each pass.
 """
 
 from __future__ import annotations
@@ -37,7 +39,11 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 
 TOLERANCE_PER_MILLE = 15
-_SLOPE_PASSES, _STRICT_PASSES = 4, 8
+_AVERAGED_PASSES = 4
+_SLOPE_PASSES = 6
+_STRICT_PASSES = 8
+_STALE_RATIO = 20
+"""Slopes are stale if their flows are off by more than one part in so many, on the average that losses weight."""
 _FLOW_BITS = 13
 """Flows enter the rows with this many binary digits. Machines that round differently then still get the same rows."""
 _RANGE, _LEAST_RANGE_W = 64, 1 << 24
@@ -59,6 +65,18 @@ class LineEnds(NamedTuple):
         return LineEnds(lines, np.append(network.from_bus, network.to_bus), network.resistance[lines])
 
 
+class Swing(NamedTuple):
+    """How the flows have alternated so far.
+
+    `before_w` has the flow at each line end before `near_w`. The slopes of each zone average `count` passes, whose
+    flows lie up to `width_w` apart (see `Losses._distance_w`).
+    """
+
+    before_w: IntArray
+    count: IntArray
+    width_w: IntArray
+
+
 @dataclass(frozen=True)
 class Losses(Limits):
     """The rows for losses, and their outcome.
@@ -66,7 +84,7 @@ class Losses(Limits):
     `zone` has an entry for each bus. Two arrays have one for each line end: the slopes belong to the flows `around_w`,
     and a zone withdraws its losses where they arise at the flows `near_w`. The other arrays have one for each zone.
     The shadow price is minus the price of the zone's losses. Like any limit, a row may be broken at the line violation
-    price, by `violation_w`. This happens if nothing can produce the losses.
+    price, by `violation_w`. This happens if nothing can produce the losses. Only a search has a `swing`.
     """
 
     ends: LineEnds
@@ -78,6 +96,7 @@ class Losses(Limits):
     loss_w: IntArray
     shadow_price: IntArray
     violation_w: IntArray
+    swing: Swing | None = None
 
     @staticmethod
     def none_yet(ends: LineEnds, zone: IntArray) -> Losses:
@@ -94,10 +113,12 @@ class Losses(Limits):
         return lambda known, flow_w: known.following(np.rint(flow_w).astype(np.int64), rules)
 
     def following(self, flow_w: IntArray, rules: MarketRules, *, moves_slopes: bool = True) -> Losses | None:
-        """Return the rows of the next pass, or None if every zone produces its losses at these flows."""
+        """Return the rows of the next pass, or None if the losses and slopes of every zone fit these flows."""
         # The certificate has slightly different flows, which must not push the losses out of their tolerance.
-        missed = self.missed(flow_w, replace(rules, tolerance_w=rules.tolerance_w // 2))
-        return self.refined(flow_w, missed, moves_slopes=moves_slopes) if missed.any() else None
+        rules = replace(rules, tolerance_w=rules.tolerance_w // 2)
+        is_stale = self._is_stale(flow_w, rules) & (moves_slopes and rules.renews_slopes)
+        zones = self.missed(flow_w, rules) | is_stale
+        return self._refined(flow_w, zones, is_stale, rules, moves_slopes) if zones.any() else None
 
     @property
     def terms(self) -> Terms:
@@ -189,25 +210,60 @@ class Losses(Limits):
         per_mille = TOLERANCE_PER_MILLE << np.clip(self.passes - _STRICT_PASSES, 0, 12)
         return np.asarray(np.abs(self._asked_w(flow_w) - true_w) > true_w * per_mille // 1000 + rules.tolerance_w)
 
-    def refined(self, flow_w: IntArray, zones: BoolArray, *, moves_slopes: bool = True) -> Losses:
+    @property
+    def _swing(self) -> Swing:
+        return self.swing or Swing(self.near_w, self.passes, np.zeros_like(self.passes))
+
+    def _distance_w(self, end_w: IntArray, other_w: IntArray) -> IntArray:
+        """Return what each zone would lose at the difference of two sets of flows at the line ends."""
+        return _sums(self.zone_of_end, self._line_loss_w(end_w - other_w), len(self.loss_w)) // 2
+
+    def _is_stale(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
+        """Return True for each zone whose flows have left those of its slopes, by more than they alternate."""
+        allowed_w = self.true_w(flow_w) // _STALE_RATIO**2 + self._swing.width_w + rules.tolerance_w
+        is_far = self._distance_w(flow_w[self.ends.line], self.around_w) > allowed_w
+        return np.asarray(is_far & (self.passes < _SLOPE_PASSES))
+
+    def _next_swing(self, end_w: IntArray, zones: BoolArray, is_stale: BoolArray) -> Swing:
+        """Add a pass of these zones. A stale zone begins a new average, unless its flows have only swung back."""
+        swing = self._swing
+        moved_w = self._distance_w(end_w, self.near_w)
+        # Losses are quadratic, so such flows have come back more than half of the way.
+        swings_back = zones & (4 * self._distance_w(end_w, swing.before_w) < moved_w)
+        restarts = is_stale & ~swings_back
+        last_w = np.where((self.passes > 0)[self.zone_of_end], self.near_w, end_w)
+        return Swing(
+            before_w=np.where(zones[self.zone_of_end], last_w, swing.before_w),
+            count=np.where(restarts, 1, swing.count + zones),
+            width_w=np.where(restarts, 0, np.maximum(swing.width_w, moved_w * swings_back)),
+        )
+
+    def _refined(
+        self, flow_w: IntArray, zones: BoolArray, is_stale: BoolArray, rules: MarketRules, moves_slopes: bool
+    ) -> Losses:
         """Return the rows of the next pass, in which these zones follow the flows."""
-        end_w, passes = flow_w[self.ends.line], self.passes + zones
+        end_w = flow_w[self.ends.line]
+        passes = self.passes + zones
         lossy_w = np.abs(end_w[zones[self.zone_of_end] & (self.ends.resistance > 0)]).max(initial=0)
         step_w = (1 << max(0, int(lossy_w).bit_length() - _FLOW_BITS)) | 1
         end_w = (end_w + step_w // 2) // step_w * step_w
-        moves = (zones & (passes <= (_SLOPE_PASSES if moves_slopes else 1)))[self.zone_of_end]
-        average_w = self.around_w + (end_w - self.around_w) // np.maximum(passes[self.zone_of_end], 1)
-        around_w, near_w = np.where(moves, average_w, self.around_w), np.where(moves, end_w, self.near_w)
+        is_counted = zones & ((passes == 1) | moves_slopes)
+        swing = self._next_swing(end_w, is_counted, is_stale)
+        count = swing.count if rules.renews_slopes else passes
+        moves = (is_counted & (count <= _AVERAGED_PASSES) & (passes <= _SLOPE_PASSES))[self.zone_of_end]
+        average_w = self.around_w + (end_w - self.around_w) // np.maximum(count[self.zone_of_end], 1)
+        around_w = np.where(moves, average_w, self.around_w)
+        near_w = np.where(moves, end_w, self.near_w)
         marginal_w = self._marginal_w(scaled(self.ends.resistance, around_w), end_w)
         exact_w = marginal_w - _sums(self.zone_of_end, self._line_loss_w(end_w), len(passes)) // 2
         limit_w = np.where(zones, exact_w, self.limit_w)
-        return replace(self, around_w=around_w, near_w=near_w, limit_w=limit_w, passes=passes)
+        return replace(self, around_w=around_w, near_w=near_w, limit_w=limit_w, passes=passes, swing=swing)
 
     def on_lines(self, lines: IntArray) -> Losses:
         """Return the losses of a network that has only these lines, in ascending order."""
         kept, (line, bus, resistance) = np.isin(self.ends.line, lines), self.ends
         ends = LineEnds(np.searchsorted(lines, line[kept]), bus[kept], resistance[kept])
-        return replace(self, ends=ends, around_w=self.around_w[kept], near_w=self.near_w[kept])
+        return replace(self, ends=ends, around_w=self.around_w[kept], near_w=self.near_w[kept], swing=None)
 
     def surplus_exact(self) -> int:
         """Return what prices collect for marginal losses beyond the cost of the losses, in W * fixed-point price."""

@@ -53,6 +53,7 @@ class MarketRules:
     `is_exact` is False on chains without `Rule.EXACT_CLEARING`. Their prices belong to limits that are up to 111 W
     wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
     `keeps_apart` is False without `Rule.FEEDER_CONTROLS`. A roof may then get the slope of the load at its bus.
+    `renews_slopes` is False without `Rule.RENEWED_LOSS_SLOPES`. Marginal losses may then belong to outdated flows.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -64,6 +65,7 @@ class MarketRules:
     gap_floor_micro_per_h: int = 10_000
     is_exact: bool = True
     keeps_apart: bool = True
+    renews_slopes: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh

@@ -30,6 +30,7 @@ from coordinator.settings.amounts import micro_units
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
+from topology.grid import ELECTRICITY
 
 _COLLATERALS = ("payer_collateral", "payee_collateral")
 
@@ -105,6 +106,13 @@ class ContractTerms(Strict):
             if name and name not in known:
                 problem = "the meter's region has no resource at bus" if known is buses else "there is no region"
                 raise ConfigurationError(f"contract {self.name}: {key}: {problem} {name}{suggestion(name, known)}")
+
+    def price_warnings(self, carrier: str) -> list[str]:
+        """Return a warning if the meter has this carrier, but the formula uses the prices of electricity."""
+        if carrier == ELECTRICITY or not self.terms().uses("mean_price", "mark_price", "earlier_mark_price"):
+            return []
+        problem = f"{self.resources[0]} trades {carrier}, but `mean_price` and `mark_price` are those of electricity"
+        return [f"contract {self.name}: {problem}; use `price` for that of {carrier}"]
 
     def terms(self) -> Terms:
         """Return the terms as the chain stores them. Raises ConfigurationError."""

@@ -70,6 +70,7 @@ BEFORE = {
     Rule.READINGS_AT_ANY_TIME: "It begins at a multiple of its length in UTC. A market with other intervals gets no "
     "readings, and its bills are estimated.",
     Rule.CHARGES_BY_CARRIER: "The withdrawals of all carriers count alike, and those of converters do not count.",
+    Rule.RENEWED_LOSS_SLOPES: "They belong to the average flows of the first four passes.",
     Rule.DELIVERABLE_RESERVE: "Each award is paid in full.",
     Rule.OWN_COMPENSATION: "They pay it by their schedules. The difference changes what the exporters are paid.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "

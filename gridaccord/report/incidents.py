@@ -108,8 +108,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
         if sold_at := _day_ahead_prices(plans, interval):
             prices = np.array([sold_at.get(bus, np.nan) for bus in cleared.network.bus_ids])
             monitor.check_day_ahead_prices(cleared, prices, market)
-        if plans:
-            payments.note(monitor, cleared, interval)
+        payments.note(monitor, cleared, interval)
     return list(monitor.log.notices())
 
 

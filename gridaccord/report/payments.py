@@ -1,4 +1,4 @@
-"""Finds the payments of a run that deserve a warning: high uplift, missing reserve, and deficits."""
+"""Finds the payments of a run that deserve a warning: high uplift, missing reserve, odd refunds, and deficits."""
 
 from __future__ import annotations
 
@@ -17,7 +17,13 @@ from gridaccord.runs.results.tables import FIGURE_VALUES, FOLDER
 from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.facts import ClearedInterval
 from gridaccord.simulation.incidents.monitor import Monitor
-from gridaccord.simulation.incidents.payments import deficits, note_deficits, note_missing_reserve, note_uplift
+from gridaccord.simulation.incidents.payments import (
+    deficits,
+    note_deficits,
+    note_losses,
+    note_missing_reserve,
+    note_uplift,
+)
 
 
 class RunPayments:
@@ -27,13 +33,16 @@ class RunPayments:
         self._record = record
 
     def note(self, monitor: Monitor, cleared: ClearedInterval, interval: Interval) -> None:
-        """Give the incidents of a planned interval to the monitor."""
+        """Give the incidents of an interval to the monitor."""
         regions = self._record.regions
+        outcome = self._record.outcomes[interval]
+        refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
+        if outcome.losses is not None:
+            note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund)
         note_uplift(monitor, cleared, [uplift for region in regions for uplift in _uplift(region, interval)])
         if lines := [line for region in regions for line in region.day_ahead.settled.get(interval, ())]:
             missing_w = {line.resource: line.missing_reserve_w for line in lines}
             note_missing_reserve(monitor, cleared, missing_w)
-            refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
             lacking = deficits(cleared, self._rents.get(interval.start_s, {}), refund)
             note_deficits(monitor, cleared, lacking, [text for name, text in self._covered.items() if name in lacking])
 
@@ -65,18 +74,26 @@ def _uplift(region: RegionHistory, last: Interval) -> Iterator[Uplift]:
     for span, day in region.day_ahead.days.items():
         lines = (day.lines or ()) if span.end_s == last.end_s else ()
         for carrier in sorted({line.carrier for line in lines if line.amount and line.withdrawn_wh}):
-            energy_bill = sum(
-                _energy_bill_micro(region, one, carrier) for one in day.planned.intervals_of(last.duration_s)
-            )
-            yield Uplift.of(region.name, carrier, lines, 1 / MICRO, energy_bill / MICRO)
+            energy_bill = 0
+            gain = Counter[str]()
+            withdrawn_wh = Counter[str]()
+            sellers = set[str]()
+            for interval in day.planned.intervals_of(last.duration_s):
+                paid = _paid_micro(region, interval)
+                billed_wh = {row.resource: row.energy_wh for bill in region.bills_of(interval) for row in bill.rows}
+                taken_wh = region.withdrawn_wh(interval, billed_wh, carrier)
+                energy_bill -= sum(paid[name] for name, net_wh in billed_wh.items() if net_wh < 0 and taken_wh[name])
+                gain.update(paid)
+                withdrawn_wh.update(taken_wh)
+                sellers.update(name for name, net_wh in billed_wh.items() if net_wh > 0)
+            trades = {name: (withdrawn_wh[name], gain[name] / MICRO) for name in sorted(sellers) if withdrawn_wh[name]}
+            yield Uplift.of(region.name, carrier, lines, 1 / MICRO, energy_bill / MICRO, trades)
 
 
-def _energy_bill_micro(region: RegionHistory, interval: Interval, carrier: str) -> int:
-    """Return what the resources that withdraw a carrier have paid for their energy, in both stages."""
+def _paid_micro(region: RegionHistory, interval: Interval) -> Counter[str]:
+    """Return what each resource has received for its energy, in both stages."""
     paid = Counter(credits(region, interval))
     paid.update(
         {line.resource: line.day_ahead + line.bought_back for line in region.day_ahead.settled.get(interval, ())}
     )
-    billed_wh = {row.resource: row.energy_wh for bill in region.bills_of(interval) for row in bill.rows}
-    withdrawn_wh = region.withdrawn_wh(interval, billed_wh, carrier)
-    return -sum(paid[name] for name, energy_wh in billed_wh.items() if energy_wh < 0 and withdrawn_wh[name])
+    return paid

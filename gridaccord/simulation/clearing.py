@@ -18,6 +18,7 @@ from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.direct import clearing as direct
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult, Limits
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepOwners, tabulate
 from coordinator.market.voltages import Voltages
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
@@ -50,6 +51,10 @@ class Dispatch:
     def voltages(self) -> Voltages | None:
         """The voltages, taps and reactive power in feeders, if the market keeps their limits."""
         return next((limits for limits in self.rows if isinstance(limits, Voltages)), None)
+
+    @property
+    def losses(self) -> Losses | None:
+        return next((limits for limits in self.rows if isinstance(limits, Losses)), None)
 
     def objective_per_h(self, book: Book, rules: MarketRules) -> float:
         """Return the cost of the accepted offers, with the penalties for shed and curtailed power and for overloads."""

@@ -72,6 +72,13 @@ class RealDay(NamedTuple):
     instructions: Sequence[Instruction] = ()
 
 
+class Trader(NamedTuple):
+    """A resource that has both bought and sold in a day: its share of the uplift, and its sales less its purchases."""
+
+    share: float
+    gain: float
+
+
 class Uplift(NamedTuple):
     """What the consumers of a carrier in a region have paid in a day: for the uplift of `units`, and for energy."""
 
@@ -79,13 +86,27 @@ class Uplift(NamedTuple):
     amount: float
     energy_bill: float
     units: Sequence[str]
+    traders: Mapping[str, Trader]
 
     @staticmethod
-    def of(region: str, carrier: str, lines: Sequence[SidePayment], scale: float, energy_bill: float) -> Uplift:
-        """Return the sum of a day's side payments for one carrier. `scale` is the money in a micro-unit."""
+    def of(
+        region: str,
+        carrier: str,
+        lines: Sequence[SidePayment],
+        scale: float,
+        energy_bill: float,
+        trades: Mapping[str, tuple[int, float]],
+    ) -> Uplift:
+        """Return the sum of a day's side payments for one carrier. `scale` is the money in a micro-unit.
+
+        `trades` has the withdrawn Wh and the gain of each payer that has also sold energy.
+        """
         credits = [line for line in lines if line.resource and line.amount and line.carrier == carrier]
         units = [line.resource for line in sorted(credits, key=lambda line: -line.amount)]
-        return Uplift(region, sum(line.amount for line in credits) * scale, energy_bill, units)
+        amount = sum(line.amount for line in credits) * scale
+        per_wh = amount / max(1, sum(line.withdrawn_wh for line in lines if line.carrier == carrier))
+        traders = {name: Trader(per_wh * withdrawn_wh, gain) for name, (withdrawn_wh, gain) in trades.items()}
+        return Uplift(region, amount, energy_bill, units, traders)
 
 
 class Due(NamedTuple):
@@ -331,6 +352,8 @@ class DayAccounts:
             for carrier in {ELECTRICITY, *products.values()}
         }
         energy_bill = -np.sum([interval.for_energy * (interval.power_w < 0) for interval in billed], axis=0)
+        gain = np.sum([interval.for_energy for interval in billed], axis=0)
+        has_sold = (power_w > 0).any(axis=1)
         uplift = []
         credit_of: dict[str, SidePayment] = {}
         for region, planned in plans_for_chains(day).items():
@@ -346,8 +369,10 @@ class DayAccounts:
                 planned, deliveries, own_wh[ELECTRICITY], instructions, carrier_of=carrier_of, other_withdrawn_wh=own_wh
             )
             for carrier in sorted(own_wh):
-                if payers := [self._place[name] for name, energy_wh in own_wh[carrier].items() if energy_wh]:
-                    uplift.append(Uplift.of(region, carrier, lines, day.scale, energy_bill[payers].sum()))
+                if payers := {name: self._place[name] for name, energy_wh in own_wh[carrier].items() if energy_wh}:
+                    trades = {name: (own_wh[carrier][name], gain[at]) for name, at in payers.items() if has_sold[at]}
+                    paid = energy_bill[[*payers.values()]].sum()
+                    uplift.append(Uplift.of(region, carrier, lines, day.scale, paid, trades))
             for line in lines:
                 if line.resource:
                     credit_of[line.resource] = line

@@ -338,7 +338,7 @@ class Setting:
     @property
     def warnings(self) -> tuple[str, ...]:
         """What the simulation leaves out or approximates."""
-        stepped = self.units if self.scenario.segments else self._strategic
+        stepped = self.units if self.scenario.segments else (*self._strategic, *self.steered)
         keys = [key for key in SETTLEMENT_KEYS if getattr(self.scenario, key)]
         return (
             *self.market.notes,

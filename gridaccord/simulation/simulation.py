@@ -44,7 +44,13 @@ from gridaccord.simulation.headroom import Headroom, headroom_warnings
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
-from gridaccord.simulation.incidents.payments import deficits, note_deficits, note_missing_reserve, note_uplift
+from gridaccord.simulation.incidents.payments import (
+    deficits,
+    note_deficits,
+    note_losses,
+    note_missing_reserve,
+    note_uplift,
+)
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders, Strategies
 from gridaccord.simulation.outcome import ClearedOutcome
@@ -432,6 +438,8 @@ class Simulation:
         cleared = ClearedInterval(number, timed, network, self.setting.site, outcome.book, outcome.honest, *results)
         self.monitor.check(cleared, has_shed=outcome.shed_mwh > 0)
         note_uplift(self.monitor, cleared, due.uplift)
+        if (losses := outcome.cleared.losses) is not None and self._rule is nodal:
+            note_losses(self.monitor, cleared, losses, outcome.cleared.flow_w, outcome.loss_refund.sum())
         if outcome.sold:
             note_missing_reserve(self.monitor, cleared, due.missing_reserve_w)
             lacking = deficits(cleared, self.tally.rents(outcome, timed), outcome.loss_refund.sum())

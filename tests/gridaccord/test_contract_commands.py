@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 from coordinator.economy.contracts import id_of
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Contracts, Terms
+from coordinator.interval.chain.region.sites import sites_section
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
 from coordinator.settings.contract_file import ContractFile
@@ -23,10 +24,14 @@ from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
 from tests.coordinator.economy.test_contracts import TARIFF
 from tests.coordinator.ledger.support import MILLION, TIME_MS
 from tests.gridaccord.support import gridaccord
+from topology.dc import build_dc_network
+from topology.grid import Bus, Grid
 
 
 def output_of(region: Region, monkeypatch: pytest.MonkeyPatch, *arguments: str) -> str:
-    monkeypatch.setattr(contract, "Home", lambda path: SimpleNamespace(path=path))
+    monkeypatch.setattr(
+        contract, "Home", lambda path: SimpleNamespace(path=path, settings=SimpleNamespace(organization="bob"))
+    )
     monkeypatch.setattr(contract, "own_region", lambda home, chain: "A")
     monkeypatch.setattr(contract, "view_of", lambda home, chain: region.chain.state.view)
     result = CliRunner().invoke(contract.commands, arguments)
@@ -81,6 +86,36 @@ def test_a_contract_keeps_the_id_of_its_proposal(monkeypatch: pytest.MonkeyPatch
     assert "different proposals" in gridaccord("contract", "accept", "home", number).err
     output_of(region, monkeypatch, "accept", "home", own)
     assert json.loads(output_of(region, monkeypatch, "show", "home", number, "--json"))["state"] == "in force"
+
+
+def proposed(region: Region, monkeypatch: pytest.MonkeyPatch, *arguments: str) -> str:
+    monkeypatch.setattr(contract, "_propose", lambda *given: None)
+    monkeypatch.setattr(contract, "check_bus", lambda *given: None)
+    monkeypatch.setattr(contract, "_all_regions", lambda home: ["A"])
+    return output_of(region, monkeypatch, *arguments)
+
+
+@pytest.mark.parametrize(("resource", "owner", "count"), [("unit", "bob", 1), ("unit", "", 0), ("load", "alice", 0)])
+def test_a_sale_names_the_contracts_that_keep_the_meter(
+    monkeypatch: pytest.MonkeyPatch, resource: str, owner: str, count: int
+) -> None:
+    region = Region()
+    assert not any(region.agree(replace(TARIFF, resources=("load", "unit"))))
+    shown = proposed(region, monkeypatch, "connect", "home", resource, "--bus", "1", "--owner", owner)
+    assert shown.count("warning") == shown.count("tariff of bob will still count the energy of unit") == count
+
+
+@pytest.mark.parametrize(
+    ("carrier", "template", "count"), [("gas", "forward", 1), ("gas", "tariff", 0), ("electricity", "forward", 0)]
+)
+def test_a_gas_meter_at_the_mean_price_of_electricity_gets_a_warning(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, carrier: str, template: str, count: int
+) -> None:
+    grid = Grid("A", 100.0, (Bus("1", carrier=carrier), Bus("2", carrier=carrier)), ())
+    terms = tmp_path / "terms.yaml"
+    terms.write_text(CliRunner().invoke(contract.commands, ["new", template]).output.replace("load-101", "load"))
+    shown = proposed(Region(sites=sites_section(build_dc_network(grid))), monkeypatch, "propose", "home", str(terms))
+    assert shown.count("warning") == shown.count("load trades gas, but `mean_price`") == count
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ ready/<region>       Ready: the region's COMMIT statement for an interval that h
 transfers            Agreed: the final result of the coupling; kept only while the regions set their schedules
 ended                Ended: how the last interval ended
 exact                present since the first interval that began under protocol version 3
+apart, renewed       the same for versions 4 and 5
 session              Session: a series of intervals that share their flowgates; absent after a failed coupling
 sales/<interval>     Sales: what regions have sold each other a day ahead; kept until the interval has ended
 opening/<topic>      an announcement that activated flowgates in the current session
@@ -54,7 +55,7 @@ _RESTARTS_MAX = 2
 _INJECTED, _HELD, _TREE, _SALES = b"injected/", b"held/", b"tree", b"sales/"
 _TERMS = b"terms/"
 _PENALTIES = b"penalties"
-_MARKET_RULES = {Rule.EXACT_CLEARING: b"exact", Rule.FEEDER_CONTROLS: b"apart"}
+_MARKET_RULES = {Rule.EXACT_CLEARING: b"exact", Rule.FEEDER_CONTROLS: b"apart", Rule.RENEWED_LOSS_SLOPES: b"renewed"}
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -209,11 +210,12 @@ class HubIntervals:
 
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
-        is_exact, keeps_apart = (
+        is_exact, keeps_apart, renews_slopes = (
             self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
             for rule, key in _MARKET_RULES.items()
         )
-        return replace(self.penalties.applied_to(rules), is_exact=is_exact, keeps_apart=keeps_apart)
+        rules = self.penalties.applied_to(rules)
+        return replace(rules, is_exact=is_exact, keeps_apart=keeps_apart, renews_slopes=renews_slopes)
 
     @property
     def penalties(self) -> Penalties:

@@ -95,6 +95,7 @@ class Rule(Enum):
     LATER_METERS_AND_CLOCK = 5, "New terms can set `tie_meters`, and a quorum can change or remove a `stepper`."
     OPEN_ITEMS = 5, "An invoice deducts its own payments, pending bank orders and free credit, and follows instalments."
     FINAL_INVOICES = 5, "A supplier can invoice some customers before the others, such as those who leave."
+    RENEWED_LOSS_SLOPES = 5, "Marginal losses follow the flows that remain after limits have been found."
     SCALED_PRICES = 5, "A rate can be a multiple of a spot price."
     TAPS_STAY = 5, "Tap changers begin where the last schedule left them, or where the operator reports them."
     REPLAY = 5, "A region that has dropped blocks in a recovery applies again what the hub has settled."

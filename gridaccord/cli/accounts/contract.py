@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -27,6 +27,7 @@ from coordinator.escrow.ledger.registration import is_hub
 from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.chain.region import CONNECTION, RegionIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
+from coordinator.interval.chain.region.sites import site_of_resource
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
@@ -135,6 +136,7 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
     intervals = [] if books is None else [one for one in books.scheduled() if not books.is_settled(one)]
     if books is None or not intervals:
         raise RunError(f"contract {one.name}: no region has a schedule for resource {one.resources[0]}")
+    _warn(one.price_warnings(site_of_resource(books, one.resources[0]).carrier))
     period = {
         "begins": _start(intervals[0]),
         "ends": _start(intervals[-1]) + timedelta(seconds=intervals[-1].duration_s),
@@ -183,9 +185,15 @@ def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Add
     books = RegionIntervals.of(view_of(opened, name))
     for one in given:
         one.check_places({found.bus for found in books.resources().values()}, _all_regions(opened))
+        _warn(one.price_warnings(site_of_resource(books, one.resources[0]).carrier))
     owners = {found.owner for one in contracts for resource in one.resources if (found := books.resource(resource))}
     parties = {party for one in contracts for party in (one.payer, one.payee)} | owners
     _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
+
+
+def _warn(warnings: Iterable[str]) -> None:
+    for warning in warnings:
+        echo(f"warning: {printable(warning)}", err=True)
 
 
 def _propose(path: Path, address: str, chain: str, kind: str, parties: Collection[str], content: Record) -> None:
@@ -247,7 +255,17 @@ def connect(
     parties = {who, books.parameters.operator, before.owner if before else who} - {""}
     agent = old.agent if who == old.owner else ""
     wanted = NamedResource(resource, Resource(bus, who, kind or old.kind, lowest_w, highest_w, agent))
+    if who != old.owner:
+        _warn(_outlasting(books, resource))
     _propose(home, address, name, CONNECTION, parties, wanted)
+
+
+def _outlasting(books: RegionIntervals, resource: str) -> Iterator[str]:
+    """Yield a warning for each contract that would still count the meter of a resource after its sale."""
+    for number, found in RegionContracts.of(books.context.view).all().items():
+        if resource in found.terms.resources[1:] and found.until_s > books.first_open_s:
+            remedy = f"a party can end it with `gridaccord contract end HOME {number.hex()[:12]}`"
+            yield f"contract {found.terms.name} will still count the energy of {resource} after its sale; {remedy}"
 
 
 @commands.command()

@@ -18,6 +18,7 @@ from gridaccord.scenario.parties import MEMBERS_MAX, Community, Event, Household
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
+from topology.grid import ELECTRICITY, Grid, load_name
 
 
 def contracts_of(scenario: Scenario, intervals: Sequence[Interval]) -> tuple[ContractTerms, ...]:
@@ -41,6 +42,14 @@ def contracts_of(scenario: Scenario, intervals: Sequence[Interval]) -> tuple[Con
             raise ConfigurationError(f"events[{number}].interval: {problem}")
         found += _responses(event, group, intervals)
     return tuple(found)
+
+
+def contract_warnings(scenario: Scenario, grid: Grid) -> list[str]:
+    """Return the warnings about contracts for units and loads of other carriers than electricity."""
+    carriers = {load_name(bus): carrier for bus, carrier in grid.carrier_of.items()}
+    carriers |= {grid.resource_names[unit.id]: grid.carrier_of.get(unit.bus, ELECTRICITY) for unit in grid.resources}
+    own = (one for one in scenario.contracts if one.resources[0] in carriers)
+    return [warning for one in own for warning in one.price_warnings(carriers[one.resources[0]])]
 
 
 def _group(key: str, name: str, groups: Mapping[str, HouseholdGroup]) -> HouseholdGroup:

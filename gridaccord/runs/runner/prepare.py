@@ -15,6 +15,7 @@ from actors.regions.part import Part
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
+from gridaccord.runs.runner.agreements import contract_warnings
 from gridaccord.runs.runner.consortium import with_patience, write_consortium
 from gridaccord.runs.runner.daily_plans import DailyPlans
 from gridaccord.runs.runner.day_ahead import (
@@ -73,6 +74,7 @@ def prepare(
         check_strategies(fleet)
     has_plans = scenario.commitment or market.parameters.stores
     about_strategies = preview_warnings(market.plans.values()) if has_plans and case is not None else ()
+    about_contracts = contract_warnings(scenario, market.case.grid)
     _check_faults(scenario, market)
     check_network_faults(scenario)
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
@@ -147,7 +149,14 @@ def prepare(
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
         tuple(parts),
-        (*market.warnings, *about_feeders, *network_warnings(scenario), *about_strategies, *plan_warnings(days)),
+        (
+            *market.warnings,
+            *about_feeders,
+            *network_warnings(scenario),
+            *about_strategies,
+            *about_contracts,
+            *plan_warnings(days),
+        ),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),

@@ -6,5 +6,5 @@ units      finds the minimums, ramps and minimum times that planned units break
 shortfall  counts the energy that the owner of a store lacks
 causes     explains why power was scarce, or could not be used
 monitor    checks one interval after another
-payments   notes high uplift, missing reserve and deficits
+payments   notes high uplift, missing reserve, odd refunds of losses, and deficits
 """

@@ -62,6 +62,9 @@ class Monitor:
         roster = self._roster
         return roster.shown[roster.place[resource]] if resource in roster.place else resource
 
+    def is_store(self, resource: str) -> bool:
+        return self._roster.place.get(resource) in self._roster.stores
+
     def follow_plan(self, day_s: int, regions: Iterable[Assets]) -> None:
         """Watch the units of the plans that begin at `day_s`, until these end. A repeated call does nothing."""
         if day_s in self._days_s:

@@ -7,23 +7,58 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.market.fixed_point import PRICE_BITS, from_fixed
+from coordinator.market.losses import Losses
+from coordinator.market.offers import MICRO
 from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.facts import ClearedInterval
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
+from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
 _CENT = 0.01
+_SURPLUS_TOLERANCE = 0.2
+"""With true marginal losses, prices collect twice the cost of losses. The surplus may miss that cost by this share."""
 
 
 def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplift]) -> None:
-    """Note the uplift that exceeds its payers' energy bill, with the last interval of its day."""
+    """Note the uplift that exceeds its payers' energy bill or a store's gain, with the last interval of its day."""
     for uplift in (uplift for uplift in days if uplift.amount > max(uplift.energy_bill, 0) + _CENT):
         causes = {
             "a region's own consumers cover the losses of {}": [*map(monitor.shown, uplift.units)],
             "their energy costs {}": [f"{uplift.energy_bill:,.2f} in {uplift.region}"],
         }
         monitor.log.add(Kind.UPLIFT, cleared.interval, {uplift.region: uplift.amount}, causes)
+    shares = {
+        monitor.shown(name): share
+        for uplift in days
+        for name, (share, gain) in uplift.traders.items()
+        # A store that has spent much more than it has earned keeps that energy for a later day.
+        if monitor.is_store(name) and share > abs(gain) + _CENT
+    }
+    cause = "a store pays a share for the energy that it charges, and its plan does not expect that"
+    monitor.log.add(Kind.STORE_UPLIFT, cleared.interval, shares, {cause: []})
+
+
+def note_losses(monitor: Monitor, cleared: ClearedInterval, losses: Losses, flow_w: FloatArray, refund: float) -> None:
+    """Note the zones whose surplus from losses does not fit their flows, or is not in the `refund` of all regions."""
+    worth_per_w = -from_fixed(losses.shadow_price, PRICE_BITS) / MICRO / W_PER_MW * cleared.interval.hours
+    cost = worth_per_w * losses.true_w(np.rint(flow_w).astype(np.int64))
+    surplus = worth_per_w * losses.limit_w
+
+    def by_bus(amounts: FloatArray) -> dict[str, float]:
+        zones = np.flatnonzero(amounts > _CENT)
+        return {cleared.network.bus_ids[np.argmax(losses.zone == zone)]: amounts.item(zone) for zone in zones}
+
+    error = np.abs(surplus - cost)
+    cause = "a linear market jumps between offers that differ by less than their marginal losses, or finds a limit late"
+    sizes = by_bus(error * (error > _SURPLUS_TOLERANCE * np.abs(cost)))
+    monitor.log.add(Kind.LOSS_PRICE, cleared.interval, sizes, {cause: []})
+    if np.maximum(surplus, 0).sum() > refund + _CENT:
+        consumers = cleared.site[(cleared.power_w < 0) & (cleared.site < len(losses.zone))]
+        sizes = by_bus(surplus * ~np.isin(np.arange(len(losses)), losses.zone[consumers]))
+        monitor.log.add(Kind.LOSS_SURPLUS, cleared.interval, sizes, {"the region has no consumers to refund": []})
 
 
 def note_missing_reserve(monitor: Monitor, cleared: ClearedInterval, missing_w: Mapping[str, int]) -> None:

@@ -1,5 +1,6 @@
 """Coupling with outages and losses equals an independent central program, and its certificate refuses changes."""
 
+import random
 from dataclasses import replace
 
 import numpy as np
@@ -141,6 +142,30 @@ def test_the_load_pays_for_marginal_losses_and_no_price_invents_any(regions, pri
     assert clearing.loss_w.sum() == pytest.approx(2 * 0.01 * 75.3**2 / 100 * MW, 0.015)
     assert prices(clearing) == pytest.approx([price, price * 1.015], abs=0.01)
     assert clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS) == pytest.approx(price * 1.134, abs=0.5)
+
+
+@pytest.mark.parametrize(("renews_slopes", "surplus"), [(True, 15), (False, 30)])
+def test_marginal_losses_forget_the_flows_from_before_a_limit(renews_slopes, surplus):
+    """Two full lines lose 2 * 0.01 * 50**2 / 100 MW, half at 10 and half at 50. Prices collect that once more.
+
+    The old rule takes the slopes at 75 MW, between the limit and the 100 MW of the first round.
+    """
+    offers = [generator("cheap", 0, (300 * MW, 10)), generator("dear", 1, (300 * MW, 50))]
+    market = small_market([(0, 1, 0.1), (0, 1, 0.1)], "AA", offers, {1: 200 * MW}, limits_mw={0: 50, 1: 50})
+    market = operated(replace(market, rules=replace(market.rules, renews_slopes=renews_slopes)), losses=True)
+    losses = couple(open_session(market), market).clearing.losses
+    assert losses.surplus_exact() / (MICRO**2 << PRICE_BITS) == pytest.approx(surplus, 0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [6, 21, 27, 63])
+def test_marginal_losses_recover_from_a_round_with_too_few_offers(seed):
+    draw = random.Random(seed)
+    sizes = {"buses": draw.randint(5, 30), "extra_lines": draw.randint(1, 14), "regions": draw.randint(1, 4)}
+    recipe = Recipe(seed, **sizes, supply_over_demand=draw.choice([1.2, 2, 3]), rated_share=draw.choice([0.3, 0.9]))
+    market = operated(make_market(recipe), "n-1", losses=True)
+    clearing = couple(open_session(market), market).clearing
+    assert clearing.losses.limit_w.sum() == pytest.approx(clearing.loss_w.sum(), 0.2)
 
 
 def test_losses_that_nothing_can_produce_are_declared():
