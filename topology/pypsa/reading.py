@@ -39,7 +39,7 @@ from topology.pypsa.buses import read_buses
 from topology.pypsa.commitment import CommitmentReader, has_rules
 from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
-from topology.pypsa.plan import COMMITMENT, RAMPS, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
+from topology.pypsa.plan import COMMITMENT, RAMPS, SHIFT, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
 from topology.pypsa.reactive import ReactiveReader
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores, is_cyclic
@@ -177,6 +177,9 @@ class _Reader:
         elif reason in (COMMITMENT, RAMPS) and has_rules(element):
             problem = f"only `--commitment` and the plan of `clear` and `couple` respect the {reason}"
             self._named[problem].append(element.name)
+        elif reason == SHIFT:
+            problem = "phase shifters that stay at `phase_shift`, so costs may be too high"
+            self._named[f"{problem} (a study with `plan: true` takes PyPSA's best angles)"].append(element.name)
         elif reason and (reason != STORAGE or has_own_rules(element)):
             rule = "costs and targets of stores" if reason == STORAGE else reason
             self._named[f"only the plan of `clear` and `couple` respects the {rule}"].append(element.name)
