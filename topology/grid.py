@@ -739,15 +739,14 @@ class ReactiveData:
     def guesses(self, grid: Grid) -> Iterator[str]:
         """Yield a line for each kind of missing data that a verdict on the limits would need."""
         buses, usual = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
-        branches = _real_electric_branches(grid)
-        real_buses = buses.keys() - {terminal.id for terminal in grid.terminals}
+        branches = _electric_branches(grid)
         yield from _gaps(
             {
                 f"buses: a power factor of {POWER_FACTOR}, lagging": [
-                    self.bus(one).demand_mvar is None for one in real_buses
+                    self.bus(one).demand_mvar is None for one in buses
                 ],
                 f"buses: limits of {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": [
-                    one not in self.buses or one in self.without_limits for one in real_buses
+                    one not in self.buses or one in self.without_limits for one in buses
                 ],
                 "units: hold 1 pu if they look like power stations, and have no Mvar otherwise": [
                     unit.id not in self.units for unit in grid.resources if unit.in_service and unit.bus in buses
@@ -761,7 +760,7 @@ class ReactiveData:
 
     def assumptions(self, grid: Grid) -> Iterator[str]:
         """Yield the `guesses`, and a line for each kind of data that may be missing on purpose."""
-        branches = _real_electric_branches(grid)
+        branches = _electric_branches(grid)
         yield from self.guesses(grid)
         yield from _gaps(
             {
@@ -772,10 +771,8 @@ class ReactiveData:
         yield from self.warnings
 
 
-def _real_electric_branches(grid: Grid) -> list[Branch]:
-    added = {terminal.id for terminal in grid.terminals}
-    branches = (one for one in grid.branches if one.in_service and one.id not in added)
-    return [one for one in branches if grid.carrier_of[one.from_bus] == ELECTRICITY]
+def _electric_branches(grid: Grid) -> list[Branch]:
+    return [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
 
 
 def _gaps(lacking: Mapping[str, Sequence[bool]]) -> Iterator[str]:

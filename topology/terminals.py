@@ -33,6 +33,11 @@ def refuse_on_chains(grid: Grid) -> None:
         raise GridError(grid.name, f"outage {name}", "chains cannot secure the outage of a unit or a link", remedy)
 
 
+def link_terminals(link: str) -> tuple[str, str]:
+    """Return the ids of the terminals at the two ends of a link."""
+    return f"{link}:from", f"{link}:to"
+
+
 def _terminals(grid: Grid) -> Iterator[Terminal]:
     outages = selected_outages(grid)
     units = {unit for outage in outages for unit in outage.units}
@@ -42,8 +47,7 @@ def _terminals(grid: Grid) -> Iterator[Terminal]:
     )
     for link in grid.links:
         if (name := link.id.removesuffix(BACK)) in links:
-            near = f"{link.id}:from"
-            far = f"{link.id}:to"
+            near, far = link_terminals(link.id)
             has_losses = link.to_bus in grid.link_ends
             yield Terminal(near, link.from_bus, "link", name, "" if has_losses else far)
             yield Terminal(far, grid.link_ends.get(link.to_bus, link.to_bus), "link", name, "" if has_losses else near)
@@ -61,13 +65,14 @@ def with_terminals(grid: Grid) -> Grid:
     links = []
     fed_by: dict[str, str] = {}
     for link in grid.links:
-        if f"{link.id}:from" not in bus_of:
+        near, far = link_terminals(link.id)
+        if near not in bus_of:
             links.append(link)
         elif link.to_bus in grid.link_ends:
-            links.append(replace(link, from_bus=f"{link.id}:from"))
-            fed_by[link.id + LOSSES] = f"{link.id}:to"
+            links.append(replace(link, from_bus=near))
+            fed_by[link.id + LOSSES] = far
         else:
-            links.append(replace(link, from_bus=f"{link.id}:from", to_bus=f"{link.id}:to"))
+            links.append(replace(link, from_bus=near, to_bus=far))
     converters = (
         replace(one, outputs=(one.outputs[0]._replace(bus=fed_by[one.id]),)) if one.id in fed_by else one
         for one in grid.converters
@@ -81,6 +86,30 @@ def with_terminals(grid: Grid) -> Grid:
         links=tuple(links),
         converters=tuple(converters),
         terminals=terminals,
+    )
+
+
+def without_terminals(grid: Grid) -> Grid:
+    """Return the real grid, with each unit and link on its real bus. Maps and voltages need this one."""
+    if not grid.terminals:
+        return grid
+    real = {terminal.id: terminal.bus for terminal in grid.terminals}
+    links = (
+        replace(one, from_bus=real.get(one.from_bus, one.from_bus), to_bus=real.get(one.to_bus, one.to_bus))
+        for one in grid.links
+    )
+    converters = (
+        replace(one, outputs=tuple(end._replace(bus=real.get(end.bus, end.bus)) for end in one.outputs))
+        for one in grid.converters
+    )
+    return replace(
+        grid,
+        buses=tuple(bus for bus in grid.buses if bus.id not in real),
+        branches=tuple(branch for branch in grid.branches if branch.id not in real),
+        resources=tuple(replace(unit, bus=real.get(unit.bus, unit.bus)) for unit in grid.resources),
+        links=tuple(links),
+        converters=tuple(converters),
+        terminals=(),
     )
 
 

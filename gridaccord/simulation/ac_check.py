@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -20,6 +21,7 @@ from topology.ac.check import COLUMNS, AcCheck, Rows, summary
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.grid import Case
+from topology.terminals import without_terminals
 from topology.units import W_PER_MW
 
 
@@ -29,7 +31,8 @@ class SimulatedAcCheck:
     def __init__(self, setting: Setting) -> None:
         """Raises GridAccordError if the reactive data is unusable."""
         self._setting = setting
-        self.check = AcCheck(setting.market.case)
+        case = setting.market.case
+        self.check = AcCheck(replace(case, grid=without_terminals(case.grid)))
         self._totals: list[dict[str, Any]] = []
         self._hours: dict[datetime, float] = {}
 
@@ -77,8 +80,11 @@ def ac_dispatch(
         if identities[name].role is Role.LOAD:
             demand_mw[site] -= power_mw[name]
     names = {store.id: store_name(store) for store in case.stores} | dict(case.grid.resource_names)
+    injection_mw = dict(zip(network.bus_ids, (injection_w / W_PER_MW).tolist(), strict=True))
+    for terminal in network.terminals:
+        injection_mw[terminal.bus] += injection_mw.pop(terminal.id)
     return power_flow.Dispatch(
-        dict(zip(network.bus_ids, (injection_w / W_PER_MW).tolist(), strict=True)),
+        injection_mw,
         demand_mw,
         {unit: power_mw.get(name, 0.0) for unit, name in names.items()},
         {unit: var / W_PER_MW for unit, var in voltages.reactive_var.items()} if voltages else {},

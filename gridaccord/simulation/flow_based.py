@@ -56,7 +56,8 @@ class Domain:
         between_zones = factors.max(axis=1, initial=0) - factors.min(axis=1, initial=0)
         is_tie = zone[network.from_bus] != zone[network.to_bus]
         is_loaded = between_zones >= np.where(is_tie, 0, rules.min_factor)
-        self.critical = np.flatnonzero(is_electric[network.from_bus] & is_loaded)
+        is_line = ~np.isin(network.branch_ids, [terminal.id for terminal in network.terminals])
+        self.critical = np.flatnonzero(is_electric[network.from_bus] & is_line & is_loaded)
         self.factors = np.where(np.abs(factors) < _NO_FACTOR, 0, factors)[self.critical]
 
     def margins_w(self, demand_w: FloatArray) -> FloatArray:

@@ -28,6 +28,7 @@ from topology.dc import (
 )
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid, Ratings, ReactiveData, Resource, UnitData
+from topology.terminals import without_terminals
 from topology.units import RATIO_BITS, W_PER_MW, watts
 from topology.validation import counted
 
@@ -56,7 +57,7 @@ def market_network(grid: Grid, convention: Convention | None = None, outside: Co
 def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
     """Return the `market_network` of a grid that differs from the network's own only in its reactive demand."""
     assert grid.voltage is not None, "the market keeps voltages"
-    data, joined, feeders = grid.voltage, controls(grid, grid.voltage), []
+    data, joined, feeders = grid.voltage, controls(without_terminals(grid), grid.voltage), []
     for one in network.feeders:
         inverters = inverters_of(grid, data, one.bus_ids)
         buses = [grid.buses[grid.bus_position[bus]] for bus in one.bus_ids]
@@ -78,6 +79,7 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
     """Yield what `voltage` leaves out, or has to guess."""
     if (data := grid.voltage) is None:
         return
+    grid = without_terminals(grid)
     inside, joined = {bus for one in network.feeders for bus in one.bus_ids[1:]}, controls(grid, data)
     free = [one.id for one in grid.buses if one.carrier == ELECTRICITY and not _holds(joined, one.id)]
     loads = [one.id for one in grid.buses if one.id in inside and one.demand_mw]
@@ -108,7 +110,7 @@ def _weak_heads(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder]) -> li
         if unit.bus in needed_mvar and _holds(data.units, unit.id) and _is_generator(unit):
             needed_mvar[unit.bus] = np.inf
     for feeder in feeders:
-        needed_mvar[feeder.bus_ids[0]] += sum(size_mva[bus] for bus in feeder.bus_ids[1:])
+        needed_mvar[feeder.bus_ids[0]] += sum(size_mva.get(bus, 0.0) for bus in feeder.bus_ids[1:])
     return [bus for bus, mvar in needed_mvar.items() if min(-joined[bus].min_mvar, joined[bus].max_mvar) < mvar]
 
 
@@ -124,7 +126,21 @@ def _holds(joined: Mapping[str, UnitData], bus: str) -> bool:
 def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
     if data.error:
         raise GridError(grid.name, "voltage", f"the reactive data is unusable ({data.error})", "correct it")
-    joined, position = controls(grid, data), grid.bus_position
+    joined = controls(without_terminals(grid), data)
+    branch_of = {branch.id: branch for branch in grid.branches} if grid.terminals else {}
+    for buses, branches in _real_feeders(without_terminals(grid), data, joined):
+        inside = {bus.id for bus in buses[1:]}
+        for terminal in (one for one in grid.terminals if one.bus in inside):
+            buses.append(grid.buses[grid.bus_position[terminal.id]])
+            branches.append(branch_of[terminal.id])
+        yield _feeder(grid, data, joined, buses, branches)
+
+
+def _real_feeders(
+    grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData]
+) -> Iterator[tuple[list[Bus], list[Branch]]]:
+    """Yield the buses and branches of each feeder of a grid without terminals, so that `security` moves no head."""
+    position = grid.bus_position
     branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
     ends = np.array([(position[one.from_bus], position[one.to_bus]) for one in branches], np.int64).reshape(-1, 2)
     is_held = np.array([_holds(joined, bus.id) for bus in grid.buses])
@@ -133,7 +149,7 @@ def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
         if len({grid.buses[bus].area for bus in buses[1:]}) == 1:
             is_held[buses[1:]] = False
     for buses, inside in _hanging_parts(ends, is_held):
-        yield _feeder(grid, data, joined, [grid.buses[bus] for bus in buses], [branches[branch] for branch in inside])
+        yield [grid.buses[bus] for bus in buses], [branches[branch] for branch in inside]
 
 
 def _has_small_generators(grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData]) -> BoolArray:

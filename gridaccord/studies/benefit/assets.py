@@ -12,6 +12,7 @@ from gridaccord.simulation.result import line_columns
 from gridaccord.studies.study_folder.overview import StoredStudy
 from topology.composites import circuits_named
 from topology.grid import Branch, Case
+from topology.terminals import link_terminals
 
 _FULL_SHARE = 0.999
 
@@ -59,6 +60,11 @@ def use_of(change: Change, case: Case, study: StoredStudy) -> Use:
         columns = [line_columns(case.grid)[1][change.id]] if is_link else [line.id for line in _circuits(change, case)]
         flow_mw = study.table("flows")[columns].sum(axis=1)
         lmp = study.table("lmp")
+        near, far = link_terminals(change.id)
+        if is_link and near in lmp:
+            # Its outage is secured. With losses, it ends at an extra bus, whose price follows that of the far terminal.
+            from_bus = near
+            to_bus = to_bus if to_bus in case.grid.link_ends else far
         earnings = (flow_mw * (lmp[to_bus] - lmp[from_bus]) * hours).sum()
         power_mw = flow_mw.abs()
         is_full = (study.shadow_prices[columns] >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)

@@ -97,6 +97,7 @@ def _without_changes(scenario: Scenario, case: Case) -> Scenario:
         for entry in scenario.strategies
     )
     security = scenario.security
+    outages = lines | {f"{change.kind}-{change.id}" for change in added if change.kind in ("unit", "link")}
     if scenario.monitored and lines.issuperset(scenario.monitored) and scenario.monitored_from_kv is None:
         raise ConfigurationError("monitored: it has only new lines; add a branch that exists without the project")
     update = {
@@ -104,7 +105,7 @@ def _without_changes(scenario: Scenario, case: Case) -> Scenario:
         "changes": (*with_series, *(Change(remove=change.kind, id=change.id) for change in with_series)),
         "strategies": tuple(entry for entry in strategies if entry.units),
         "monitored": tuple(line for line in scenario.monitored if line not in lines),
-        "security": security if isinstance(security, str) else tuple(line for line in security if line not in lines),
+        "security": security if isinstance(security, str) else tuple(one for one in security if one not in outages),
     }
     return scenario.model_copy(update=update)
 

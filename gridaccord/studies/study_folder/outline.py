@@ -11,6 +11,7 @@ from gridaccord.simulation.result import line_columns
 from gridaccord.simulation.setting import Setting
 from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY
+from topology.terminals import without_terminals
 from topology.units import W_PER_MW
 
 _SERIES_OF_LIMITS = ("rating", "reverse_rating", "link_min", "link_max")
@@ -25,7 +26,7 @@ def clock_changes(setting: Setting) -> list[str]:
 def outline(setting: Setting) -> dict[str, Any]:
     """Return the electric grid as JSON values. A line has a limit for each direction, unless that varies."""
     market = setting.market
-    grid = market.case.grid
+    grid = without_terminals(market.case.grid)
     network = market.network_of(grid)
     buses = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY and bus.id not in grid.link_ends}
     varying = {owner for quantity, owner in market.intervals[0].changes if quantity in _SERIES_OF_LIMITS}

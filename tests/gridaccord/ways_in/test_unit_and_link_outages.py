@@ -1,15 +1,19 @@
 """Outages of units and links give the dispatch, prices and rents that are worked out by hand, by every way in."""
 
 import json
+import shutil
 
+import pandas as pd
 import pytest
 
 import gridaccord as ga
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in.test_security_rules import HVDC, LINES, TOWER, written
+from tests.gridaccord.ways_in.test_taps import MEMORY
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 
@@ -98,9 +102,55 @@ def test_a_zonal_market_redispatches_for_the_outage(city, zones, stages):
     assert result.redispatch.iloc[0][[*CITY_MW]].tolist() == pytest.approx([-40, 0, 40], abs=1e-2)
 
 
-def test_the_ac_check_misses_no_data_of_a_terminal(city):
-    plain, secured = (ga.Study(city, security=outages, **RIGID).simulate(ac=True).ac for outages in ([], "units"))
+def test_a_terminal_is_no_critical_line(city):
+    result = ga.Study(city, security="units", **RIGID).simulate(pricing="flow-based")
+    assert list(result.margins.columns.unique("line")) == ["line"]
+
+
+def with_ample_line(folder, efficiency):
+    """Return the city with a link that is always full, and a line that no outage overloads."""
+    tables = {
+        "branches": LINES + "line,north,south,0.005,0.03,3000,3600",
+        "links": f"id,from_bus,to_bus,min_mw,max_mw,efficiency\nhvdc,north,south,50,50,{efficiency}",
+    }
+    return written(folder, CITY | tables)
+
+
+@pytest.mark.parametrize("efficiency", [1, 0.8])
+def test_outages_that_never_bind_leave_the_ac_check_as_it_is(tmp_path, efficiency):
+    """Only the north is above its limit of 1.05 pu. The first unit of a bus sets its voltage."""
+    case = with_ample_line(tmp_path / "city", efficiency)
+    (case / "ac").mkdir()
+    (case / "ac/units.csv").write_text("id,voltage_pu\nhydro,1.06\ncoal,1.03\ngas,1.04\n")
+    plain, secured = (ga.Study(case, security=one, **RIGID).simulate(ac=True).ac for one in ([], ["units", "links"]))
+    assert secured.intervals["violated_buses"].tolist() == [1]
     assert secured.assumptions == plain.assumptions
+    for table in ("intervals", "buses", "branches"):
+        pd.testing.assert_frame_equal(getattr(secured, table), getattr(plain, table), atol=1e-3)
+
+
+@pytest.mark.parametrize("efficiency", [1, 0.8])
+def test_the_map_of_a_study_has_no_terminals(tmp_path, efficiency):
+    case = with_ample_line(tmp_path / "city", efficiency)
+    for name, outages in (("plain", []), ("secured", ["units", "links"])):
+        ga.Study(case, security=outages, **RIGID).simulate(output=tmp_path / name, workers=1)
+    plain, secured = (StudyFolder(tmp_path / name).notes(0)["outline"] for name in ("plain", "secured"))
+    assert secured["regions"] == {"north": "hills", "south": "coast"}
+    assert secured == plain
+
+
+def test_the_outage_of_a_unit_at_the_head_keeps_the_feeder(tmp_path):
+    """Two units hold the head's voltage. The farm may still feed in only 4.8 MW."""
+    case = shutil.copytree(MEMORY, tmp_path / "feeder")
+    units = "supply,grid,-50,50,generator,true,1\nbackup,grid,0,50,generator,false,1\nsolar,farm,0,8,solar,false,0\n"
+    (case / "units.csv").write_text("id,bus,min_mw,max_mw,kind,slack,pickup_share\n" + units)
+    for name, row in (("ac/units.csv", "backup,1,,"), ("cost_polynomials.csv", "backup,0,200")):
+        (case / name).write_text(f"{(case / name).read_text().rstrip()}\n{row}\n")
+    plain, secured = (ga.Study(case, voltage=True, security=one).simulate(ac=True) for one in ([], "units"))
+    assert secured.dispatch["solar"][2:].tolist() == pytest.approx([4.8, 4.8], abs=0.1)
+    assert secured.ac.verdict == "within all limits"
+    pd.testing.assert_frame_equal(secured.payments, plain.payments, atol=0.5)
+    pd.testing.assert_frame_equal(secured.taps, plain.taps)
 
 
 def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
@@ -204,3 +254,13 @@ def test_wrong_input_is_refused(tmp_path, share, security, text):
 def test_shares_are_written_and_read_back(city, tmp_path):
     write_csv_folder(read_case(city), tmp_path / "copy")
     assert [unit.pickup_share for unit in read_case(tmp_path / "copy").grid.resources] == [3, None, 1]
+
+
+@pytest.mark.parametrize(("security", "worth"), [([], 50 * 50), (["links"], 0), (["link-hvdc"], 0)], ids=str)
+def test_a_new_link_earns_the_prices_at_its_terminals(tmp_path, security, worth):
+    """The lines carry 300 MW, and no more after an outage. So they must leave room for all that the link carries."""
+    lines = {"branches": HVDC["branches"].replace("180", "150")}
+    case = written(tmp_path / "lines", {name: rows for name, rows in HVDC.items() if name != "links"} | lines)
+    link = {"add": "link", "id": "hvdc", "from_bus": "north", "to_bus": "south", "min_mw": 50, "max_mw": 50}
+    result = ga.Study(case, security=security, changes=[link], **RIGID).benefit(workers=1)
+    assert [result.benefit, result.assets.loc["hvdc", "earnings"]] == pytest.approx([worth, worth], abs=0.1)
