@@ -79,7 +79,7 @@ def _row_of_run(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
     if not result.verified:
         lines.append(f"not verified: {next(result.verification.failures, 'no chain was audited')}")
     totals = {name: total for name, total in run_overview(folder).totals.items() if not isnan(total)}
-    measured: Row = {**run_performance(folder)}
+    measured: Row = {**run_performance(folder), "tolerated_faults": result.verification.tolerated_faults}
     return {"verified": result.verified, **measured, **row_of_totals(totals), "warnings": "\n".join(lines) or None}
 
 

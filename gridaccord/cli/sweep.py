@@ -157,6 +157,8 @@ def _measurements(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Ite
         yield f"{row['combination']:>5}  {'  '.join(cells)}  {', '.join(shown_value(row[key]) for key in varied)}"
     if len(ended) > _SHOWN_MOST:
         yield f"These are the first {_SHOWN_MOST} of {len(ended)} rows."
+    if trusting := sum(row["tolerated_faults"] == 0 for row in ended):
+        yield f"In {trusting} of {len(ended)} runs, the chains tolerate no fault; four validators tolerate one."
     if shared := sum(row["shared_cpus"] for row in ended):
         yield f"In {shared} of {len(ended)} runs, nodes shared CPUs, which lengthens their times; see `shared_cpus`."
 

@@ -114,6 +114,9 @@ def _warnings(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     counts = {
         "failed, and are left out; see the column `error`": sum(bool(row["error"]) for row in rows),
         "are not verified; see the column `warnings`": sum(row.get("verified") is False for row in rows),
+        "had fewer than four validators, so their chains tolerate no fault": sum(
+            row.get("tolerated_faults") == 0 for row in rows
+        ),
         "had nodes that shared CPUs, which lengthens their times; see the column `shared_cpus`": sum(
             bool(row.get("shared_cpus")) for row in rows
         ),

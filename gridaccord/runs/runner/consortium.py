@@ -9,6 +9,7 @@ from pathlib import Path
 from actors.fleet.plan import BATTERY, LOAD, drawn
 from actors.fleet.roles import HOUSEHOLD
 from coordinator.consensus.signing import Ed25519Signer
+from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS
 from coordinator.interval.conduct.meter_names import parse_register_name
@@ -44,7 +45,8 @@ from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, meters_ties, owner_of
 from gridaccord.scenario.stores import Store
 from gridaccord_base.errors import ConfigurationError
-from topology.grid import Case, load_name
+from gridaccord_base.text import suggestion
+from topology.grid import Case, Grid, load_name
 from topology.units import W_PER_MW
 
 HUB = "hub"
@@ -166,8 +168,8 @@ def with_patience(scenario: Scenario, resources: int) -> Scenario:
     }
     changes: dict[str, object] = {"market": market.model_copy(update=waits_s)}
     for key in ("pace", "hub_pace"):
-        if key not in scenario.model_fields_set:
-            pace = getattr(scenario, key)
+        pace = getattr(scenario, key)
+        if key not in scenario.model_fields_set or pace.model_fields_set.isdisjoint(("delay_ms", "heartbeat_ms")):
             delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, _DELAY_MAX_MS)
             # The hub's waits count at most a second for each block.
             heartbeat_ms = max(pace.heartbeat_ms, 2 * delay_ms) if key == "pace" else pace.heartbeat_ms
@@ -189,6 +191,24 @@ def _check_region_name(scenario: Scenario, region: str) -> None:
         checked_chain_name(region)
     except ValueError as error:
         raise ConfigurationError(f"{place} {error}") from None
+
+
+def _check_parties(scenario: Scenario, grid: Grid) -> None:
+    """Raise ConfigurationError if a party does not exist, or if a community's members use different carriers."""
+    groups = {group.name: group for group in scenario.households}
+    members = (name for group in scenario.households for name in group.members)
+    known = dict.fromkeys((*scenario.organizations, *groups, *(one.name for one in scenario.communities), *members))
+    for number, contract in enumerate(scenario.contracts):
+        for side, name in (("payer", contract.payer), ("payee", contract.payee)):
+            if name not in known and name != RENT:
+                problem = f"there is no organization, household or community {name}{suggestion(name, known)}"
+                remedy = "a party without a validator can be one of the `households`"
+                raise ConfigurationError(f"contracts[{number}].{side}: {problem} ({remedy})")
+    for number, community in enumerate(scenario.communities):
+        carriers = sorted({grid.carrier_of[bus] for name in community.households for bus in groups[name].buses})
+        if len(carriers) > 1:
+            problem = f"members cannot share energy between {' and '.join(carriers)}"
+            raise ConfigurationError(f"communities[{number}].households: {problem}; make a community for each carrier")
 
 
 def write_consortium(
@@ -219,6 +239,8 @@ def write_consortium(
     loads = (ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in load_buses)
     extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes, *loads)
     contracts = contracts_of(scenario, case_intervals(intervals))
+    case = case or scenario.read_case()
+    _check_parties(scenario, case.grid)
     parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
     others = {region: _other_participants(scenario, region_of_bus, region) for region in regions}
     assets = (AssetSettings(name=market.asset, issuer=scenario.organizations[0]),)
@@ -272,4 +294,4 @@ def write_consortium(
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )
-    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case or scenario.read_case())
+    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case)

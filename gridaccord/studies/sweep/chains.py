@@ -39,6 +39,7 @@ _CPUS_BESIDE_NODES = 2
 
 VERIFIED = Column("verified", pa.bool_(), "", "whether the run has passed every check")
 PLACEMENT = (
+    Column("tolerated_faults", pa.int64(), "", "faulty validators that every chain tolerates; 0 with fewer than four"),
     Column("validators", pa.int64(), "", "number of organizations"),
     Column("machine", pa.string(), "", "name of the machine that made the run"),
     Column("cpus", pa.float64(), "", "cores that no other task of the cluster could use; null if none were reserved"),

@@ -18,9 +18,9 @@ from dataclasses import dataclass, replace
 from itertools import product
 from math import prod
 from pathlib import Path
-from typing import Annotated, Any, Protocol
+from typing import Annotated, Any, Protocol, TypeVar
 
-from pydantic import Field, JsonValue, ValidationError
+from pydantic import BaseModel, Field, JsonValue, ValidationError
 
 from gridaccord.scenario.packing import class_path, plain
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
@@ -37,6 +37,7 @@ COMBINATIONS_MAX = 100_000
 _STUDY, _CLASS, _PRICING = "study", ".class", "pricing"
 _MARKET = tuple(key for key in MARKET_KEYS if key != "seed")
 Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
+_Model = TypeVar("_Model", bound=BaseModel)
 
 
 class Study(Strict):
@@ -224,6 +225,8 @@ def _combination(
     rule = pricing_rule(given[_PRICING]) if callable(given.get(_PRICING)) else None
     for pace in ("pace", "hub_pace"):
         document[pace].setdefault("idle_ms", None)  # A pace leaves out this key unless it is in use.
+    if scenario.day_ahead and "commitment" not in scenario.model_fields_set:
+        document["commitment"] = False  # Only `day_ahead` has set it, and a combination may switch that off.
     for key, value in given.items():
         _put(document, key, scenario.pricing if rule and key == _PRICING else value)
         if key.endswith(_CLASS) and str(value).startswith("__main__:"):
@@ -235,10 +238,25 @@ def _combination(
         of_study = error.title == Study.__name__
         problem = f"{_STUDY}.{explain(error, Study, study)}" if of_study else explain(error, Scenario, document)
         raise ConfigurationError(f"sweep: {problem} (with {_shown(point)})") from None
-    found = resolved_paths(made.scenario, base, point.keys()).holding(None if "case" in given else scenario)
+    stated = _with_stated_keys(made.scenario, scenario, [*given])
+    found = resolved_paths(stated, base, point.keys()).holding(None if "case" in given else scenario)
     used = {Option.CHAINS: chains, Option.OTHER_PRICING: rule or found.pricing != "nodal"}
     check_combination(lambda problem: ConfigurationError(f"sweep: {problem} (with {_shown(point)})"), used)
     return Combination(point, found, made.study, rule, chains)
+
+
+def _with_stated_keys(made: _Model, base: BaseModel | None, varied: Sequence[str]) -> _Model:
+    """Return the settings with only those keys marked as stated that the base states or the sweep varies.
+
+    A run adapts the defaults of its timeouts to the size of its case, but keeps stated values.
+    """
+    of_base = base.model_fields_set if base else set()
+    values = dict(made)
+    for name, value in made:
+        if isinstance(value, BaseModel) and name not in varied:
+            inner = [key.removeprefix(f"{name}.") for key in varied if key.startswith(f"{name}.")]
+            values[name] = _with_stated_keys(value, getattr(base, name) if name in of_base else None, inner)
+    return made.model_construct(of_base | {key.partition(".")[0] for key in varied}, **values)
 
 
 def _put(document: JsonValue, key: str, value: JsonValue) -> None:

@@ -9,6 +9,7 @@ import yaml
 
 import gridaccord as ga
 from gridaccord.runs.results.overview import production_totals
+from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweeping import SweepWarning
 from gridaccord.studies.tasks.pool import TaskPool
@@ -46,6 +47,30 @@ def test_a_number_of_organizations_stands_for_their_names():
 
 
 @pytest.mark.parametrize(
+    ("parameters", "waits"),
+    [
+        ({}, (300, 3000, 300, 65, 55)),
+        ({"pace.block_transactions": [50], "market.round_limit": [9]}, (300, 3000, 300, 65, 55)),
+        ({"pace.delay_ms": [200], "market.step_s": [15]}, (200, 1000, 300, 15, 55)),
+    ],
+)
+def test_default_timeouts_grow_with_the_case_as_in_a_single_run(parameters, waits):
+    """A hundred resources beyond 400 add 100 ms to each delay, and 50 s to each wait."""
+    Path("scenario.yaml").write_text("{name: large, case: case}")
+    (made,) = ga.make_sweep("runs", ga.read_scenario("scenario.yaml"), parameters, chains=True).combinations
+    patient = with_patience(made.scenario, 500)
+    paces_ms = (patient.pace.delay_ms, patient.pace.heartbeat_ms, patient.hub_pace.delay_ms)
+    assert (*paces_ms, patient.market.step_s, patient.market.absent_s) == waits
+
+
+@pytest.mark.parametrize(("keys", "commits"), [("", False), ("commitment: true", True)])
+def test_a_combination_without_day_ahead_commits_units_only_if_the_scenario_says_so(keys, commits):
+    Path("scenario.yaml").write_text(f"{{name: two stages, case: case, day_ahead: true, {keys}}}")
+    plan = ga.make_sweep("stages", ga.read_scenario("scenario.yaml"), {"day_ahead": [True, False]})
+    assert [one.scenario.commitment for one in plan.combinations] == [True, commits]
+
+
+@pytest.mark.parametrize(
     ("parameters", "line"),
     [
         ({"organizations": [0]}, "a chain cannot have 0 validators; give 1 to 1024"),
@@ -74,7 +99,10 @@ def test_only_a_sweep_with_chains_takes_their_keys_and_options():
 @pytest.mark.slow
 def test_rows_have_the_figures_of_the_market_and_a_resumed_sweep_makes_only_the_missing_runs():
     write_sweep({"devices.meters": [10, 20]}, devices={"flexible_share": 0})
-    assert gridaccord("sweep", "sweep.yaml", "-o", "out", *HERE).code == 0
+    ran = gridaccord("sweep", "sweep.yaml", "-o", "out", *HERE)
+    assert ran.code == 0
+    assert "In 2 of 2 runs, the chains tolerate no fault" in ran.out
+    assert any("tolerate no fault" in text for text in gridaccord("compare", "out", "--json").json["warnings"])
     before = results()
     market = ga.Study("scenario.yaml").simulate().totals
     assert before["verified"].all()
