@@ -9,6 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from statistics import median
 
 import pyarrow.parquet as pq
 
@@ -185,5 +186,7 @@ def _payment_times_s(run: Path) -> dict[str, list[float]]:
 
 
 def _percentiles(name: str, times_s: Sequence[float]) -> dict[str, Cell]:
-    shares = {f"{name}_median_s": 0.5, f"{name}_p99_s": 0.99}
-    return {column: percentile(times_s, share) if times_s else None for column, share in shares.items()}
+    return {
+        f"{name}_median_s": median(times_s) if times_s else None,
+        f"{name}_p99_s": percentile(times_s, 0.99) if times_s else None,
+    }

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 from actors.cluster.measurements import ChainWork, FinalBlock, Period, Usage, append_periods
-from gridaccord.runs.results.performance import write_performance
+from gridaccord.runs.results.performance import _percentiles, write_performance
 from tests.gridaccord.runs.runner.support import events, interrupt, of_kind, run, scenario_file
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 
@@ -77,6 +77,10 @@ def test_counts_and_times_agree_with_the_ledgers(delayed):
     files = (delayed / "consortium").glob("*/chains/*/ledger.sqlite")
     assert measured.loc["run", "disk_mb"] > sum(file.stat().st_size for file in files) / 1e6
     assert measured["cpu_s"].isna().all(), "the nodes have shared one process"
+
+
+def test_the_median_of_two_regions_lies_between_their_times():
+    assert _percentiles("payment", [3.0, 1.0]) == {"payment_median_s": 2.0, "payment_p99_s": 3.0}
 
 
 def test_a_block_counts_once_and_at_the_time_of_the_first_validator_that_sees_it(delayed, tmp_path):
