@@ -11,6 +11,7 @@ network    the data for the drawing of the grid
 feeders    the voltage along each feeder, and who was curtailed
 stores     the level, the spill and the value of energy of each store
 payments   the warnings about uplift, reserve and deficits
+contracts  the warnings about contracts and communities
 incidents  the warnings about the results, from the ledgers
 page       the page with its style, scripts and data
 steps      longer steps for the charts of many intervals

@@ -18,6 +18,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
+from gridaccord.report.contracts import contract_notices
 from gridaccord.report.payments import RunPayments
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
@@ -48,6 +49,7 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     is_priced = any(day.planned.priced for region in record.regions for day in region.day_ahead.days.values())
     is_calm = not is_priced and not _notices(record, limits, None, {})
     notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
+    notices += [notice for region in record.regions for notice in contract_notices(region)]
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]

@@ -52,6 +52,17 @@ def contract_warnings(scenario: Scenario, grid: Grid) -> list[str]:
     return [warning for one in own for warning in one.price_warnings(carriers[one.resources[0]])]
 
 
+def period_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[str]:
+    """Return a warning for each contract that applies to no interval of the run."""
+    starts = [_time(interval.start_s) for interval in intervals]
+    remedy = f"the run's intervals start from {starts[0].isoformat()} to {starts[-1].isoformat()}"
+    return [
+        f"contracts[{number}]: {contract.name} pays nothing, because of its `begins` and `ends`; {remedy}"
+        for number, contract in enumerate(scenario.contracts)
+        if not any(contract.begins <= start < contract.ends for start in starts)
+    ]
+
+
 def _group(key: str, name: str, groups: Mapping[str, HouseholdGroup]) -> HouseholdGroup:
     if name not in groups:
         raise ConfigurationError(f"{key}.households: there is no group {name}{suggestion(name, groups)}")

@@ -1,0 +1,82 @@
+"""Finds the contracts that have not paid as written, and the communities whose payments do not add up."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from datetime import UTC, datetime
+
+from coordinator.economy.contracts import RegionContracts
+from coordinator.economy.contracts.books import Contract
+from coordinator.economy.templates import TEMPLATES
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO
+from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.simulation.incidents.log import Notice
+from gridaccord_base.text import printable
+
+_CAUSES = {
+    "formula": "its formula failed, as by a division by zero; check it with `gridaccord contract try`",
+    "price": "one of its buses had no price; choose a bus with a resource that always makes offers",
+}
+_CENT_MICRO = MICRO // 100
+
+
+def contract_notices(region: RegionHistory) -> Iterator[Notice]:
+    """Yield the warnings about a region's contracts. The copies of a contract for a group of households share one."""
+    failed = defaultdict[tuple[str, str], dict[bytes, Contract]](dict)
+    owed_micro = defaultdict[str, int](int)
+    communities = defaultdict[str, dict[bytes, Contract]](dict)
+    for number, contract in RegionContracts.of(region.view).all().items():
+        terms = contract.terms
+        if contract.problem in _CAUSES:
+            failed[terms.name, contract.problem][number] = contract
+        owed_micro[terms.name] += abs(contract.owed)
+        if terms.formula == TEMPLATES["community"].formula:
+            communities[terms.payee][number] = contract
+    for (name, problem), contracts in sorted(failed.items()):
+        if unpaid := _after_last_payment(region, contracts):
+            yield _notice("contract", unpaid, f"contract {name} has ended early, and pays nothing", _CAUSES[problem])
+    for name, amount in sorted(owed_micro.items()):
+        if amount >= _CENT_MICRO and region.schedules:
+            problem = f"{amount / MICRO:,.2f} of the payments of contract {name} are still owed"
+            yield _notice("contract", [max(region.schedules)], problem, "a party's account and collateral are used up")
+    for name, members in sorted(communities.items()):
+        yield from _remainder(region, name, members)
+
+
+def _after_last_payment(region: RegionHistory, contracts: dict[bytes, Contract]) -> set[Interval]:
+    books = RegionContracts.of(region.view)
+    unpaid = set[Interval]()
+    for number, contract in contracts.items():
+        for interval in sorted(region.schedules, reverse=True):
+            if books.payment(interval, number):
+                break
+            if contract.terms.from_s <= interval.start_s < contract.terms.until_s:
+                unpaid.add(interval)
+    return unpaid
+
+
+def _remainder(region: RegionHistory, name: str, members: dict[bytes, Contract]) -> Iterator[Notice]:
+    """Each member's contract replaces the price at its own bus. So payments cancel only at equal prices."""
+    books = RegionContracts.of(region.view)
+    intervals = RegionIntervals.of(region.view)
+    kept_micro: dict[Interval, int] = {}
+    for interval in region.schedules:
+        positions = (intervals.position(interval, contract.terms.resources[0]) for contract in members.values())
+        has_several_prices = len({position.price for position in positions if position}) > 1
+        if has_several_prices and (amount := sum(books.payment(interval, number) for number in members)):
+            kept_micro[interval] = amount
+    total_micro = sum(kept_micro.values())
+    if abs(total_micro) >= _CENT_MICRO:
+        result = f"{'keeps' if total_micro > 0 else 'lacks'} {abs(total_micro) / MICRO:,.2f}"
+        cause = "the market's price differs between the members' buses, and no member bears the difference"
+        yield _notice("community", kept_micro, f"the account of community {name} {result}", cause)
+
+
+def _notice(kind: str, intervals: Collection[Interval], problem: str, cause: str) -> Notice:
+    starts_s = sorted(interval.start_s for interval in intervals)
+    first, last = (datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in (starts_s[0], starts_s[-1]))
+    when = f"at {first}" if first == last else f"in {len(starts_s):,} intervals from {first} to {last}"
+    return Notice(kind, starts_s[0], starts_s[-1], len(starts_s), printable(f"{problem} {when}. Cause: {cause}"))

@@ -1,0 +1,80 @@
+"""A run says so if a contract does not pay what its parties expect, or if a community's payments do not cancel."""
+
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.support import ROOT
+from topology.csv_folder import write_csv_folder
+from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
+
+pytestmark = pytest.mark.slow
+NOON = {"start": "2035-05-01T12:00:00+00:00", "factors": [1, 1]}
+
+
+def contract(name, formula, **keys):
+    period = {"begins": "2035-01-01T00:00:00Z", "ends": "2036-01-01T00:00:00Z"}
+    parties = {"payer": "shade", "payee": "alpha", "resources": ["shade"]}
+    return {"name": name, "formula": formula, **parties, **period, **keys}
+
+
+def group(name, bus, **keys):
+    return {"name": name, "count": 1, "buses": [bus], "demand_kw": 100, "flexible_share": 0, **keys}
+
+
+def congested(folder, **keys):
+    """A full line inside the north keeps the price at 10 at bus `a`, and at 40 at bus `b`."""
+    buses = (Bus("a", area="north"), Bus("b", 60.0, area="north"), Bus("c", 5.0, area="south"))
+    lines = (Branch("1", "a", "b", 0.0, 0.1, ratings=Ratings(20.0)), Branch("2", "a", "c", 0.0, 0.1))
+    units = (Resource("G", "a", 0.0, 90.0), Resource("H", "b", 0.0, 90.0))
+    costs = (CostRow("G", polynomial=(0.0, 10.0)), CostRow("H", polynomial=(0.0, 40.0)))
+    write_csv_folder(Case(Grid("congested", 100.0, buses, lines, units), costs), folder / "congested")
+    households = [group("sun", "a", solar_kw=2000), group("shade", "b")]
+    settings = {"case": "congested", "load_profile": NOON, "households": households, "batteries": [], **keys}
+    return scenario_file(folder, intervals=2, organizations=1, devices={"meters": 20}, **settings)
+
+
+def test_each_contract_that_does_not_pay_as_written_gets_a_warning(tmp_path, capsys):
+    contracts = [
+        contract("sound", "withdrawn_wh"),
+        contract("by zero", "withdrawn_wh / injected_wh"),
+        contract("too dear", "3000000000000000", payer="sun", resources=["sun"]),
+        contract("next year", "withdrawn_wh", begins="2035-06-01T00:00:00Z"),
+    ]
+    communities = [{"name": "club", "households": ["sun", "shade"], "price_per_mwh": 25}]
+    file = congested(tmp_path, contracts=contracts, communities=communities)
+    result = ga.run(file, tmp_path / "run", in_process=True)
+    assert result.verified
+    failed, owed, community = result.warnings
+    assert failed.startswith("contract by zero has ended early, and pays nothing in 2 intervals from 2035-05-01T12")
+    # Two payments of three billion meet a credit limit of one billion. The sun also earns a few euros.
+    assert "of the payments of contract too dear are still owed" in owed
+    assert float(owed.split()[0].replace(",", "")) == pytest.approx(5e9, abs=100)
+    # The sun covers all that the shade uses. Both get 15 per MWh: one pays 25 instead of 40, one gets 25 instead of 10.
+    bills = pd.read_parquet(result.folder / "tables/bills.parquet").query("resource == 'load-shade-001'")
+    used_mwh = -bills.groupby("interval")["metered_mwh"].last().sum()
+    assert community.startswith(f"the account of community club lacks {30 * used_mwh:.2f} in 2 intervals")
+    errors = capsys.readouterr().err
+    assert "contracts[3]: next year pays nothing" in errors
+    assert "sound" not in errors
+
+
+def test_a_party_that_does_not_exist_is_refused_with_its_place(tmp_path):
+    file = congested(tmp_path, contracts=[contract("fee", "withdrawn_wh", payee="bravo")])
+    with pytest.raises(ga.GridAccordError, match=r"contracts\[0\].payee: there is no organization, .* bravo"):
+        ga.run(file, tmp_path / "run", in_process=True)
+
+
+def test_a_community_cannot_share_electricity_with_a_customer_for_heat(tmp_path):
+    file = scenario_file(
+        tmp_path,
+        intervals=1,
+        case=str(ROOT / "examples/carriers/grid"),
+        batteries=[],
+        devices={"meters": 100},
+        households=[group("sun", "town", solar_kw=500), group("warm", "town-heat")],
+        communities=[{"name": "club", "households": ["sun", "warm"], "price_per_mwh": 25}],
+    )
+    with pytest.raises(ga.GridAccordError, match="members cannot share energy between electricity and heat"):
+        ga.run(file, tmp_path / "run", in_process=True)
