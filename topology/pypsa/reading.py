@@ -159,7 +159,15 @@ class _Reader:
         grid = grid if is_before_0_5 else _with_first_slacks(grid)
         series = self._snapshots.series()
         case = Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
-        return case.with_account(reader.account.entries)
+        return replace(case, usable_shares=self._usable_shares()).with_account(reader.account.entries)
+
+    def _usable_shares(self) -> dict[str, float]:
+        shares = {
+            f"{kind} {element.name}": float(element["s_max_pu" if kind == "line" else "p_max_pu"].max())
+            for table, kind in (("generators", "unit"), ("links", "link"), ("lines", "line"), ("transformers", "line"))
+            for element in self._elements.of(table)
+        }
+        return {name: share for name, share in shares.items() if share > 0 and round(share, 2) != 1}
 
     def _demand_mw(self) -> dict[str, FloatArray]:
         demand_mw: dict[str, FloatArray] = {}

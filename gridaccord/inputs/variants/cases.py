@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from gridaccord.inputs.variants.elements import refusal
@@ -25,12 +25,33 @@ def with_changes(case: Case, changes: Mapping[int, Change]) -> Case:
     for number, change in changes.items():
         try:
             _check_name(case, change)
-            case = _EDITORS[change.kind](case, change)
+            doubts = [f"changes[{number}]: {doubt}" for doubt in _doubts_about_size(case, change)]
+            case = _EDITORS[change.kind](replace(case, warnings=(*case.warnings, *doubts)), change)
             warnings = validate(case.grid, any_converter=True)
         except GridError as error:
             raise GridError(f"changes[{number}]", error.where, error.problem, error.remedy) from None
     case = check_plausibility(case, "changes")
     return replace(case, warnings=tuple(dict.fromkeys((*case.warnings, *warnings))))
+
+
+def _doubts_about_size(case: Case, change: Change) -> Iterator[str]:
+    """Yield a warning if a new size probably gives another element than the user means."""
+    key = "rating_mw" if change.kind == "line" else "max_mw"
+    size_mw = change.values.get(key)
+    if not size_mw or change.original is None:
+        return
+    original = f"{change.kind} {change.original}"
+    elements = {"unit": case.grid.resources, "link": case.grid.links}.get(change.kind, ())
+    if any(one.id == change.original and not (one.min_mw or one.max_mw) for one in elements):
+        if change.kind == "link" and change.min_mw is None:
+            yield f"{original} has no size to scale, so it now carries power in one direction; give `min_mw`"
+        elif change.kind == "unit":
+            problem = f"{original} has no size, and so no profile: {size_mw:,g} MW are now available at all times"
+            yield f"{problem}; for wind or sun, add a unit `like` one that is built, or give it `series`"
+    elif share := case.usable_shares.get(original):
+        problem = f"`{key}` is the highest power, which is {share:.3g} of the nominal size of {original}"
+        nominal = f"so {size_mw:,g} MW mean a nominal size of {size_mw / share:,.5g} MW"
+        yield f"{problem}, {nominal}; if you meant a nominal size, multiply it by {share:.4g}"
 
 
 def _check_name(case: Case, change: Change) -> None:

@@ -15,6 +15,7 @@ from topology.grid import Branch, Case
 from topology.terminals import link_terminals
 
 _FULL_SHARE = 0.999
+_COARSE_FROM = 1000
 
 
 class Use(NamedTuple):
@@ -105,4 +106,6 @@ def _resource(change: Change, case: Case, columns: pd.Index) -> tuple[str, float
 
 
 def _shown(value: object) -> str:
-    return f"{value:,.10g}" if isinstance(value, float | int) else str(value)
+    if not isinstance(value, float | int):
+        return str(value)
+    return f"{round(value, 1) if abs(value) >= _COARSE_FROM else value:,.10g}"
