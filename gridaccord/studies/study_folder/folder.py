@@ -11,14 +11,15 @@ A part exists once its JSON file does, which is written last. So a kill at any m
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from itertools import count
 from os import PathLike
 from pathlib import Path
 from typing import Any
 
 import pandas as pd
-import pyarrow as pa
 import pyarrow.parquet as pq
 
 from actors.cluster.sources import code_versions
@@ -28,6 +29,7 @@ from gridaccord.figures.totals import joined_totals
 from gridaccord.locking import now_iso
 from gridaccord.simulation.result import StudyResult
 from gridaccord.studies.study_folder.cost_errors import CostErrors
+from gridaccord.studies.study_folder.parquet import FrameWriter, frames_of
 from gridaccord.studies.study_folder.part import Part, Seam, joined, joined_table
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.stamps import Format, FormatError
@@ -55,6 +57,7 @@ class StudyFolder:
         self.tables = path / "tables"
         self._records = path / "parts"
         self._manifest = path / "manifest.json"
+        self._writers = defaultdict[str, FrameWriter](FrameWriter)
 
     def exists(self) -> bool:
         """Return whether a study has begun here, even if its files are damaged."""
@@ -140,16 +143,15 @@ class StudyFolder:
     def notes(self, number: int) -> dict[str, Any]:
         return dict(self._record(number)["notes"])
 
-    def part(self, number: int) -> Part:
+    def part(self, number: int, *, with_tables: bool = True) -> Part:
         record = self._record(number)
-        record["tables"] = {name: self._read_table(name, number, record) for name in record["tables"]}
+        record["tables"] = {name: self._read_table(name, {number: record}) for name in record["tables"] if with_tables}
         return Part(**record | {"currency": self.currency(number)})
 
     def table(self, name: str, numbers: Iterable[int] | None = None) -> pd.DataFrame:
         """Return a frame of some parts, by default of all that are stored. It is empty if the study has none."""
         records = {number: self._record(number) for number in (self.kept() if numbers is None else numbers)}
-        frames = [self._read_table(name, at, record) for at, record in records.items() if name in record["tables"]]
-        return joined_table(name, frames) if frames else pd.DataFrame()
+        return self._read_table(name, records)
 
     def totals(self, numbers: Iterable[int] | None = None) -> dict[str, float]:
         """Return the totals of some parts, by default of all that are stored."""
@@ -180,14 +182,18 @@ class StudyFolder:
     def result(self) -> StudyResult:
         """Return the frames of the complete study. Raises StudyFolderError, FormatError."""
         self.check()
-        return joined([self.part(number) for number in self.kept()], self.seams())
+        records = {number: self._record(number) for number in self.kept()}
+        names = dict.fromkeys(name for record in records.values() for name in record["tables"])
+        first, *others = (self.part(number, with_tables=False) for number in records)
+        tables = {name: self._read_table(name, records) for name in names}
+        return joined([replace(first, tables=tables), *others], self.seams())
 
     def _align_columns(self, name: str, records: Mapping[int, dict[str, Any]]) -> None:
         """Give all files of a table the same columns, because pandas reads only those of the first file."""
         schemas = [pq.read_schema(self._table_path(name, number)) for number in records]
         if all(schema.equals(schemas[0]) for schema in schemas):
             return
-        frames = {number: self._read_table(name, number, record) for number, record in records.items()}
+        frames = {number: self._read_table(name, {number: record}) for number, record in records.items()}
         table = joined_table(name, list(frames.values())).infer_objects()
         for number, record in records.items():
             record["tables"][name] = self._write_table(name, number, table[table.index.isin(frames[number].index)])
@@ -210,7 +216,7 @@ class StudyFolder:
 
     def _write_table(self, name: str, number: int, table: pd.DataFrame) -> str:
         """Write a table, and return its checksum."""
-        content = table.to_parquet(compression="zstd", use_dictionary=False, write_statistics=False)
+        content = self._writers[name].content(table)
         path = self._table_path(name, number)
         path.parent.mkdir(parents=True, exist_ok=True)
         # pandas skips names with a dot in front, so it never meets a file that is half written.
@@ -226,10 +232,9 @@ class StudyFolder:
             raise _damaged(path)
         return content
 
-    def _read_table(self, name: str, number: int, record: Mapping[str, Any]) -> pd.DataFrame:
-        file = pq.ParquetFile(pa.BufferReader(self._checked_bytes(name, number, record)))
-        table: pd.DataFrame = file.read(use_threads=False).to_pandas()
-        return table
+    def _read_table(self, name: str, records: Mapping[int, Mapping[str, Any]]) -> pd.DataFrame:
+        contents = [self._checked_bytes(name, at, record) for at, record in records.items() if name in record["tables"]]
+        return joined_table(name, frames_of(contents)) if contents else pd.DataFrame()
 
     def _record_path(self, number: int) -> Path:
         return self._records / f"{number:04}.json"
