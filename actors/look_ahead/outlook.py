@@ -33,6 +33,8 @@ _COLUMNS = 16_000
 """A window has about this many columns, but covers two days at least."""
 _WHOLE_COLUMNS = 150_000
 """Up to this size, a horizon with a large store is one window. The time of a program grows faster than its size."""
+_EXACT_COLUMNS = 1_000_000
+"""The same for a plan that is to be exact. It then takes minutes, and over a gigabyte."""
 _SECONDS_PER_DAY = 86_400
 _PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
@@ -55,6 +57,14 @@ class SeamState(NamedTuple):
 
     levels_wh: Sequence[int]
     values_per_mwh: Sequence[float]
+
+
+class Excerpt(NamedTuple):
+    """Some intervals of a longer plan: the targets of each store, and the cost of each interval."""
+
+    targets: Sequence[Sequence[Target]]
+    costs: Sequence[float]
+    is_optimal: bool
 
 
 def cyclic_levels_wh(
@@ -82,6 +92,8 @@ class Outlook:
     A plan that revises an `earlier` one has short windows, and keeps its coarse pass.
     With `spreads_of`, stores plan for the prices of a pricing rule.
     At a seam of a longer horizon, `first_values` and `final_values` have its water values per MWh.
+    With an `excerpt` of that horizon's plan, nothing is planned again.
+    Windows keep the cost near the optimum, but not each price. So a plan that `is_exact` avoids them for longer.
     """
 
     def __init__(
@@ -98,6 +110,8 @@ class Outlook:
         spreads_of: SpreadsOf | None = None,
         first_values: Mapping[str, float] | None = None,
         final_values: Mapping[str, float] | None = None,
+        excerpt: Excerpt | None = None,
+        is_exact: bool = False,
     ) -> None:
         self._earlier = earlier
         self._spreads_of = spreads_of
@@ -117,9 +131,11 @@ class Outlook:
         if self._final_values is not None:
             pairs = zip(self._final, self._final_values.tolist(), strict=True)
             self._final = [self._held_at(worth.least_wh, round(value * MICRO)) for worth, value in pairs]
-        self._cost = 0.0
+        self._excerpt = excerpt
+        self._whole_columns = _EXACT_COLUMNS if is_exact else _WHOLE_COLUMNS
+        self._costs = list(excerpt.costs) if excerpt else []
         self._spreads: list[FloatArray] = []
-        self._targets: list[list[Target]] = [[] for _ in sites]
+        self._targets: list[list[Target]] = [*map(list, excerpt.targets)] if excerpt else [[] for _ in sites]
         self._probed: dict[int, list[Worth]] = {}
 
     def target(self, column: int, number: int) -> Target:
@@ -144,7 +160,7 @@ class Outlook:
         last_wh = self._levels_wh(self.numbers.stop)
         first_values = self._first_values
         final_values = self._final_values
-        if self._is_one_window and not self._guide_from and first_values is None and final_values is None:
+        if self._is_optimal:
             return 0.0
         cuts = [] if self._is_one_window else list(self.numbers[self._window_length :: self._window_length])
         coarse = None
@@ -163,7 +179,15 @@ class Outlook:
             bound += stage_cost(stage, periods, self._sites, first, last, self._rules, repetitions, spreads)
         bought = 0.0 if first_values is None else self._first_wh @ first_values
         sold = 0.0 if final_values is None else last_wh @ final_values
-        return max(float(self._cost + (bought - sold) * (repetitions or 1.0) / W_PER_MW - bound), 0.0)
+        return max(float(sum(self._costs) + (bought - sold) * (repetitions or 1.0) / W_PER_MW - bound), 0.0)
+
+    def excerpt(self, numbers: range) -> Excerpt | None:
+        """Return the plan of these intervals, or None if only the days at seams are planned. Raises SolverError."""
+        if not self._plans_all_days:
+            return None
+        self.target(0, numbers[-1])
+        rows = slice(numbers.start - self.numbers.start, numbers.stop - self.numbers.start)
+        return Excerpt([targets[rows] for targets in self._targets], self._costs[rows], self._is_optimal)
 
     def states_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, SeamState]:
         """Return the states before, between and after each pair of days, by the number of the next interval.
@@ -171,7 +195,7 @@ class Outlook:
         They are those of the undivided plan. If that is long and no store lasts a day, only the pairs are planned.
         Raises SolverError.
         """
-        if not (self._is_large.any() or self._is_affordable):
+        if not self._plans_all_days:
             return self._states_of_pairs(seams)
         coarse = self._coarse if self._is_large.any() and not self._is_one_window else None
         stops = {stop for before, after in seams for stop in (before.start, after.start, after.stop)}
@@ -286,8 +310,12 @@ class Outlook:
         return columns_of(self._period_of(self.numbers.start), self._sites)
 
     @property
-    def _is_affordable(self) -> bool:
-        return len(self.numbers) * self._columns <= _WHOLE_COLUMNS
+    def _all_columns(self) -> int:
+        return len(self.numbers) * self._columns
+
+    @property
+    def _plans_all_days(self) -> bool:
+        return bool(self._is_large.any() or self._all_columns <= _WHOLE_COLUMNS)
 
     @property
     def _window_length(self) -> int:
@@ -301,7 +329,14 @@ class Outlook:
     @property
     def _is_one_window(self) -> bool:
         is_short = len(self.numbers) <= self._window_length + self._overlap
-        return is_short or bool(not self._earlier and self._is_affordable and self._is_large.any())
+        return is_short or bool(not self._earlier and self._all_columns <= self._whole_columns and self._is_large.any())
+
+    @property
+    def _is_optimal(self) -> bool:
+        if self._excerpt:
+            return self._excerpt.is_optimal
+        has_seam = self._first_values is not None or self._final_values is not None
+        return self._is_one_window and not self._guide_from and not has_seam
 
     @cached_property
     def _lowest(self) -> list[list[int]]:
@@ -340,7 +375,7 @@ class Outlook:
             if not spreads or passes == _MOST_PASSES or not (worse := self._worse_spreads(window, plan, spreads)):
                 break
             spreads = worse
-        self._cost += float(plan.cost[:binding].sum())
+        self._costs += plan.cost[:binding].tolist()
         self._spreads += [np.array(spreads)[:, :binding]] if spreads else []
         reserved_wh = program.reserved_wh(plan)
         for column, store in enumerate(self._stores):

@@ -176,7 +176,10 @@ class LookAhead:
     def _lower_limits(self, energy_wh: float) -> None:
         self._columns.low[self._level] -= energy_wh
         self._final_wh -= energy_wh
-        self._is_loaded = False
+        levels = self._level.ravel()
+        low_wh = self._columns.low[levels]
+        self._model.set_column_bounds(levels, low_wh / self._unit_w, self._columns.high[levels] / self._unit_w)
+        self._model.set_row_bounds(*(bound_wh / self._unit_w for bound_wh in self._store_rows()[1:]))
 
     def _optimum(self) -> Plan:
         solution = self._solve(is_estimate=False)

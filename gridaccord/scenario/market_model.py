@@ -35,7 +35,7 @@ from gridaccord.scenario.day_ahead.inputs import (
     store_name,
 )
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, Revision, StoreOutlook, WaterValues
+from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, Powers, Revision, StoreOutlook, WaterValues
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import (
     check_store_series,
@@ -68,6 +68,8 @@ class Planning(NamedTuple):
     is_priced: bool = False
     warm_up_until_s: int | None = None
     """In a part of a study: the time at which its results begin."""
+    is_exact: bool = False
+    """Whether one program plans the stores even in a long study, so that each price is optimal."""
 
 
 class Expectation(NamedTuple):
@@ -121,6 +123,7 @@ class ScenarioMarket:
     levels_wh: Levels = field(default_factory=dict)
     """In a part of a study: the levels of all stores at its seams."""
     seam_values: WaterValues = field(default_factory=dict)
+    excerpts: Excerpts = field(default_factory=dict, repr=False)
     identities: Mapping[str, Identity] = field(default_factory=dict, repr=False)
     """What each resource is, by its name."""
     expectation: Expectation = field(default_factory=Expectation, compare=False, repr=False)
@@ -244,6 +247,8 @@ class ScenarioMarket:
                 unplanned=self.unplanned,
                 levels_wh=self.levels_wh,
                 seam_values=self.seam_values,
+                excerpts=self.excerpts,
+                is_exact=self.planning.is_exact,
                 previews=previews,
                 revision=revision,
                 leader=leader,

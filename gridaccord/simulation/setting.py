@@ -103,19 +103,21 @@ class Setting:
         reshapes: Iterable[Reshape] = (),
         say: Say = quiet,
         cut: Callable[[ScenarioMarket], ScenarioMarket] | None = None,
+        market: ScenarioMarket | None = None,
     ) -> None:
         """`strategic` names the units and stores that get a strategy besides those of the scenario.
 
         `groups`, `rule` and `intervals` replace those of the scenario. `reshapes` change its grid. The market
         `is_steered` if agents repeat it with mark-ups: for the units, stores, loads and regions in `agents`, or for all
         units and stores. `say` gets the progress of plans that may take long.
-        `cut` returns the part of the market to simulate.
+        `cut` returns the part of the market to simulate. A caller that has the whole `market` already may give it.
         Raises ConfigurationError, GridError, OfferError, FleetError.
         """
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
-        case = with_closed_cycles(scenario, case, intervals)
-        market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
+        if market is None:
+            case = with_closed_cycles(scenario, case, intervals)
+            market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
         market = cut(market) if cut else market
         self.say = say if DayPlanner(market).takes_long else quiet
         by_id = stores_known_by_id(market.case)

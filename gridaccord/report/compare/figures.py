@@ -27,7 +27,13 @@ from gridaccord.scenario.scenario import read_scenario
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
 from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.parts.inputs import market_identity
-from gridaccord.studies.study_folder.cost_errors import CostErrors, doubt_about, first_energy_warnings, saving_errors
+from gridaccord.studies.study_folder.cost_errors import (
+    CostErrors,
+    doubt_about,
+    first_energy_warnings,
+    saving_errors,
+    store_plan_warnings,
+)
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
 from gridaccord_base.errors import GridAccordError
@@ -196,7 +202,7 @@ class Comparison:
                 problem = f"{run.name} has other loads than {first.name} in {', '.join(regions)}"
                 found.append(f"{problem}; its cost and gains count less consumption as a saving")
             found.extend(_mixed_causes(first, run, self.differences.get(run.name, ())))
-            found.extend(_estimated_energy(first, run, self.savings.get(run.name)))
+            found.extend(_doubts_about_stores(first, run, self.savings.get(run.name)))
         groups = {"": found} if found else {}
         for text in dict.fromkeys(text for run in self.runs for text in run.warnings):
             groups.setdefault(", ".join(run.name for run in self.runs if text in run.warnings), []).append(text)
@@ -233,10 +239,12 @@ def _mixed_causes(first: RunFigures, run: RunFigures, differing: Sequence[Differ
         yield f"{problem}; the saving is that of all together, and `study --benefit` gives that of the changes"
 
 
-def _estimated_energy(first: RunFigures, run: RunFigures, saving: Saving | None) -> Iterator[str]:
-    if saving and saving.saving_error is not None:
+def _doubts_about_stores(first: RunFigures, run: RunFigures, saving: Saving | None) -> Iterator[str]:
+    if saving and saving.errors and saving.saving_error is not None:
         change = (run.values["stored_value_eur"] or 0.0) - (first.values["stored_value_eur"] or 0.0)
-        yield from (f"{run.name}: {text}" for text in first_energy_warnings(saving.saving, saving.saving_error, change))
+        texts = first_energy_warnings(saving.saving, saving.saving_error, change)
+        texts += store_plan_warnings(saving.errors, {**(first.inputs or {}), **(run.inputs or {})})
+        yield from (f"{run.name}: {text}" for text in texts)
 
 
 def _estimate(values: Mapping[str, float | None], figure: Figure, sign: str = "") -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise, product
@@ -16,7 +16,7 @@ from actors.fleet.plan import MILLION, PlannedStore, Target
 from actors.fleet.previews import Previews
 from actors.fleet.storage import UNITS_PER_WH, expected_powers_w, stored_after
 from actors.fleet.store_offers import offer_from_target
-from actors.look_ahead.outlook import Guide, Outlook, SpreadsOf
+from actors.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite, followers
 from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
 from coordinator.commitment.model import Store, Worth
@@ -37,6 +37,8 @@ Levels = Mapping[int, Mapping[str, int]]
 """The energy in Wh by the time in seconds and the name of the store."""
 WaterValues = Mapping[int, Mapping[str, float]]
 """The value of a stored MWh, in the same form. Price takers have none."""
+Excerpts = Mapping[int, Excerpt]
+"""The plan of the stores from a time in seconds up to the next fixed levels."""
 _FEW = 100
 _LARGE_WH = MILLION
 """A plan must fit into a transaction. So it has small stores, such as those of homes, only among the largest few."""
@@ -67,6 +69,7 @@ class StoreOutlook:
     The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
     With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
     Stores are to reach `levels_wh`, and go on from exactly these levels. `seam_values` has the water values there.
+    Between these levels, they follow the `excerpts` of a longer plan, or else plan themselves.
 
     The day-ahead stage takes the power of a store as given if its strategy changes its offers in the `previews`, if it
     plans for the prices of a rule (`spreads_of`), or if it has planned in another market, that of the `leader`.
@@ -83,6 +86,8 @@ class StoreOutlook:
     unplanned: StoreOutlook | None = None
     levels_wh: Levels = field(default_factory=dict)
     seam_values: WaterValues = field(default_factory=dict)
+    excerpts: Excerpts = field(default_factory=dict)
+    is_exact: bool = False
     previews: Previews | None = None
     revision: Revision | None = None
     leader: StoreOutlook | None = None
@@ -212,6 +217,11 @@ class StoreOutlook:
             for number in numbers:
                 levels_wh[number][store.name] = max(levels[number], 0) // UNITS_PER_WH
         return {first.start_s + number * first.duration_s: by_name for number, by_name in levels_wh.items()}, values
+
+    def excerpts_of(self, stretches: Iterable[range]) -> Excerpts:
+        """Return the plan behind `states_around` in each stretch, if it covers all days. Raises SolverError."""
+        plans = ((numbers, self._outlooks[0].excerpt(numbers)) for numbers in stretches if numbers and self.followers)
+        return {self.intervals[numbers.start].start_s: excerpt for numbers, excerpt in plans if excerpt}
 
     def recorded_values(self, stop: int, day_stop: int | None = None) -> dict[str, Worth]:
         """Return the `terminal_values` for the day-ahead stage, with the water values before `day_stop`."""
@@ -379,6 +389,8 @@ class StoreOutlook:
             spreads_of=self.spreads_of,
             first_values=self.seam_values.get(self.intervals[numbers.start].start_s),
             final_values=self.seam_values.get(self.intervals[numbers[-1]].end_s),
+            excerpt=self.excerpts.get(self.intervals[numbers.start].start_s),
+            is_exact=self.is_exact,
         )
 
     def _outlook_at(self, number: int) -> Outlook:

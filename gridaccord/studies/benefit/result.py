@@ -16,7 +16,12 @@ from gridaccord.figures.gains import gains
 from gridaccord.studies.benefit.appraisal import HOURS_PER_YEAR, Costs, periods_per_year
 from gridaccord.studies.benefit.assets import Use, action_of, described, use_of
 from gridaccord.studies.benefit.variants import Pair
-from gridaccord.studies.study_folder.cost_errors import doubt_about, first_energy_warnings, saving_errors
+from gridaccord.studies.study_folder.cost_errors import (
+    doubt_about,
+    first_energy_warnings,
+    saving_errors,
+    store_plan_warnings,
+)
 from gridaccord.studies.study_folder.overview import StoredStudy
 from topology.errors import counted
 
@@ -166,6 +171,7 @@ def _year(pair: Pair) -> _Year:
     errors = saving_errors(of_base, of_project)
     stored_value = project.overview.totals["stored_value"] - base.overview.totals["stored_value"]
     common += first_energy_warnings(benefit, sum(errors.values()), stored_value)
+    common += store_plan_warnings(errors, project.folder.manifest()["made_from"])
     return _Year(
         float(project.intervals["hours"].sum()),
         benefit,

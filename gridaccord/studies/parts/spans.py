@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import hashlib
+import pickle
+import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import TypeVar
+from uuid import uuid4
 
 from actors.fleet.plan import PlannedStore
 from actors.fleet.storage import UNITS_PER_WH, stored_after
-from gridaccord.scenario.day_ahead.store_outlook import Levels, StoreOutlook, WaterValues
+from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, StoreOutlook, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.cycles import cyclic_levels_mwh, with_cycles_at
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import nodal, pricing_rule
@@ -42,6 +46,11 @@ class Span:
     seam_values: WaterValues = field(default_factory=dict)
     cycles_mwh: Mapping[str, float] = field(default_factory=dict)
     """The energy with which each cyclic store begins and ends the whole study."""
+    is_exact: bool = False
+    packed_excerpts: bytes = field(default=b"", repr=False)
+    """The undivided plan of the stores, if the part follows it. It is packed, because a sweep holds all of them."""
+    study_id: str = field(default="", repr=False, compare=False)
+    """The parts of one division share it."""
     taps: Taps | None = field(default=None, repr=False)
     """The positions at `start_s`, once the part before has run. A warm-up often finds them, so `digest` lacks them."""
 
@@ -58,10 +67,11 @@ class Span:
         return hashlib.sha256(repr(self).encode()).hexdigest()
 
     def beginning_with(self, levels_wh: Mapping[str, int]) -> Span:
-        return replace(self, levels_wh={**self.levels_wh, self.start_s: levels_wh})
+        return replace(self, levels_wh={**self.levels_wh, self.start_s: levels_wh}, packed_excerpts=b"")
 
     def cut(self, market: ScenarioMarket) -> ScenarioMarket:
         """Return this span of a whole market that has no plans yet. So random draws are those of the whole."""
+        market = replace(market, planning=market.planning._replace(is_exact=self.is_exact))
         if self.is_whole:
             return market
         numbers = _numbers(market, self.warm_up_s, self.horizon_s)
@@ -79,6 +89,7 @@ class Span:
             forced_outages={at - numbers.start: out for at, out in market.forced_outages.items() if at in numbers},
             levels_wh=_reachable(market, self.levels_wh, (self.start_s, self.end_s, self.horizon_s)),
             seam_values=self.seam_values,
+            excerpts=_unpacked(self.packed_excerpts),
             planning=market.planning._replace(warm_up_until_s=self.start_s),
         )
 
@@ -90,36 +101,72 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         case = with_cycles_at(case, cycles_mwh)
         market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
     market = market.ahead or market
+    clears_as_planned = _clears_as_planned(inputs, market)
+    is_exact = inputs.wants_exact_prices and clears_as_planned
+    market = replace(market, planning=market.planning._replace(is_exact=is_exact))
     days = market.days
     midnights_s = [*(market.intervals[day.start].start_s for day in days), market.intervals[-1].end_s]
     firsts = range(0, len(days), scenario.part_days or len(days))
     levels_wh: Levels = {}
     values: WaterValues = {}
+    followed: StoreOutlook | None = None
     if len(firsts) > 1:
         _check_gapless(market)
     if len(firsts) > 1 and market.parameters.stores:
         seams = [(days[at - 1], days[at]) for at in firsts[1:]]
-        planned_wh, values = _undivided_outlook(inputs, case, market).states_around(seams)
+        outlook = _undivided_outlook(inputs, case, market)
+        planned_wh, values = outlook.states_around(seams)
+        followed = outlook if clears_as_planned else None
         levels_wh = _reachable(market, planned_wh, [midnights_s[first] for first in firsts])
         # The study ends as an undivided one does.
         levels_wh = {time_s: levels for time_s, levels in levels_wh.items() if time_s != midnights_s[-1]}
+    study_id = uuid4().hex
     spans = []
     for first, stop in pairwise([*firsts, len(days)]):
         times_s = midnights_s[max(first - 1, 0)], midnights_s[first], midnights_s[stop], midnights_s[: stop + 2][-1]
         own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
         own_values = {at: values[at] for at in own_wh if at in values}
-        spans.append(Span(*times_s, stop - first, own_wh, own_values, cycles_mwh))
+        excerpts = followed.excerpts_of(_numbers(market, *ends) for ends in pairwise(times_s)) if followed else {}
+        spans.append(
+            Span(*times_s, stop - first, own_wh, own_values, cycles_mwh, is_exact, _packed(excerpts), study_id)
+        )
     return spans
 
 
 def _undivided_outlook(inputs: Inputs, case: Case, market: ScenarioMarket) -> StoreOutlook:
     """Return what the stores of the whole study expect before units are committed."""
+    if _is_honest_and_nodal(inputs):
+        return OfferTables(market, ()).outlook
     with inputs.scenario.opened() as scenario:
-        if not scenario.strategies and (inputs.rule or pricing_rule(scenario.pricing)) is nodal:
-            return OfferTables(market, ()).outlook
         setting = Setting(scenario, case, rule=inputs.rule, reshapes=inputs.reshapes)
     offering = Simulation(setting, memoryless_strategies(setting)).setting.tables.market
     return offering.ahead.outlook() if offering.ahead else offering.unplanned or offering.outlook()
+
+
+def _is_honest_and_nodal(inputs: Inputs) -> bool:
+    with inputs.scenario.opened() as scenario:
+        return not scenario.strategies and (inputs.rule or pricing_rule(scenario.pricing)) is nodal
+
+
+def _clears_as_planned(inputs: Inputs, market: ScenarioMarket) -> bool:
+    """Return whether the market has just the offers and limits that the look-ahead expects.
+
+    Otherwise stores drift from their plan, and a part needs its own, which holds them to the levels of its last seam.
+    """
+    grid = market.case.grid
+    is_estimated = grid.losses or grid.voltage or has_quadratic_costs(market.case)
+    has_price_takers = any(site.store.is_price_taker for site in market.parameters.stores)
+    has_stage = market.planning.is_committed or market.planning.is_priced
+    return _is_honest_and_nodal(inputs) and not (is_estimated or has_price_takers or has_stage)
+
+
+def _packed(excerpts: Excerpts) -> bytes:
+    return zlib.compress(pickle.dumps(excerpts), level=1) if excerpts else b""
+
+
+def _unpacked(packed: bytes) -> Excerpts:
+    excerpts: Excerpts = pickle.loads(zlib.decompress(packed)) if packed else {}
+    return excerpts
 
 
 def _check_gapless(market: ScenarioMarket) -> None:

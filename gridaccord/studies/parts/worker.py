@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, NotRequired, Protocol, TypedDict
 
+from gridaccord.scenario.market import market_of
+from gridaccord.scenario.market_model import ScenarioMarket
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.cycles import with_cycles_at
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.result import Recorder
@@ -18,6 +21,9 @@ from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord.studies.study_folder.outline import clock_changes, outline
 from gridaccord.studies.study_folder.part import Part
 from topology.grid import Case
+
+_LATEST_MARKET: dict[str, ScenarioMarket] = {}
+"""By `study_id`. If each part built the whole market, the work would grow with the square of the study's length."""
 
 
 class Observer(Protocol):
@@ -52,9 +58,11 @@ class Notes(TypedDict):
 
 def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) -> Generator[float, None, Part]:
     """Yield the number of days that are done, and return the results. Raises the errors of a simulation."""
-    case = with_cycles_at(case, span.cycles_mwh)
     with inputs.scenario.opened() as scenario:
-        setting = Setting(scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut)
+        market = _whole_market(scenario, case, span)
+        setting = Setting(
+            scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut, market=market
+        )
     simulation = Simulation(setting, memoryless_strategies(setting), coupled=inputs.coupled)
     simulation.warm_up(span.start_s)
     first = state_of(simulation)
@@ -91,3 +99,14 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         outline=outline(setting) if span.warm_up_s == span.start_s else None,
     )
     return Part.of(result, warnings, notes)
+
+
+def _whole_market(scenario: Scenario, case: Case, span: Span) -> ScenarioMarket:
+    """Return the market of all parts, and keep it for this process's next part."""
+    market = _LATEST_MARKET.get(span.study_id)
+    _LATEST_MARKET.clear()
+    if market is None:
+        market = market_of(scenario, with_cycles_at(case, span.cycles_mwh), on_chains=False, with_plans=False)
+    if not span.is_last:
+        _LATEST_MARKET[span.study_id] = market
+    return market

@@ -67,6 +67,14 @@ def first_energy_warnings(saving: float, error: float, stored_value: float) -> l
     return [f"{problem}; fix their last levels with `min_final` or the series `min_mwh`"]
 
 
+def store_plan_warnings(errors: Mapping[str, float], settings: Mapping[str, Any]) -> list[str]:
+    """Return a warning if most of a saving's error is from the stores. Their plans move prices more than costs."""
+    if max(errors, key=errors.__getitem__) != "stores":
+        return []
+    problem = "the plans of the stores are only near the optimum, so a gain can err by many times the saving's error"
+    return [f"{problem}; {remedy_for('stores', settings)}"]
+
+
 def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
     """Return the setting that narrows an error."""
     if source == "plans":
@@ -82,8 +90,9 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
         if settings.get("look_ahead_h") == LOOK_AHEAD_MAX_H:
             return "leave out `commitment`"
         return f"set `look_ahead_h: {LOOK_AHEAD_MAX_H}`, or leave out `commitment`"
-    if settings.get("part_days"):
+    if settings.get("part_days") and (source == "seams" or settings.get("commitment")):
         return "raise `part_days`, or leave it out"
     if settings.get("commitment"):
         return remedy_for("horizon", settings)
-    return "study fewer or longer intervals, so that one program plans them all"
+    remedy = "study fewer or longer intervals, so that one program plans them all"
+    return f"leave out `part_days`, or {remedy}" if settings.get("part_days") else remedy

@@ -38,12 +38,22 @@ def hill_and_plain():
 
 
 @pytest.mark.parametrize("part_days", [None, 14])
-def test_parts_change_neither_the_saving_of_a_link_nor_who_gets_it(part_days):
-    """A separate linear program gives the saving."""
+def test_parts_change_neither_the_saving_of_a_link_nor_who_gets_it(part_days, monkeypatch):
+    """A separate linear program gives the saving. An ordinary study of this size would plan in windows."""
+    monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+    monkeypatch.setattr(outlook, "_COLUMNS", 500)
     link = {"add": "link", "id": "new", "from_bus": "plain", "to_bus": "hill", "max_mw": 20}
     result = ga.Study(hill_and_plain(), changes=[link], part_days=part_days).benefit(workers=1)
     assert abs(result.benefit - 148_400) <= result.benefit_error < 200
     assert result.regions["consumers"].to_dict() == pytest.approx({"hill": 307_008, "plain": 48_592}, abs=20)
+    assert not any("near the optimum" in text for text in result.warnings["both"])
+
+
+def test_gains_from_windows_get_a_warning(monkeypatch, tmp_path):
+    for name, columns in (("_WHOLE_COLUMNS", 0), ("_EXACT_COLUMNS", 0), ("_COLUMNS", 500)):
+        monkeypatch.setattr(outlook, name, columns)
+    result = study_of(*drawn(4)).benefit(workers=1, output=tmp_path / "result")
+    assert sum("a gain can err by many times" in text for text in result.warnings["both"]) == 1
 
 
 @pytest.mark.parametrize("part_days", [None, 14])

@@ -1,11 +1,15 @@
 """A study in parts is close to the undivided one. No energy appears at a seam, and all that differs there is listed."""
 
+from unittest.mock import Mock
+
 import numpy as np
 import pandas as pd
 import pytest
 
 import gridaccord as ga
+from actors.look_ahead import outlook
 from gridaccord.api.studies import StudyWarning
+from gridaccord.studies.parts import worker
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, in_parts, towns
 from topology.grid import StoreRow, UnitRules
@@ -83,6 +87,26 @@ def test_stores_keep_their_energy_and_their_value(keys):
     assert divided.totals.net_cost == pytest.approx(whole.totals.net_cost, rel=tolerance)
     assert divided.totals.shed_mwh == divided.totals.missing_mwh == 0
     pd.testing.assert_frame_equal(divided.dispatch.filter(like="load"), whole.dispatch.filter(like="load"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_windows", [False, True])
+def test_parts_follow_the_undivided_plan_and_repeat_no_work(has_windows, monkeypatch):
+    if has_windows:
+        monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+        monkeypatch.setattr(outlook, "_COLUMNS", 0)
+    plans = Mock(wraps=outlook.LookAhead)
+    markets = Mock(wraps=worker.market_of)
+    monkeypatch.setattr(outlook, "LookAhead", plans)
+    monkeypatch.setattr(worker, "market_of", markets)
+    case = towns(stores=(LAKE,))
+    whole = ga.Study(case, batteries=[BATTERY]).simulate()
+    windows = plans.call_count
+    divided = in_parts(case, batteries=[BATTERY])
+    assert (windows > 1, plans.call_count, markets.call_count) == (has_windows, 2 * windows, 1)
+    assert divided.seams.empty
+    for name in ("dispatch", "stored", "lmp"):
+        pd.testing.assert_frame_equal(getattr(divided, name), getattr(whole, name), atol=1e-4, obj=name)
 
 
 @pytest.mark.slow
