@@ -6,6 +6,7 @@
 The networks have reservoirs, batteries and hydrogen caverns of a country's size. A network of your own must have no
 cyclic store. Both programs read the same file in this process, with one thread, and their CPU time includes reading.
 The growth compares the study with that of a file that has only the first tenth of the hours.
+With `--part-days`, the parts run one after the other. They and the undivided study both store their results.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from topology.arrays import FloatArray
 
 MOST_DIFFERENCE = 0.02
 MOST_GROWTH = 12
+MOST_OF_UNDIVIDED = 1.15
 _PLANTS = {"nuclear": (0.22, 12), "combined cycle": (0.33, 65), "gas turbine": (0.3, 130), "diesel": (0.6, 280)}
 """The capacity of each kind of plant as a share of the mean demand of its bus, and its typical cost per MWh."""
 _BUSES_OF_COUNTRY = 3
@@ -121,9 +123,9 @@ def seasonal_network(seed: int, *, days: int = 364, step_h: int = 3, buses: int 
     return network
 
 
-def ours(file: Path, part_days: int | None = None) -> Solved:
+def ours(file: Path, part_days: int | None = None, *, is_stored: bool = False) -> Solved:
     started_s = time.process_time()
-    totals = Study(file, part_days=part_days).simulate(workers=1 if part_days else None).totals
+    totals = Study(file, part_days=part_days).simulate(workers=1 if part_days or is_stored else None).totals
     return Solved(float(totals["production_cost"]), float(totals["shed_mwh"]), time.process_time() - started_s)
 
 
@@ -152,7 +154,10 @@ def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
         is_met("nothing is shed", not study.shed_mwh),
     ]
     if part_days:
-        return all(met)
+        undivided_s = ours(file, is_stored=True).cpu_s
+        ratio = study.cpu_s / undivided_s
+        text = f"the parts take {ratio:.2f} times the {undivided_s:.1f} CPU s of the undivided study"
+        return is_met(text, ratio <= MOST_OF_UNDIVIDED) and all(met)
     network: Any = pypsa.Network(file)
     network.set_snapshots(network.snapshots[: max(len(network.snapshots) // 10, 1)])
     network.export_to_netcdf(folder / "tenth.nc")
@@ -172,7 +177,7 @@ def main() -> None:
     parser.add_argument("--days", type=int, default=364)
     parser.add_argument("--buses", type=int, default=6)
     parser.add_argument("--scale", type=float, default=1.0, help="factor on all powers and energies")
-    parser.add_argument("--part-days", type=int, help="divide the study, and judge only its results")
+    parser.add_argument("--part-days", type=int, help="divide the study, and compare its time with the undivided one")
     arguments = parser.parse_args()
     warnings.simplefilter("ignore")
     logging.disable(logging.WARNING)
@@ -181,7 +186,7 @@ def main() -> None:
         # Both programs import modules at their first use, which must not count as the time of a network.
         seasonal_network(0, days=2, buses=2).export_to_netcdf(folder / "first.nc")
         with_pypsa(folder / "first.nc")
-        ours(folder / "first.nc")
+        ours(folder / "first.nc", is_stored=bool(arguments.part_days))
         files = list(arguments.files)
         for seed in () if files else arguments.seeds:
             files.append(folder / f"seed-{seed}.nc")

@@ -49,7 +49,7 @@ RUNS = (
     Run("follower --regions 2", r"checking is cheaper: x \d", "checking is cheaper"),
     Run("matpower {matpower_folder}", r"PASS  price within 0\.01: \S+ in 1 cases"),
     Run("run --devices 300 --regions 2 --intervals 1", "PASS .*: 600 readings per interval, 0 regions"),
-    Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", r"differs by .0\.00%: met"),
+    Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", r"differs by .0\.00%: met", "times"),
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),
     Run("coupling --most-buses 30 --regions 2", "PASS .*objective"),
     Run("ledger --quick", "PASS  the audit's memory does not grow"),
