@@ -41,13 +41,14 @@ class Figures:
 
     days: int
     first_s: float
+    first_cpu_s: float
     wall_s: float
     cpu_s: float
     serial_cpu_s: float
     peak_mb: float
 
     def __str__(self) -> str:
-        times = f"{self.first_s:.0f} | {self.wall_s:.0f} | {self.cpu_s:.0f}"
+        times = f"{self.first_s:.0f} | {self.first_cpu_s:.0f} | {self.wall_s:.0f} | {self.cpu_s:.0f}"
         return f"| {self.days} | {times} | {self.serial_cpu_s / self.cpu_s:.0%} | {self.peak_mb:,.0f} |"
 
 
@@ -85,9 +86,11 @@ def measured(case: Path, days: int, meters: int, folder: Path, *, kills: bool) -
     }
     (folder / "run.yaml").write_text(yaml.safe_dump(scenario), encoding="utf-8")
     parts = [_run(folder, kill_in=days * _HOURS // 2), _run(folder, ["--resume"])] if kills else [_run(folder)]
+    opened_s = event_times_s(folder / "run", "interval_opened")[0]
     return Figures(
         days,
-        first_s=event_times_s(folder / "run", "interval_opened")[0] - parts[0].started_s,
+        first_s=opened_s - parts[0].started_s,
+        first_cpu_s=parts[0].cpu_until_s(opened_s),
         wall_s=time.time() - parts[0].started_s,
         cpu_s=sum(sum(part.cpu_s.values()) for part in parts),
         serial_cpu_s=sum(part.cpu_s[part.root] for part in parts),
@@ -103,7 +106,8 @@ def main() -> int:
     parser.add_argument("--meters", type=int, default=300)
     parser.add_argument("--kill", action="store_true", help="kill and resume the longest run")
     arguments = parser.parse_args()
-    print("| Days | First interval, s | Wall s | CPU s | Serial share | Peak MB |\n|---|---|---|---|---|---|")
+    print("| Days | First interval, s | CPU s until then | Wall s | CPU s | Serial share | Peak MB |")
+    print("|---" * 7 + "|")
     rows = []
     for days in sorted(arguments.days):
         with TemporaryDirectory() as folder:

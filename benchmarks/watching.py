@@ -44,10 +44,11 @@ class Usage:
         """Return the mean CPU seconds of an interval. The first is unlike the others, and counts only if it must."""
         times_s = event_times_s(run, "interval_opened")
         times_s = times_s[1:] if len(times_s) > 2 else times_s
-        first_s, last_s = (self._total_at(at_s) for at_s in (times_s[0], times_s[-1]))
+        first_s, last_s = (self.cpu_until_s(at_s) for at_s in (times_s[0], times_s[-1]))
         return (last_s - first_s) / max(1, len(times_s) - 1)
 
-    def _total_at(self, at_s: float) -> float:
+    def cpu_until_s(self, at_s: float) -> float:
+        """Return the CPU seconds of all processes until a time."""
         return min(self.totals_s, key=lambda sample: abs(sample[0] - at_s))[1]
 
 

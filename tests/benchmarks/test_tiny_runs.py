@@ -41,7 +41,7 @@ RUNS = (
     Run("commitment --beside-pypsa {matpower_folder}/case30.m", "the other's bound: met", "of PyPSA's time"),
     Run("fleet --quick", r"10,000 devices: [1-9][\d,]+ per second", "signing takes|time per device"),
     Run("large_runs example --tiny --hours 1", "PASS  example: verified and coupled"),
-    Run("long_runs {rts_gmlc} --days 1 --meters 10 --kill", r"\| 1 \| \d+ \| \d+ \| \d+ \| \d+% \|"),
+    Run("long_runs {rts_gmlc} --days 1 --meters 10 --kill", r"\| 1 (\| \d+ ){4}\| \d+% \|"),
     Run("meter_import --meters 10 --validators 1 --intervals 2", "all 2 bills equal the file's sums"),
     Run("saved_flows {raw_file}", "three.raw: equal: 2 of 2 branches"),
     Run("consensus --sizes 4 --views 3", "PASS .*final"),
