@@ -7,6 +7,7 @@ from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from typing import TypeVar
 
 import numpy as np
@@ -15,7 +16,7 @@ from coordinator.market.costs import offer_from_cost
 from coordinator.market.offers import Offer
 from topology.arrays import FloatArray
 from topology.errors import GridError, counted
-from topology.grid import Case, Grid, Resource
+from topology.grid import Case, CostRow, Grid, Resource
 from topology.series import DURATION, WEIGHT, Series
 from topology.units import watts
 from topology.varying import Values, is_off, varied
@@ -23,6 +24,8 @@ from topology.varying import Values, is_off, varied
 SECONDS_PER_HOUR = 3600
 UNDATED = datetime(2000, 1, 1, tzinfo=UTC)
 """The first hour of a case without series."""
+OFFERS_KEPT = 8192
+"""Most units repeat their offers, and plans and stores ask for those of an interval several times."""
 _POWERS = ("demand", "available", "must_take")
 _Name = TypeVar("_Name")
 
@@ -200,7 +203,7 @@ def interval_offers(
     Raises OfferError, which names the unit.
     """
     case = varied(case, interval.changes)
-    cost_of = {cost.resource: cost for cost in case.costs}
+    cost_of = {cost.resource: _hashable(cost) for cost in case.costs}
     offers = []
     for unit in case.grid.resources:
         if not unit.in_service:
@@ -214,12 +217,26 @@ def interval_offers(
             if is_committable(unit):
                 available_mw, cost = 0.0, None
             least_mw = available_mw
-        offer = offer_from_cost(
-            unit if least_mw == unit.min_mw else replace(unit, min_mw=least_mw),
-            cost,
-            segments=segments,
-            relax_minimum=relax_minimum and is_free,
-            available_mw=available_mw,
-        )
-        offers.append(replace(offer, asset=asset))
+        offers.append(_offer(unit, cost, least_mw, available_mw, segments, asset, is_relaxed=relax_minimum and is_free))
     return offers
+
+
+def _hashable(cost: CostRow) -> CostRow:
+    """Programs may give the numbers as lists."""
+    return CostRow(cost.resource, tuple(cost.polynomial), tuple((power, money) for power, money in cost.points))
+
+
+@lru_cache(OFFERS_KEPT)
+def _offer(
+    unit: Resource,
+    cost: CostRow | None,
+    least_mw: float,
+    available_mw: float | None,
+    segments: int,
+    asset: str,
+    *,
+    is_relaxed: bool,
+) -> Offer:
+    unit = unit if least_mw == unit.min_mw else replace(unit, min_mw=least_mw)
+    offer = offer_from_cost(unit, cost, segments=segments, relax_minimum=is_relaxed, available_mw=available_mw)
+    return offer if offer.asset == asset else replace(offer, asset=asset)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import lru_cache
 from itertools import pairwise
 
 import numpy as np
@@ -22,7 +23,7 @@ from coordinator.market.direct.refinement import focused, step_error
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MICRO, PRICE_LIMIT_MICRO_PER_MWH, MarketRules, Offer, Step, check_offer
 from coordinator.market.quadratic import MOST_EXTRA_STEPS
-from gridaccord.scenario.cases import MarketInterval, interval_offers
+from gridaccord.scenario.cases import OFFERS_KEPT, MarketInterval, interval_offers
 from topology.grid import Case, CostRow
 from topology.plausibility import slope
 from topology.varying import COSTS
@@ -98,17 +99,27 @@ def unit_offers(
     cuts = segments or DEFAULT_SEGMENTS
     offers = interval_offers(case, interval, segments=cuts, relax_minimum=relax_minimum, asset="EUR")
     share = _SHARED_STEPS // max(1, sum(offer.true_cost is not None for offer in offers)) if on_chains or focus_w else 0
-    equal_steps, found = min(max(share, DEFAULT_SEGMENTS), STEPS_MAX - MOST_EXTRA_STEPS), []
+    equal_steps = min(max(share, DEFAULT_SEGMENTS), STEPS_MAX - MOST_EXTRA_STEPS)
+    found = []
     for offer in offers:
         name = case.grid.resource_names[offer.id]
         stepped = offer if focus_w is None or segments else focused(offer, rules, focus_w.get(name), equal_steps)
-        capped = within_limits(stepped, rules, may_cap=may_cap)
-        if on_chains:
-            check_curve(offer.id, offer.bus, Curve.of(capped), rules)
-        else:
-            check_offer(capped, rules)
-        found.append(replace(capped, id=name, true_cost=stepped.true_cost if capped is stepped else None))
+        # Offers that differ only in `true_cost` are equal, so those that have one cannot be looked up.
+        checked = _checked_once if stepped.true_cost is None else _checked
+        found.append(checked(stepped, name, rules, may_cap=may_cap, on_chains=on_chains))
     return found
+
+
+def _checked(offer: Offer, name: str, rules: MarketRules, *, may_cap: bool, on_chains: bool) -> Offer:
+    capped = within_limits(offer, rules, may_cap=may_cap)
+    if on_chains:
+        check_curve(offer.id, offer.bus, Curve.of(capped), rules)
+    else:
+        check_offer(capped, rules)
+    return replace(capped, id=name, true_cost=offer.true_cost if capped is offer else None)
+
+
+_checked_once = lru_cache(OFFERS_KEPT)(_checked)
 
 
 def error_warnings(offers: Iterable[Sequence[Offer]]) -> tuple[str, ...]:
