@@ -16,6 +16,7 @@ from actors.fleet.storage import UNITS_PER_WH
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import in_force
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from gridaccord.report.contracts import contract_notices
@@ -37,6 +38,9 @@ from topology.units import W_PER_MW, watts
 
 _FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
 _NO_OFFER = Curve(0, ())
+_VERSION_OF_0_6 = 5
+_KINDS_OF_0_5 = ("shed", "missing", "minimum", "ramp", "minimum_time", "overload", "price_cap", "price_floor")
+"""A run of an earlier release gets no other kinds of rows than these."""
 _Limits = Mapping[int, Sequence[LimitResult]]
 """Limits that bind or are exceeded, by the start of their interval in ms."""
 
@@ -50,6 +54,8 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     is_calm = not is_priced and not _notices(record, limits, None, {})
     notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
     notices += [notice for region in record.regions for notice in contract_notices(region)]
+    if not any(in_force(region.view, _VERSION_OF_0_6) for region in record.regions):
+        notices = [notice for notice in notices if notice.kind in _KINDS_OF_0_5]
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
