@@ -116,9 +116,12 @@ class Losses(Limits):
         """Return the rows of the next pass, or None if the losses and slopes of every zone fit these flows."""
         # The certificate has slightly different flows, which must not push the losses out of their tolerance.
         rules = replace(rules, tolerance_w=rules.tolerance_w // 2)
-        is_stale = self._is_stale(flow_w, rules) & (moves_slopes and rules.renews_slopes)
-        zones = self.missed(flow_w, rules) | is_stale
-        return self._refined(flow_w, zones, is_stale, rules, moves_slopes) if zones.any() else None
+        zones = self.missed(flow_w, rules)
+        is_stale = None
+        if rules.renews_slopes:
+            is_stale = self._is_stale(flow_w, rules) & moves_slopes
+            zones = zones | is_stale
+        return self.refined(flow_w, zones, moves_slopes=moves_slopes, is_stale=is_stale) if zones.any() else None
 
     @property
     def terms(self) -> Terms:
@@ -238,18 +241,21 @@ class Losses(Limits):
             width_w=np.where(restarts, 0, np.maximum(swing.width_w, moved_w * swings_back)),
         )
 
-    def _refined(
-        self, flow_w: IntArray, zones: BoolArray, is_stale: BoolArray, rules: MarketRules, moves_slopes: bool
+    def refined(
+        self, flow_w: IntArray, zones: BoolArray, *, moves_slopes: bool = True, is_stale: BoolArray | None = None
     ) -> Losses:
-        """Return the rows of the next pass, in which these zones follow the flows."""
+        """Return the rows of the next pass, in which these zones follow the flows.
+
+        Without `is_stale`, the slopes average all passes, and never begin again.
+        """
         end_w = flow_w[self.ends.line]
         passes = self.passes + zones
         lossy_w = np.abs(end_w[zones[self.zone_of_end] & (self.ends.resistance > 0)]).max(initial=0)
         step_w = (1 << max(0, int(lossy_w).bit_length() - _FLOW_BITS)) | 1
         end_w = (end_w + step_w // 2) // step_w * step_w
         is_counted = zones & ((passes == 1) | moves_slopes)
-        swing = self._next_swing(end_w, is_counted, is_stale)
-        count = swing.count if rules.renews_slopes else passes
+        swing = None if is_stale is None else self._next_swing(end_w, is_counted, is_stale)
+        count = passes if swing is None else swing.count
         moves = (is_counted & (count <= _AVERAGED_PASSES) & (passes <= _SLOPE_PASSES))[self.zone_of_end]
         average_w = self.around_w + (end_w - self.around_w) // np.maximum(count[self.zone_of_end], 1)
         around_w = np.where(moves, average_w, self.around_w)
