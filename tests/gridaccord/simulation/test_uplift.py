@@ -110,7 +110,7 @@ CASES = {
     "has sold ahead": (gas(), "day_ahead", None, 4000, 0),
     "fails after its start": (gas({"unit_in_service:it": [1, 0]}), "day_ahead", None, 2500, -50 * 280),
     "lowers its offer": (gas(), "day_ahead", Free, 4000, -100 * 30),
-    "lowers its offer in its band": (gas(), "commitment", SuddenlyFree, 4000, -100 * 30),
+    "lowers its offer in its band": (gas(), "commitment", SuddenlyFree, 0, -200 * 30 - 1000),
     "lowers its offer in the plan": (gas(), "commitment", Free, 0, -200 * 30 - 1000),
     "is started in real time": (gas({"demand:south": [120, 120]}, demand_mw=90), "day_ahead", None, 4000, 0),
     "replaces a failed unit": (slow_gas(), "day_ahead", None, 1000 + 150 * 30, 0),
