@@ -184,7 +184,10 @@ def _tells_of(mishap: Mishap, observer: str, alert: Alert) -> bool:
 
 
 def wrong_alerts(outcome: Outcome) -> Iterator[str]:
-    """Each mishap has its alert while it lasts. Before the first mishap, there is none."""
+    """Each mishap has its alert while it lasts. Before the first mishap, there is none.
+
+    Low collateral is a mishap once the town has spent half of its limit.
+    """
     week = outcome.week
     alerts = outcome.observed.alerts
     for mishap in week.mishaps:
@@ -196,7 +199,7 @@ def wrong_alerts(outcome: Outcome) -> Iterator[str]:
     troubles_s = [mishap.from_s for mishap in week.mishaps]
     if week.town_limit_eur is not None:
         troubles_s += low_s
-        if not low_s:
+        if not low_s and -outcome.books["town"].income_eur >= week.town_limit_eur / 2:
             yield "no alert before the town's collateral runs out"
     for time_s, observer, alert in alerts:
         if all(time_s < trouble_s for trouble_s in troubles_s):

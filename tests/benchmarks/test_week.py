@@ -102,7 +102,9 @@ def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
     for reason in (Reason.ADJUSTMENT, Reason.UNOPENED_OFFER):
         charged = replace(upland, charges_eur=upland.charges_eur | {reason: {calm.week.starts_s[1]: -20}})
         assert faults(changed(upland=charged), oracle.unfair_charges)
-    assert len(faults(replace(calm, week=bad_week(1, 2, 3)), oracle.wrong_alerts)) == len(Trouble) + 1
+    for limit_eur, lacking_alerts in ((100, len(Trouble) + 1), (10**6, len(Trouble))):
+        week = replace(bad_week(1, 2, 3), town_limit_eur=limit_eur)
+        assert len(faults(replace(calm, week=week), oracle.wrong_alerts)) == lacking_alerts
 
 
 def test_protocol_version_3_bills_a_stopped_neighbour_as_scarcity(tmp_path):
