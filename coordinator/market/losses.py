@@ -68,12 +68,12 @@ class LineEnds(NamedTuple):
 class Swing(NamedTuple):
     """How the flows have alternated so far.
 
-    `before_w` has the flow at each line end before `near_w`. The slopes of each zone average `count` passes, whose
-    flows lie up to `width_w` apart (see `Losses._distance_w`).
+    `before_w` has the flow at each line end before `near_w`. The slopes of each zone are the mean of `averaged` passes,
+    whose flows lie up to `width_w` apart (see `Losses._distance_w`).
     """
 
     before_w: IntArray
-    count: IntArray
+    averaged: IntArray
     width_w: IntArray
 
 
@@ -102,7 +102,7 @@ class Losses(Limits):
     def none_yet(ends: LineEnds, zone: IntArray) -> Losses:
         """Return the rows of the first pass, which has no losses."""
         per_end, per_zone = np.zeros_like(ends.line), np.zeros(int(zone.max()) + 1, dtype=np.int64)
-        return Losses(ends, zone, per_end, per_end, *[per_zone] * 5)
+        return Losses(ends, zone, per_end, per_end, per_zone, per_zone, per_zone, per_zone, per_zone)
 
     @classmethod
     def first(cls, network: DcNetwork) -> Losses | None:
@@ -237,7 +237,7 @@ class Losses(Limits):
         last_w = np.where((self.passes > 0)[self.zone_of_end], self.near_w, end_w)
         return Swing(
             before_w=np.where(zones[self.zone_of_end], last_w, swing.before_w),
-            count=np.where(restarts, 1, swing.count + zones),
+            averaged=np.where(restarts, 1, swing.averaged + zones),
             width_w=np.where(restarts, 0, np.maximum(swing.width_w, moved_w * swings_back)),
         )
 
@@ -255,7 +255,7 @@ class Losses(Limits):
         end_w = (end_w + step_w // 2) // step_w * step_w
         is_counted = zones & ((passes == 1) | moves_slopes)
         swing = None if is_stale is None else self._next_swing(end_w, is_counted, is_stale)
-        count = passes if swing is None else swing.count
+        count = passes if swing is None else swing.averaged
         moves = (is_counted & (count <= _AVERAGED_PASSES) & (passes <= _SLOPE_PASSES))[self.zone_of_end]
         average_w = self.around_w + (end_w - self.around_w) // np.maximum(count[self.zone_of_end], 1)
         around_w = np.where(moves, average_w, self.around_w)

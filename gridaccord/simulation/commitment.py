@@ -353,7 +353,7 @@ class DayAccounts:
         }
         energy_bill = -np.sum([interval.for_energy * (interval.power_w < 0) for interval in billed], axis=0)
         gain = np.sum([interval.for_energy for interval in billed], axis=0)
-        has_sold = (power_w > 0).any(axis=1)
+        has_sold = np.asarray((power_w > 0).any(axis=1))
         uplift = []
         credit_of: dict[str, SidePayment] = {}
         for region, planned in plans_for_chains(day).items():

@@ -41,8 +41,9 @@ def _doubts_about_size(case: Case, change: Change) -> Iterator[str]:
     if not size_mw or change.original is None:
         return
     original = f"{change.kind} {change.original}"
-    elements = {"unit": case.grid.resources, "link": case.grid.links}.get(change.kind, ())
-    if any(one.id == change.original and not (one.min_mw or one.max_mw) for one in elements):
+    without_size = {f"unit {unit.id}" for unit in case.grid.resources if not (unit.min_mw or unit.max_mw)}
+    without_size |= {f"link {link.id}" for link in case.grid.links if not (link.min_mw or link.max_mw)}
+    if original in without_size:
         if change.kind == "link" and change.min_mw is None:
             yield f"{original} has no size to scale, so it now carries power in one direction; give `min_mw`"
         elif change.kind == "unit":
