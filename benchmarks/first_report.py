@@ -116,7 +116,7 @@ def main() -> int:
         "CPU of an interval, with one validator": (now.alone_cpu_s / before.interval_cpu_s, _MOST_CPU_ALONE),
     }
     for name, (share, most) in shares.items():
-        print(f"{'PASS' if share <= most else 'FAIL'}: {share:.2f} of the {name}; the aim is {most:.2f}")
+        print(f"{'PASS' if share <= most else 'FAIL'}  {share:.2f} of the {name}; the aim is {most:.2f}")
     return int(any(share > most for share, most in shares.values()))
 
 

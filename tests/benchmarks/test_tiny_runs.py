@@ -83,7 +83,11 @@ RUNS = (
     Run("week --seed 0 --days 1 --no-report", "PASS .*0 of 1 fail"),
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
-    Run("first_report --repository {repository}", r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r"),
+    Run(
+        "first_report --repository {repository} --against HEAD",
+        r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r",
+        "the aim is",
+    ),
     Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
     Run("invoices --houses 20", "PASS  20 houses are right", "times as long"),
     Run("pypsa_benefit {pypsa_towns} --link coast town 10 --battery coast 5 --part-days 1", "undivided: 12,000 "),
