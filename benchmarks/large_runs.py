@@ -36,6 +36,7 @@ _COLUMNS = (
     Column("hours", "hours"),
     Column("s to the report", "seconds", ",.0f"),
     Column("CPU s", "cpu_s", ",.0f"),
+    Column("serial share", "serial_share", ".0%"),
     Column("peak MB", "peak_mb", ",.0f"),
     Column("MB on disk", "disk_mb", ",.0f"),
 )

@@ -69,9 +69,11 @@ def measured_command(scenario: Mapping[str, object], folder: Path) -> Row:
         output = log.read_text(encoding="utf-8").strip()[-_ERROR_CHARACTERS:]
         return row | {"error": f"stopped above {_ABORT_MB:,} MB" if peak.total() > _ABORT_MB else output or "killed"}
     events = [json.loads(line) for line in (run / "events.jsonl").read_text(encoding="utf-8").splitlines()]
+    serial_cpu_s = sum(cpu_s for thread, cpu_s in used.items() if thread.process == process.pid)
     return row | {
         "seconds": time.monotonic() - started,
         "cpu_s": sum(used.values()),
+        "serial_share": serial_cpu_s / sum(used.values()),
         "alone": sum(len(event["alone"]) for event in events if event["kind"] == "interval_ended"),
         "disk_mb": sum(path.stat().st_size for path in run.rglob("*") if path.is_file()) / 1e6,
         "readings": sum(one["readings"] for one in events if one["kind"] == "interval_ended"),
