@@ -121,7 +121,7 @@ def test_a_doubtful_content_is_refused(kind, content, message):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("amount", ["0.25", "5USD"])
+@pytest.mark.parametrize("amount", ["0.25", "5USD", "0EUR"])
 def test_pay_refuses_a_doubtful_amount(amount):
     ran = gridaccord("pay", "home", "--from", "a", "--to", "b:c", "--asset", "EUR", "--amount", amount)
     assert ran.code == 2

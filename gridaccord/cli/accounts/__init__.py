@@ -1,5 +1,6 @@
 """Commands for payments, bills and contracts.
 
+amount    the option `--amount`
 pay       `gridaccord pay`, `outcome`
 party     `gridaccord party`, and the way to a region whose ledger is elsewhere
 bills     `gridaccord bills`

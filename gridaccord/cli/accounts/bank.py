@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from datetime import datetime
@@ -34,6 +33,7 @@ from coordinator.treasury.bank import (
     BankPayment,
     payment_key,
 )
+from gridaccord.cli.accounts.amount import amount_micro
 from gridaccord.cli.accounts.party import OwnFolder, remote_region
 from gridaccord.cli.accounts.statement import CENT_MICRO, Statement, read_statement
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, submit_once
@@ -102,7 +102,8 @@ def record(
     as_json: AsJson = False,
 ) -> None:
     """Confirm that a payment has reached your bank account. It is safe to repeat this command."""
-    named = BankPayment(payer, payee, _reference(reference), asset, _micro(amount), deposit)
+    paid_micro = amount_micro(amount, asset, is_at_bank=True)
+    named = BankPayment(payer, payee, _reference(reference), asset, paid_micro, deposit)
     region, _, owner = payee.partition(":")
     if owner and payer == region and (remote := remote_region(home, region, address)):
         receipt = asyncio.run(remote.submit(BANK_PAYMENT, replace(named, payer=ISSUER, payee=owner).encode()))
@@ -118,13 +119,6 @@ def record(
     echo(
         json.dumps({"result": result, "reference": named.reference, "amount_micro": named.amount}) if as_json else text
     )
-
-
-def _micro(amount: str) -> int:
-    if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,2})?", amount) or not Decimal(amount):
-        remedy = "write a positive amount with at most two decimals and no separator of thousands, such as 1250.40"
-        raise ConfigurationError(f"--amount {amount[:40]}: {remedy}")
-    return int(Decimal(amount) * MICRO)
 
 
 def _reference(text: str) -> str:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from coordinator.node.setup.errors import CallFailed
+from gridaccord.cli.accounts.amount import amount_micro
 from gridaccord.cli.consortium.serve import (
     Address,
     AsJson,
@@ -53,11 +54,11 @@ def pay(
     """Pay from the organization's account in one region to an account in another, either in full or not at all."""
     from coordinator.node.between.paying import hub_of, payment
 
-    amount_micro = _micro(amount, asset)
+    paid_micro = amount_micro(amount, asset)
 
     async def work(client: Client, opened: Home) -> None:
         hub = hub_of(opened, source)
-        wanted = payment(opened.settings.organization, source, target, asset, amount_micro)
+        wanted = payment(opened.settings.organization, source, target, asset, paid_micro)
         digest = await _open(client, opened, hub, wanted, key)
         try:
             (sid,) = await _settlements(client, hub, digest)
@@ -70,16 +71,9 @@ def pay(
         _show_settlement(sid, reply, as_json)
 
     with_client(home, address, "gateway", work)
-
-
-def _micro(amount: str, asset: str) -> int:
-    from coordinator.settings.amounts import micro_units
-
-    try:
-        return int(str(micro_units(amount, asset)))
-    except ValueError:
-        remedy = f"write it like 12.50{asset}, or in whole micro-units"
-        raise typer.BadParameter(f"{amount!r:.60} is no amount of {asset}; {remedy}", param_hint="--amount") from None
+    if not amount.endswith(asset):
+        remedy = f"write {paid_micro}{asset} for whole units"
+        echo(f"warning: --amount {paid_micro} means {paid_micro} millionths of one {asset}; {remedy}", err=True)
 
 
 def outcome(

@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+import typer
 
 from coordinator.escrow.ledger.handlers import NewRegion, RegionChange
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -21,12 +22,12 @@ from coordinator.market.tree.layout import TOP
 from coordinator.treasury.balances import DAY_MS, balances_micro
 from coordinator.treasury.bank import ISSUER, BankPayment
 from coordinator.treasury.cover import region_covers
-from gridaccord.cli.accounts.bank import _micro, _on_chain
+from gridaccord.cli.accounts.amount import amount_micro
+from gridaccord.cli.accounts.bank import _on_chain
 from gridaccord.cli.accounts.statement import Statement, read_statement
 from gridaccord.ledgers.errors import RunError
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.hub_history import HubHistory
-from gridaccord_base.errors import GridAccordError
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_claims import net_without, neutral, repay
 from tests.coordinator.interval.test_interval_hub import NAMES, ROOT, Net
@@ -217,7 +218,18 @@ def test_the_verification_wants_a_record_for_each_lower_debt(net: Net, is_record
     assert bool(checks.transfers.failures) != is_recorded
 
 
-@pytest.mark.parametrize("text", ["1,250.40", "12,50", "1.250", "-5", "0.00", "1e3", "nan", "", "9" * 13])
+@pytest.mark.parametrize(
+    "text", ["1,250.40", "12,50", "1.250", "-5", "0.00", "1e3", "nan", "", "9" * 13, "5USD", "1.250EUR"]
+)
 def test_a_doubtful_amount_is_refused(text: str) -> None:
-    with pytest.raises(GridAccordError, match="such as 1250"):
-        _micro(text)
+    with pytest.raises(typer.BadParameter, match="such as 1250"):
+        amount_micro(text, "EUR", is_at_bank=True)
+
+
+@pytest.mark.parametrize("text", ["12.50EUR", "12.50 EUR", "12.5EUR"])
+def test_an_amount_with_its_currency_is_the_same_at_the_bank_and_between_regions(text: str) -> None:
+    assert amount_micro(text, "EUR", is_at_bank=True) == amount_micro(text, "EUR") == 12_500_000
+
+
+def test_a_plain_number_keeps_its_meaning() -> None:
+    assert (amount_micro("600", "EUR", is_at_bank=True), amount_micro("600", "EUR")) == (600 * EUR, 600)

@@ -68,6 +68,7 @@ def test_a_payment_between_regions_commits(running: Consortium) -> None:
     paid = pay(running, "beta", "north", "south:gamma", 250_000)
     assert json.loads(paid.out)["state"] == "commit"
     assert paid.code == 0
+    assert "means 250000 millionths of one EUR; write 250000EUR" in paid.err
     asyncio.run(running.rest())
     for name in ORGANIZATIONS:
         assert balances(running, ("north", "beta"), ("south", "gamma"), name) == [OWNED - 250_000, OWNED + 250_000]
