@@ -7,18 +7,21 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
+from coordinator.commitment.model import MILLION
 from coordinator.commitment.stage import Say, quiet
 from coordinator.day_ahead import board, books
-from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.books import DayAhead, DayPlan
 from coordinator.day_ahead.talking import Outcome
 from coordinator.interval.chain import hub_books, region_grids
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region.books import GATE_KEY, PARAMETERS_PREFIX, PREFIX
 from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PARAMETER, PROTOCOL
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View
@@ -37,6 +40,7 @@ from coordinator.node.setup.interval_files import FIRST_TERMS, files_of_region, 
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Begin, DayInPlanning, Request, Result, Views
+from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord_base.errors import ConfigurationError
 
 _LOOK_S = 0.5
@@ -111,6 +115,8 @@ class Planner:
         if not request.resumes:
             await register(self.calls, request.day, day.models.assets, day.models.bids, day.models.holders)
         if not is_operator:
+            if existing:
+                day.warnings.append("the day keeps its plan and your positions until the operator runs `plan --again`")
             return Result(day.models, warnings=tuple(day.warnings))
         with suppress(TimeoutError):
             async with asyncio.timeout(request.owners_wait_s):
@@ -130,7 +136,33 @@ class Planner:
             await rounds.leave()
             raise
         await rounds.leave()
+        day.warnings += self._sales_left_behind(HubIntervals.of(views.hub), on_chain, planned)
         return day.result_of(outcome, planned)
+
+    def _sales_left_behind(self, hub: HubIntervals, before: DayAhead, planned: DayPlan) -> Iterator[str]:
+        """Warn of the region's signed trade that a new plan has dropped, but that the hub still settles."""
+        length_s = hub.parameters.duration_s
+        signers = {*planned.priced.terms.regions} if planned.priced and not planned.expects_trade else set()
+        exports_w = []
+        partners: set[str] = set()
+        for start_s in range(planned.day.start_s, max(day.end_s for day in (planned.day, *before.days())), length_s):
+            sales = hub.sales(Interval(start_s, length_s))
+            sold_w = {sale.region: sale.export_w for sale in sales.regions} if sales else {}
+            is_replaced = start_s < planned.day.end_s and sold_w.keys() <= signers
+            if self.region in sold_w and not is_replaced:
+                exports_w.append(sold_w.pop(self.region))
+                partners.update(sold_w)
+        if partners:
+            sold_mwh, bought_mwh = (
+                sum(max(0, sign * export_w) for export_w in exports_w) * length_s / SECONDS_PER_HOUR / MILLION
+                for sign in (1, -1)
+            )
+            yield (
+                f"the hub still settles the {sold_mwh:,.3f} MWh that region {self.region} has sold a day ahead, and "
+                f"the {bought_mwh:,.3f} MWh that it has bought. Its owners have lost these positions, so the neutral "
+                "account bears the difference from real-time prices, and charges a deficit to them; plan each day "
+                f"from this one on again with --day-ahead, together with {', '.join(sorted(partners))}"
+            )
 
     def _knowledge(self, views: Views, start_s: int) -> RegionKnowledge:
         on_hub = HubIntervals.of(views.hub)

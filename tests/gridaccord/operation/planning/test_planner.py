@@ -129,6 +129,34 @@ def test_a_town_by_itself_starts_its_engine_when_the_neighbour_will_run_short(tm
     assert max(prices(town.planned)) <= 200
 
 
+def test_planning_again_names_the_trade_that_the_hub_still_settles(tmp_path):
+    """The town has no stored energy, and buys its 0.7 MW from the upland for two days of two hours."""
+
+    def left_behind(*arguments, **options):
+        results = live.plan(*arguments, **options)
+        return [line for result in results for line in result.warnings if "still settles" in line]
+
+    with pilot(tmp_path, series([0.7] * 4) | {"stores.csv": STORES.format(0)}) as live:
+        assert not left_behind(hours(0, 2))
+        assert not left_behind(hours(2, 2))
+        assert not left_behind(hours(2, 2), again=True)
+        upland, town = left_behind(hours(0, 2), again=True)
+        assert "1.400 MWh that region upland has sold" in upland, "the second day was dropped"
+        assert "1.400 MWh that it has bought" in town
+        assert not left_behind(hours(2, 2))
+        (town,) = left_behind(hours(0, 2), ["town"], again=True, alone=True)
+        assert "2.800 MWh that it has bought" in town
+        assert town.endswith("together with upland")
+
+
+def test_an_owner_that_plans_again_learns_that_the_plan_stays(tmp_path):
+    with pilot(tmp_path, series([1] * 2), battery_owner="upland", is_shared=True) as live:
+        (first,) = live.plan(hours(0, 2), ["town"], organization="upland")
+        live.plan(hours(0, 2))
+        (second,) = live.plan(hours(0, 2), ["town"], organization="upland", again=True)
+    assert ["keeps its plan" in " ".join(result.warnings) for result in (first, second)] == [False, True]
+
+
 def test_a_reservoir_keeps_its_water_beyond_a_short_forecast(tmp_path):
     lake = "id,bus,max_mwh,charge_mw,discharge_mw,initial_mwh,inflow_mw\nbat,square,100,0,1,50,0.1\n"
     with pilot(tmp_path, series([1] * 4) | {"stores.csv": lake}) as live:
