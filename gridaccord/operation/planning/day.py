@@ -310,8 +310,13 @@ class DayInPlanning:
             yield "the plan has no reserve, because the regions that took part cannot hold it"
         forecast = self._request.forecast
         emptied = sorted({store.name for store in self.models.assets.stores} - reservoirs(forecast.case))
-        if emptied and day.worth_of and forecast.intervals[-1].end_s == self._request.day.end_s:
+        ends_with_day = forecast.intervals[-1].end_s == self._request.day.end_s
+        if emptied and day.worth_of and ends_with_day:
             yield counted("stores that keep nothing for later, because the forecast ends with the day", emptied)
+        if day.worth_of and not (ends_with_day or self._forecast.is_whole or self._request.alone):
+            problem = "the forecast lacks other regions, so stores value their energy as if the region did not trade"
+            remedy = "add the buses, lines, units and demand of these regions"
+            yield f"{counted(problem, sorted(day.worth_of))}; {remedy}"
 
 
 def _requires_reserve(day: RegionDay) -> bool:

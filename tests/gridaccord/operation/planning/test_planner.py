@@ -164,6 +164,23 @@ def test_a_reservoir_keeps_its_water_beyond_a_short_forecast(tmp_path):
     assert sum(sold_mw(town.planned, "storage-bat")) == pytest.approx(0.4, abs=1e-3)
 
 
+def test_stores_that_expect_no_trade_get_a_warning(tmp_path):
+    forecast = series([1] * 48)
+    town_alone = ONLY_LOAD | {
+        "units.csv": "id,bus,min_mw,max_mw\nengine,square,0,2\n",
+        "cost_polynomials.csv": "unit,c0,c1\nengine,0,200\n",
+        "stores.csv": FILES["stores.csv"],
+        "series.csv": forecast["series.csv"].replace(",available:sun", "").replace(",0.000", ""),
+    }
+    write(tmp_path / "own", town_alone)
+    with pilot(tmp_path, forecast) as live:
+        (partial,) = live.plan(hours(0, 4), ["town"], "own", is_priced=False, give_up_s=0)
+        (alone,) = live.plan(hours(4, 4), ["town"], "own", is_priced=False, alone=True)
+        _, whole = live.plan(hours(8, 4), is_priced=False)
+    warning = "as if the region did not trade: 1 (storage-bat)"
+    assert [warning in " ".join(result.warnings) for result in (partial, alone, whole)] == [True, False, False]
+
+
 def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeypatch):
     monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 3)
     with pilot(tmp_path, series(PEAKS_MW)) as live:
