@@ -74,9 +74,12 @@ def _with_line_in_interfaces(case: Case, line: Branch) -> Case:
 def with_link(case: Case, change: Change) -> Case:
     """Return the case after an entry about a link. Raises GridError."""
     grid = case.grid
+    if change.original in {converter.id for converter in grid.converters} - {link.id for link in grid.links}:
+        raise refusal(f"{change.original} is a converter, which `changes` cannot follow", "edit a copy of the case")
     link = original_of(grid.links, change) or ControllableLink(change.id, "", "", -1.0, 1.0)
     if link.to_bus in grid.link_ends:
-        raise refusal(f"link {link.id} has losses, which `changes` cannot follow", "edit a copy of the case")
+        problem = f"link {link.id} has losses or a cost, which `changes` cannot follow"
+        raise refusal(problem, "edit a copy of the case, or add a link without `like`, which has neither")
     factor = size_factor(change.max_mw, link.max_mw)
     factors: Factors = {"link_max": factor, "link_min": factor if change.min_mw is None else None}
     if change.add:

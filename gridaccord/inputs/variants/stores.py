@@ -35,4 +35,17 @@ def with_store(case: Case, change: Change) -> Case:
     factors: Factors = {**dict.fromkeys(change.values), "min_mwh": factor, "max_mwh": factor}
     others = tuple(other for other in case.stores if other.id != store.id)
     stores = others if change.remove else with_element(case.stores, store)
-    return with_columns(replace(case, stores=stores), change, factors)
+    case = replace(case, stores=stores, warnings=(*case.warnings, *_gifts(change, original, store)))
+    return with_columns(case, change, factors)
+
+
+def free_energy_warning(store_id: str) -> str:
+    problem = f"`changes` alter the first energy of store {store_id}, which is free and so counts in a saving"
+    return f"{problem}; to leave it out, let each store end as it began, with the series `min_mwh`"
+
+
+def _gifts(change: Change, original: StoreRow, store: StoreRow) -> list[str]:
+    """Return a warning if an entry brings or takes first energy. A study values it only in a store that can charge."""
+    before_mwh = 0.0 if change.add else original.initial_mwh
+    after_mwh = 0.0 if change.remove else store.initial_mwh
+    return [] if store.charge_mw or store.cyclic or before_mwh == after_mwh else [free_energy_warning(store.id)]

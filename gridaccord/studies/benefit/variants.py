@@ -53,13 +53,13 @@ def pairs_of(scenario: Scenario, case: Case, weather: WeatherSource | None, outp
             )
             raise ConfigurationError(f"changes: {problem}; keep that cost, so that both studies have the same value")
         equal = dict(_equal_keys((base, base_case), (project, project_case), scratch))
+        kept_base = with_first_energy_kept(base, base_case, project_case)
+        kept_project = with_first_energy_kept(project, project_case, base_case)
         pairs.append(
             Pair(
                 year,
-                Variant(base.model_copy(update=equal), with_first_energy_kept(base, base_case), folder / "base"),
-                Variant(
-                    project.model_copy(update=equal), with_first_energy_kept(project, project_case), folder / "project"
-                ),
+                Variant(base.model_copy(update=equal), kept_base, folder / "base"),
+                Variant(project.model_copy(update=equal), kept_project, folder / "project"),
             )
         )
     return pairs

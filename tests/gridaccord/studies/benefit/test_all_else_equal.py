@@ -103,6 +103,35 @@ def test_an_estimate_for_the_first_water_of_a_pumped_reservoir_is_named():
     assert f"the saving has +{160 * (45 - 12):,} for the first energy" in valued(LINK).warnings["both"][-1]
 
 
+@pytest.mark.parametrize(
+    ("change", "pump_mw", "keys", "inflow_mwh"),
+    [
+        ({"change": "store", "id": "lake", "max_mwh": 400}, 0, {}, 0),
+        ({"change": "store", "id": "lake", "max_mwh": 400}, 20, {}, 0),
+        ({"change": "store", "id": "lake", "max_mwh": 400}, 0, {"part_days": 1}, 0),
+        ({"add": "store", "id": "second", "like": "lake"}, 0, {}, 48 * 5),
+        ({"remove": "store", "id": "lake"}, 0, {}, -48 * 5),
+    ],
+)
+def test_a_reservoir_is_worth_its_inflow_and_not_its_first_water(change, pump_mw, keys, inflow_mwh):
+    south_needs(*[95] * 48)
+    write("grid/stores.csv", STORES + f"lake,s,200,{pump_mw},30,100,5,0")
+    result = valued(change, **keys)
+    assert result.benefit == near(inflow_mwh * 45)
+    assert not any(result.warnings.values())
+
+
+def test_free_first_energy_is_named_where_it_counts():
+    south_needs(80, 80, 80, 80)
+    write("grid/stores.csv", STORES + "lake,s,200,0,30,10,5,0\nstock,s,20,0,30,10,0,0")
+    larger = [{"change": "store", "id": name, "max_mwh": 400} for name in ("lake", "stock")]
+    ordinary = ga.Study("grid", changes=larger).case.warnings
+    assert [f"first energy of store {name}" in " ".join(ordinary) for name in ("lake", "stock")] == [True, True]
+    [warning] = valued(*larger).warnings["with"]
+    assert "first energy of store stock" in warning
+    assert not ga.Study("grid", changes=[{"change": "store", "id": "lake", "discharge_mw": 50}]).case.warnings
+
+
 def test_compare_names_the_estimate_in_ordinary_studies():
     south_needs(80, 80, 80, 80)
     write("grid/stores.csv", STORES + "old,s,320,40,40,160,0,0")
