@@ -1,0 +1,48 @@
+"""A `Store` of PyPSA has its power and its losses in links. Entries of `changes` that miss this get a warning."""
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.studies.test_pypsa_habits import town
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+LARGER = {"change": "store", "id": "cells", "max_mwh": 600}
+COPY = {"add": "store", "id": "new", "like": "cells", "bus": "town"}
+
+
+def town_with_battery():
+    """Three hours at 10 precede three at 60. The links could shift 300 MWh, but the store holds 150."""
+    network = town(periods=2, step_h=3)
+    network.add("Generator", "plant", bus="town", p_nom=500, marginal_cost=[10, 60])
+    network.add("Bus", "battery", carrier="battery")
+    network.add("Store", "cells", bus="battery", e_nom=150)
+    network.add("Link", "charger", bus0="town", bus1="battery", p_nom=100)
+    network.add("Link", "discharger", bus0="battery", bus1="town", p_nom=100)
+    return network
+
+
+@pytest.mark.parametrize(
+    ("change", "doubt"),
+    [
+        (LARGER, "give a higher `charge_mw` and `discharge_mw`"),
+        (LARGER | {"max_mwh": 100}, None),
+        (COPY, "lacks the converters at bus battery"),
+        (COPY | {"charge_efficiency": 0.9}, None),
+    ],
+)
+def test_a_store_that_differs_from_pypsas_gets_a_warning(change, doubt):
+    warnings = ga.Study(town_with_battery(), changes=[change]).case.warnings
+    assert [doubt in text for text in warnings if f"store {change['id']}" in text] == ([True] if doubt else [])
+
+
+def test_the_remedy_gives_the_benefit_of_a_larger_store():
+    result = ga.Study(town_with_battery(), changes=[LARGER | {"charge_mw": 200, "discharge_mw": 200}]).benefit(
+        workers=1
+    )
+    assert result.benefit == pytest.approx((300 - 150) * (60 - 10), abs=0.1)
+    assert not result.warnings["with"]
+
+
+def test_a_charger_is_refused_as_a_converter():
+    with pytest.raises(ga.GridAccordError, match="charger is a converter"):
+        ga.Study(town_with_battery(), changes=[{"change": "link", "id": "charger", "max_mw": 200}])
