@@ -149,16 +149,16 @@ def _pay(context: Context, planned: DayPlan) -> None:
 def _keep_lines(
     region: RegionIntervals, day: Interval, lines: Sequence[SidePayment], intervals: Sequence[Interval]
 ) -> None:
-    """Note the payments with the day's last bill, and let the shares follow the corrections that came before.
-
-    Only the shares of electricity follow corrections, so the others count among the side payments themselves.
-    """
+    """Note the payments with the day's last bill, and let the shares follow the corrections that came before."""
     for line in lines:
-        reason = Reason.SIDE_PAYMENT if line.resource or line.carrier != ELECTRICITY else Reason.SHARE_OF_SIDE_PAYMENTS
-        note(region, reason, intervals[-1], line.owner, Charge(line.amount, day.start_s, line.withdrawn_wh))
-    if region.positions(intervals[0]):
+        charge = Charge(line.amount, day.start_s, line.withdrawn_wh)
+        if line.resource:
+            note(region, Reason.SIDE_PAYMENT, intervals[-1], line.owner, charge)
+        else:
+            note(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], line.owner, charge, line.carrier)
+    for carrier in sorted({line.carrier for line in lines}) if region.positions(intervals[0]) else ():
         corrected_wh = Counter[str]()
         for interval in intervals:
-            corrected_wh.update(withdrawals_wh(region, interval, region.positions(interval)))
-        if corrected_wh.total() or any(line.withdrawn_wh for line in lines):
-            share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], corrected_wh)
+            corrected_wh.update(withdrawals_wh(region, interval, region.positions(interval), carrier))
+        if corrected_wh.total() or any(line.withdrawn_wh for line in lines if line.carrier == carrier):
+            share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], corrected_wh, carrier=carrier)

@@ -11,6 +11,7 @@ third party opens only its permission.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import product
 
 from coordinator.economy import consent
 from coordinator.economy.consent import Holder
@@ -21,6 +22,7 @@ from coordinator.economy.terms import RENT
 from coordinator.escrow.ledger.money import money_key
 from coordinator.interval.chain.region import books as region
 from coordinator.interval.chain.region.charges import Reason, charge_key
+from coordinator.interval.chain.region.sites import region_carriers
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import Account, Participant
@@ -49,13 +51,15 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
         own = [Participant.key(party), Account.key(party, parameters.asset), owed, *agreed, *proposed]
         yield [key for key in (*public, *own) if view.get(key) is not None]
     intervals = list(_scheduled(view))[-last:] if last else []
+    carriers = region_carriers(region.RegionIntervals.of(view))
     for interval in intervals[max(0, first_part - 1) :]:
         positions = _mentioning(view, _SCHEDULE + interval, names)
         billed = [key for key, value in positions if Position.decode(value).owner in names]
         paid = (_PAID + interval + key.removeprefix(_CONTRACT) for key in agreed)
         origin = (Certificates.of(view).keys_of(name, Interval.decode(interval)) for name in sorted(names))
         charged = (
-            region.PREFIX + charge_key(one, Interval.decode(interval), name) for one in Reason for name in sorted(names)
+            region.PREFIX + charge_key(reason, Interval.decode(interval), name, carrier)
+            for reason, name, carrier in product(Reason, sorted(names), carriers)
         )
         suspended = region.PREFIX + region.SUSPENDED_KEY + interval
         found = [key for key in (suspended, *paid, *charged) if view.get(key) is not None]

@@ -22,18 +22,22 @@ from coordinator.day_ahead.books import (
     SidePayments,
 )
 from coordinator.day_ahead.module import DAY_AHEAD
+from coordinator.economy.origin import ORIGIN
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.interval.chain.region import INTERVAL_REGION
-from coordinator.interval.chain.region.charges import Reason, charges
+from coordinator.interval.chain.region.books import PREFIX
+from coordinator.interval.chain.region.charges import Reason, charge_key, charges
 from coordinator.interval.chain.region.sealing import OPEN, SEAL, SEALING
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
 from coordinator.market.offers import Step as OfferStep
+from coordinator.node.parties.entries import own_keys
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_any_content import Maker
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, books, offer, region, state
@@ -55,16 +59,19 @@ ASSETS = Assets(2, 3600, (STEAM,))
 RUNNING = UnitPlan((True, True), (6 * M, 8 * M), (0, 0))
 
 
-def planning_region(version: int = NEWEST_VERSION) -> IntervalChain:
+def planning_region(version: int = NEWEST_VERSION, carrier: str = "electricity") -> IntervalChain:
     """Return a region with Alice's unit and battery, and a load each of Alice and Bob. Carol is its operator."""
     owners = {"battery": "alice", "load": "bob", "mill": "alice", "unit": "alice"}
     resources = [{"name": name, "bus": "1", "owner": owner, "kind": name} for name, owner in owners.items()]
     resources[-1] |= {"injects_w": 10 * M}  # type: ignore[dict-item]
     sections = region(operator="carol", resources=resources).sections
     sections = {**sections, "sealing": {"opening_s": 30, "penalty": 0}, "day_ahead": {}}
-    return IntervalChain(
-        modules=(CORE, ESCROW_REGION, INTERVAL_REGION, SEALING, DAY_AHEAD), name="A", sections=sections, version=version
-    )
+    modules = (CORE, ESCROW_REGION, INTERVAL_REGION, SEALING, DAY_AHEAD)
+    if carrier != "electricity":
+        sites = {"1": Site(carrier).encode().hex()}
+        sections["origin"] = {"kinds": ["wind"], "reserve_ppm": 0, "loss_ppm": 0, "sites": sites}
+        modules += (ORIGIN,)
+    return IntervalChain(modules=modules, name="A", sections=sections, version=version)
 
 
 def register(chain: IntervalChain, assets: Assets = ASSETS, day: Interval = DAY, signer: str = "alice") -> str:
@@ -77,8 +84,8 @@ def plan(
     return chain.block((PLAN, DayPlan(day, assets, Plan((own,)), (0, 0)).encode()), signer=by)[0]
 
 
-def planned_region(own: UnitPlan = RUNNING) -> IntervalChain:
-    chain = planning_region()
+def planned_region(own: UnitPlan = RUNNING, carrier: str = "electricity") -> IntervalChain:
+    chain = planning_region(carrier=carrier)
     assert (register(chain), plan(chain, own)) == ("", "")
     return chain
 
@@ -322,15 +329,20 @@ def test_no_content_and_no_offer_stops_the_chain() -> None:
     assert books(chain).offers(FIRST)["unit"].fixed_w >= 4 * M
 
 
-def test_shares_of_side_payments_follow_late_readings() -> None:
+@pytest.mark.parametrize("carrier", ["electricity", "heat"])
+def test_shares_of_side_payments_follow_late_readings(carrier: str) -> None:
     def balances(*bills: tuple[Interval, int, int]) -> list[int]:
-        chain = planned_region()
+        chain = planned_region(carrier=carrier)
         for interval, power_w in ((FIRST, 6 * M), (SECOND, 8 * M)):
             schedule(chain, interval, power_w, PRICE // 2)
         for interval, version, load_wh in bills:
             rows = Metered("load", -load_wh), Metered("mill", -2 * M), Metered("unit", 8 * M)
             assert state(chain, Topic(interval, Step.METERED, 0, version), Bill(1, rows).encode()) == ""
-        assert len(charges(books(chain), Reason.SHARE_OF_SIDE_PAYMENTS, SECOND)) == 2
+        # The unit costs 500 + 360 + 420, and earns 14 x 20. Bob withdraws 12 of 16 MWh.
+        lines = charges(books(chain), Reason.SHARE_OF_SIDE_PAYMENTS, SECOND)
+        assert {owner: line.amount for owner, line in lines.items()} == {"alice": -250 * M, "bob": -750 * M}
+        bobs_key = PREFIX + charge_key(Reason.SHARE_OF_SIDE_PAYMENTS, SECOND, "bob", carrier)
+        assert any(bobs_key in keys for keys in own_keys(chain.state.view, "bob", 1))
         return [balance(chain.state.view, name, "EUR") + books(chain).owed(name) for name in ("alice", "bob")]
 
     punctual = balances((FIRST, 1, 6 * M), (SECOND, 1, 6 * M))

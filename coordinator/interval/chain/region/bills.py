@@ -51,7 +51,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)
     missed_before = _missed_ppm(positions, interval.duration_s)
-    withdrawn_before_wh = withdrawals_wh(books, interval, positions)
+    positions_before = dict(positions)
     for row in bill.rows:
         before = positions.get(row.resource)
         if before is None:
@@ -80,8 +80,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
             note(books, Reason.LOSS_REFUND, interval, owner, Charge(amount, interval.start_s, withdrawn_wh[owner]))
         books.context.emit(LOSS_REFUND_EVENT, Paid(interval, -sum(refunds.values())).encode())
     elif topic.round > 1:
-        withdrawn_wh.subtract(withdrawn_before_wh)
-        follow_withdrawals(books, interval, withdrawn_wh)
+        follow_withdrawals(books, interval, positions_before, positions)
     ship_bill(books, topic, positions)
     books.context.emit(BILLED_EVENT, Billed(interval, topic.round, paid).encode())
     is_excused = books.is_suspended(interval)

@@ -4,6 +4,8 @@ Some sums are shared by energy. Their shares follow corrected bills, so that nob
 
 Key                               entry
 charge/<reason><interval><owner>  Charge; kept like the schedule
+
+A share by another carrier than electricity has a line of its own. Its key ends in 0x00 and the carrier's hash.
 """
 
 from __future__ import annotations
@@ -12,12 +14,13 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from hashlib import sha256
 
 from coordinator.commitment.costs import shares_micro
 from coordinator.escrow.ledger.money import money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
-from coordinator.interval.chain.region.sites import has_carriers, site_of_resource
+from coordinator.interval.chain.region.sites import has_carriers, region_carriers, site_of_resource
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
@@ -30,6 +33,7 @@ from coordinator.ledger.machine.view import View
 from topology.grid import ELECTRICITY
 
 CHARGE_KEY = b"charge/"
+_BEFORE_CARRIER = b"\0"
 
 
 class Reason(IntEnum):
@@ -90,14 +94,25 @@ def _transferred(view: View, asset: str, payer: str, payee: str, amount: int) ->
     return True
 
 
-def charge_key(reason: Reason, interval: Interval, owner: str = "") -> bytes:
-    return reason.prefix + interval.encode() + owner.encode()
+def charge_key(reason: Reason, interval: Interval, owner: str = "", carrier: str = ELECTRICITY) -> bytes:
+    ending = b"" if carrier == ELECTRICITY else _BEFORE_CARRIER + sha256(carrier.encode()).digest()[:8]
+    return reason.prefix + interval.encode() + owner.encode() + ending
 
 
-def charges(books: RegionIntervals, reason: Reason, interval: Interval) -> dict[str, Charge]:
-    """Return the lines of an interval by owner."""
+def charges(
+    books: RegionIntervals, reason: Reason, interval: Interval, carrier: str | None = None
+) -> dict[str, Charge]:
+    """Return the lines of an interval by owner: those of one carrier, or else their sums over all carriers."""
     prefix = charge_key(reason, interval)
-    return {key[len(prefix) :].decode(): Charge.decode(value) for key, value in books.records.items(prefix)}
+    lines: dict[str, Charge] = {}
+    for key, value in books.records.items(prefix):
+        owner = key[len(prefix) :].partition(_BEFORE_CARRIER)[0].decode()
+        if carrier is None or key == charge_key(reason, interval, owner, carrier):
+            line = Charge.decode(value)
+            if known := lines.get(owner):
+                line = replace(line, amount=line.amount + known.amount, energy_wh=line.energy_wh + known.energy_wh)
+            lines[owner] = line
+    return lines
 
 
 def charged_intervals(books: RegionIntervals, reason: Reason, first: Interval | None = None) -> Iterator[Interval]:
@@ -109,18 +124,25 @@ def charged_intervals(books: RegionIntervals, reason: Reason, first: Interval | 
         after = reason.prefix + encoded + b"\xff"
 
 
-def note(books: RegionIntervals, reason: Reason, interval: Interval, owner: str, paid: Charge) -> None:
+def note(
+    books: RegionIntervals, reason: Reason, interval: Interval, owner: str, paid: Charge, carrier: str = ELECTRICITY
+) -> None:
     """Add what has been paid to an owner's line."""
     if Rule.SHARES_FOLLOW_CORRECTIONS.applies(books.context.view):
-        known = books.records.find(key := charge_key(reason, interval, owner), Charge)
+        known = books.records.find(key := charge_key(reason, interval, owner, carrier), Charge)
         books.records.put(key, replace(paid, amount=paid.amount + (known.amount if known else 0)).encode())
 
 
 def share(
-    books: RegionIntervals, reason: Reason, interval: Interval, energies_wh: Mapping[str, int], more: int = 0
+    books: RegionIntervals,
+    reason: Reason,
+    interval: Interval,
+    energies_wh: Mapping[str, int],
+    more: int = 0,
+    carrier: str = ELECTRICITY,
 ) -> int:
     """Share the sum of an interval's lines and `more` anew, and pay the differences. Return what the owners got."""
-    lines = charges(books, reason, interval)
+    lines = charges(books, reason, interval, carrier)
     total, owners = sum(line.amount for line in lines.values()) + more, sorted(lines.keys() | energies_wh.keys())
     weights_wh = [max(0, energies_wh.get(owner, 0)) for owner in owners]
     if not any(weights_wh):
@@ -129,10 +151,11 @@ def share(
     due = {}
     for owner, energy_wh, amount in zip(owners, weights_wh, shares_micro(abs(total), weights_wh), strict=True):
         due[owner] = sign * amount - (lines[owner].amount if owner in lines else 0)
+        key = charge_key(reason, interval, owner, carrier)
         if total and energy_wh:
-            books.records.put(charge_key(reason, interval, owner), Charge(sign * amount, from_s, energy_wh).encode())
+            books.records.put(key, Charge(sign * amount, from_s, energy_wh).encode())
         elif owner in lines:
-            books.records.delete(charge_key(reason, interval, owner))
+            books.records.delete(key)
     # Payers come first, so that the neutral account has the money for the others.
     for owner in sorted(filter(due.__getitem__, due), key=due.__getitem__):
         pay(books, owner, due[owner])
@@ -152,12 +175,17 @@ def withdrawals_wh(
     return found
 
 
-def follow_withdrawals(books: RegionIntervals, interval: Interval, more_wh: Mapping[str, int]) -> None:
-    """Share anew the sums that go by withdrawn energy, because a correction has changed that of an interval."""
-    for reason in (Reason.LOSS_REFUND, Reason.SHARE_OF_SIDE_PAYMENTS) if any(more_wh.values()) else ():
-        last = next(charged_intervals(books, reason, interval), interval)
-        lines = charges(books, reason, last)
-        if any(line.from_s <= interval.start_s for line in lines.values()):
-            energies_wh = Counter({owner: line.energy_wh for owner, line in lines.items()})
-            energies_wh.update(more_wh)
-            share(books, reason, last, energies_wh)
+def follow_withdrawals(
+    books: RegionIntervals, interval: Interval, before: Mapping[str, Position], after: Mapping[str, Position]
+) -> None:
+    """Share anew the sums that go by withdrawn energy, because a correction has changed the bill of an interval."""
+    for carrier in region_carriers(books):
+        more_wh = withdrawals_wh(books, interval, after, carrier)
+        more_wh.subtract(withdrawals_wh(books, interval, before, carrier))
+        for reason in (Reason.LOSS_REFUND, Reason.SHARE_OF_SIDE_PAYMENTS) if any(more_wh.values()) else ():
+            last = next(charged_intervals(books, reason, interval), interval)
+            lines = charges(books, reason, last, carrier)
+            if any(line.from_s <= interval.start_s for line in lines.values()):
+                energies_wh = Counter({owner: line.energy_wh for owner, line in lines.items()})
+                energies_wh.update(more_wh)
+                share(books, reason, last, energies_wh, carrier=carrier)

@@ -15,6 +15,7 @@ from coordinator.interval.chain.region.books import RegionIntervals
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.view import Records
+from topology.grid import ELECTRICITY
 
 if TYPE_CHECKING:
     from topology.dc import DcNetwork
@@ -43,6 +44,12 @@ def electric_demand_w(books: RegionIntervals, site: str, power_w: int) -> int:
 def has_carriers(books: RegionIntervals) -> bool:
     """Like `has_sites`, for any module of the region."""
     return has_sites(Records(books.context.view, _ORIGIN))
+
+
+def region_carriers(books: RegionIntervals) -> list[str]:
+    """Return electricity, and then the other carriers of a region's sites."""
+    sites = Records(books.context.view, _ORIGIN).items(_SITE)
+    return [ELECTRICITY, *sorted({Site.decode(value).carrier for _, value in sites} - {ELECTRICITY})]
 
 
 def has_sites(records: Records) -> bool:

@@ -7,6 +7,7 @@ The amounts are computed again from the schedules, readings and agreements on th
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from fractions import Fraction
 from functools import cached_property
 from math import floor
@@ -18,6 +19,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
+from coordinator.interval.chain.region.sites import region_carriers
 from coordinator.interval.statements.decisions import ROUNDED_FLOWS
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import ESCROW, Escrow
@@ -228,16 +230,17 @@ class MoneyChecks:
     def _shares(self, region: RegionHistory) -> None:
         """Check that the lines of shared sums add up to what was moved, and follow the energy of the latest bills."""
         books = RegionIntervals.of(region.view)
-        for reason, moved in (
-            (Reason.DEFICIT, {interval: -amount for interval, amount in region.deficits_micro.items()}),
-            (Reason.LOSS_REFUND, region.loss_refunds_micro),
-            (Reason.SHARE_OF_SIDE_PAYMENTS, {}),
-        ):
+        shared: list[tuple[Reason, str, Mapping[Interval, int]]] = [
+            (Reason.DEFICIT, ELECTRICITY, {interval: -amount for interval, amount in region.deficits_micro.items()}),
+            (Reason.LOSS_REFUND, ELECTRICITY, region.loss_refunds_micro),
+        ]
+        shared += [(Reason.SHARE_OF_SIDE_PAYMENTS, carrier, {}) for carrier in region_carriers(books)]
+        for reason, carrier, moved in shared:
             retained = [
                 one for one in moved if books.applies(Rule.SHARES_FOLLOW_CORRECTIONS, one) and not books.is_settled(one)
             ]
             for interval in sorted({*charged_intervals(books, reason), *retained}):
-                lines = charges(books, reason, interval)
+                lines = charges(books, reason, interval, carrier)
                 total = sum(line.amount for line in lines.values())
                 if interval in retained:
                     self.paid.add_deviation(abs(total - moved[interval]), interval, region.name, reason.text)
@@ -249,7 +252,7 @@ class MoneyChecks:
                     positions = books.positions(one)
                     metered_wh = {name: position.metered_wh for name, position in positions.items()}
                     counted_wh = (
-                        metered_wh if reason is Reason.DEFICIT else region.withdrawn_wh(one, metered_wh, ELECTRICITY)
+                        metered_wh if reason is Reason.DEFICIT else region.withdrawn_wh(one, metered_wh, carrier)
                     )
                     for name, energy_wh in counted_wh.items():
                         energies_wh[positions[name].owner] += abs(energy_wh)
