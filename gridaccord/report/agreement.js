@@ -135,10 +135,15 @@ function showBills() {
   rows.push([el("strong", {}, "all bills"), "", ...bills], ["settled with other areas", "", ...columns.map((region) => scale.cell(settled(region)))]);
   const [late, missing] = [total("corrections", null), total("substituted", null)];
   const hasLinks = DATA.regions.some((region) => DATA.transfers[region].links);
+  // Contracts, deviations and suspended intervals move money between areas without a part of their own in `transfers`.
+  const unexplained = ({ settled: paid, ...parts }) => Math.abs(paid - sum(Object.values(parts)));
+  const isMixed = DATA.two_stages || DATA.regions.some((region) => unexplained(DATA.transfers[region]) >= 1e4);
+  const rent = `remainder: congestion rent${hasLinks ? " without links" : ""}${DATA.losses.length ? " and surplus of losses" : ""}`;
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
-    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [`remainder: congestion rent${hasLinks ? " without links" : ""}${DATA.losses.length ? " and surplus of losses" : ""}`, "", ...left]),
+    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [isMixed ? "remainder" : rent, "", ...left]),
     note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."),
+    isMixed ? note("The remainder also has money for day-ahead positions, or for contracts and deviations between areas. The table of costs and surpluses has the congestion rent.") : [],
     hasLinks ? note("The rent of a link is paid to its owner. The table of costs and surpluses counts half of it in the area at each end.") : []);
 }
 
