@@ -18,7 +18,7 @@ contracts:
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Annotated
 
 from pydantic import AwareDatetime, Field, model_validator
@@ -26,6 +26,8 @@ from pydantic import AwareDatetime, Field, model_validator
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
 from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
+from coordinator.interval.statements.sites import Site
+from coordinator.market.offers import MICRO
 from coordinator.settings.amounts import micro_units
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
@@ -33,6 +35,13 @@ from gridaccord_base.text import suggestion
 from topology.grid import ELECTRICITY
 
 _COLLATERALS = ("payer_collateral", "payee_collateral")
+_OF_GROUP = ("group_injected_wh", "group_withdrawn_wh")
+_OF_METER = ("injected_wh", "withdrawn_wh", "scheduled_wh", "available_wh", "billed", "price", "bus_price")
+_OF_ELECTRICITY = ("mean_price", "mark_price", "earlier_mark_price")
+_NAME_OF_PRICE = re.compile("price|strike|fee|premium|penalty|per_mwh")
+_PER_MILLION = re.compile(r"/\s*(1000000|3600000000)\b")
+"""A formula with such a divisor expects its prices in micro-units per MWh."""
+_CENT_MICRO = MICRO // 100
 
 
 def _in_currency(given: object, currency: object, per: str = "") -> object:
@@ -107,12 +116,48 @@ class ContractTerms(Strict):
                 problem = "the meter's region has no resource at bus" if known is buses else "there is no region"
                 raise ConfigurationError(f"contract {self.name}: {key}: {problem} {name}{suggestion(name, known)}")
 
-    def price_warnings(self, carrier: str) -> list[str]:
-        """Return a warning if the meter has this carrier, but the formula uses the prices of electricity."""
-        if carrier == ELECTRICITY or not self.terms().uses("mean_price", "mark_price", "earlier_mark_price"):
-            return []
-        problem = f"{self.resources[0]} trades {carrier}, but `mean_price` and `mark_price` are those of electricity"
-        return [f"contract {self.name}: {problem}; use `price` for that of {carrier}"]
+    def warnings(self, site_of: Callable[[str], Site], owner: str | None = None) -> list[str]:
+        """Return a warning for each term that hardly means what its author expects.
+
+        `site_of` gives the site of a resource. `owner` is that of the first one, unless it has to accept the contract.
+        """
+        terms = self.terms()
+        problems = [*self._meter_problems(terms, site_of), *self._value_problems(terms)]
+        if owner not in (None, self.payer, self.payee) and (self.covers_percent or terms.uses("billed")):
+            problem = f"it replaces the market's price for {self.resources[0]}, but its owner {owner} is no party"
+            problems.append(f"{problem}; make {owner} the payer or the payee")
+        return [f"contract {self.name}: {problem}" for problem in problems]
+
+    def home_warnings(self, is_registered: Callable[[str, str], bool]) -> list[str]:
+        """Return a warning for each party that is not known to be registered in the region that keeps its money."""
+        return [
+            f"contract {self.name}: {party} is not known as a participant of {region}, so its money there would go to"
+            f" whoever registers this name; make sure that it is registered, or remove `{side}_region`"
+            for side, party, region in (
+                ("payer", self.payer, self.payer_region),
+                ("payee", self.payee, self.payee_region),
+            )
+            if region and not is_registered(party, region)
+        ]
+
+    def _meter_problems(self, terms: Terms, site_of: Callable[[str], Site]) -> Iterator[str]:
+        first = self.resources[0]
+        counted = self.resources if terms.uses(*_OF_GROUP) else (first,) if terms.uses(*_OF_METER) else ()
+        if converter := next((name for name in counted if site_of(name).converts), None):
+            problem = f"{converter} is a converter, so the energy that it draws counts as injected"
+            yield f"{problem}, and its `price` is the worth of its outputs less that of its input; check the formula"
+        elif (carrier := site_of(first).product) != ELECTRICITY and terms.uses(*_OF_ELECTRICITY):
+            problem = f"{first} trades {carrier}, but `mean_price` and `mark_price` are those of electricity"
+            yield f"{problem}; use `price` for that of {carrier}"
+
+    def _value_problems(self, terms: Terms) -> Iterator[str]:
+        for name, value in self.values.items() if _PER_MILLION.search(self.formula) else ():
+            if _NAME_OF_PRICE.search(name) and 0 < abs(value) < _CENT_MICRO:
+                currency = self.currency or "EUR"
+                remedy = f"write {value * MICRO}, or `{value} {currency}/MWh` with `currency: {currency}`"
+                yield f"values.{name}: {value} counts in millionths, so it is below a cent; {remedy}"
+        if self.zone == "UTC" and self.begins.utcoffset() and terms.uses("hour"):
+            yield "`begins` is a local time, but `hour` counts in UTC; give a `zone`, or write `begins` in UTC"
 
     def terms(self) -> Terms:
         """Return the terms as the chain stores them. Raises ConfigurationError."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from datetime import UTC, datetime
 
 from coordinator.economy.contracts import RegionContracts
 from coordinator.economy.contracts.books import Contract
 from coordinator.economy.templates import TEMPLATES
+from coordinator.economy.terms import PPM
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
@@ -44,6 +45,24 @@ def contract_notices(region: RegionHistory) -> Iterator[Notice]:
             yield _notice("contract", [max(region.schedules)], problem, "a party's account and collateral are used up")
     for name, members in sorted(communities.items()):
         yield from _remainder(region, name, members)
+    yield from _positions(region)
+
+
+def _positions(region: RegionHistory) -> Iterator[Notice]:
+    """A formula sees only the bill of real time, so a fixed price leaves a day-ahead position with its owner."""
+    contracts = RegionContracts.of(region.view).all().values()
+    covering = [one for one in contracts if one.terms.covers_ppm or one.terms.uses("billed")]
+    gains_micro = defaultdict[str, Counter[Interval]](Counter)
+    for interval, lines in region.day_ahead.settled.items() if covering else ():
+        gain_micro = {line.resource: line.day_ahead + line.bought_back for line in lines}
+        for terms in (one.terms for one in covering if one.is_in_force(interval)):
+            if amount := gain_micro.get(terms.resources[0]):
+                gains_micro[terms.name][interval] += amount * (terms.covers_ppm or PPM) // PPM
+    for name, amounts in sorted(gains_micro.items()):
+        if abs(amounts.total()) >= _CENT_MICRO:
+            result = f"{'gain' if amounts.total() > 0 else 'lose'} {abs(amounts.total()) / MICRO:,.2f}"
+            cause = "a contract replaces only the real-time price, and day-ahead positions are paid apart"
+            yield _notice("contract", amounts, f"beside the price of contract {name}, its meters {result}", cause)
 
 
 def _after_last_payment(region: RegionHistory, contracts: dict[bytes, Contract]) -> set[Interval]:

@@ -91,7 +91,7 @@ def test_a_contract_keeps_the_id_of_its_proposal(monkeypatch: pytest.MonkeyPatch
 def proposed(region: Region, monkeypatch: pytest.MonkeyPatch, *arguments: str) -> str:
     monkeypatch.setattr(contract, "_propose", lambda *given: None)
     monkeypatch.setattr(contract, "check_bus", lambda *given: None)
-    monkeypatch.setattr(contract, "_all_regions", lambda home: ["A"])
+    monkeypatch.setattr(contract, "_all_regions", lambda home: ["A", "B"])
     return output_of(region, monkeypatch, *arguments)
 
 
@@ -116,6 +116,20 @@ def test_a_gas_meter_at_the_mean_price_of_electricity_gets_a_warning(
     terms.write_text(CliRunner().invoke(contract.commands, ["new", template]).output.replace("load-101", "load"))
     shown = proposed(Region(sites=sites_section(build_dc_network(grid))), monkeypatch, "propose", "home", str(terms))
     assert shown.count("warning") == shown.count("load trades gas, but `mean_price`") == count
+
+
+@pytest.mark.parametrize(("payee", "chains", "count"), [("alice", "AB", 0), ("dora", "AB", 1), ("alice", "A", 1)])
+def test_a_proposal_warns_of_a_party_that_its_home_region_may_not_know(monkeypatch, tmp_path, payee, chains, count):
+    terms = yaml.safe_load(CliRunner().invoke(contract.commands, ["new", "network_fee"]).output)
+    terms["contracts"][0] |= {"resources": ["load"], "payee": payee, "payee_region": "B"}
+    (tmp_path / "terms.yaml").write_text(yaml.safe_dump(terms))
+    settings = SimpleNamespace(chains=[SimpleNamespace(name=name) for name in chains], follows=())
+    is_registered = contract._is_registered
+    monkeypatch.setattr(
+        contract, "_is_registered", lambda home, *place: is_registered(SimpleNamespace(settings=settings), *place)
+    )
+    shown = proposed(Region(), monkeypatch, "propose", "home", str(tmp_path / "terms.yaml"))
+    assert shown.count("warning") == shown.count(f"{payee} is not known as a participant of B") == count
 
 
 @pytest.mark.slow

@@ -37,6 +37,7 @@ from __future__ import annotations
 import datetime
 import secrets
 import shutil
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from coordinator.ledger.machine.versions import NEWEST_VERSION
@@ -54,7 +55,7 @@ from coordinator.node.setup.founding.terms import DeviceSettings as DeviceSettin
 from coordinator.node.setup.founding.terms import ParticipantSettings as ParticipantSettings
 from coordinator.node.setup.founding.terms import RegionBooks, check_consortium, shared_terms
 from coordinator.node.setup.identity import certificate_pem, make_revocations
-from coordinator.node.setup.interval_genesis import CutGrid, cut_grid, market_case
+from coordinator.node.setup.interval_genesis import CutGrid, contract_warnings, cut_grid, market_case
 from coordinator.node.setup.members import Member, Organization, certify_member, create_member
 from coordinator.node.setup.roles import members_by_hub
 from coordinator.node.setup.tree_genesis import public_tree
@@ -65,12 +66,19 @@ from topology.terminals import refuse_on_chains
 
 
 def create_consortium(
-    consortium: Consortium, output: Path, now: datetime.datetime, base: Path = Path(), case: Case | None = None
+    consortium: Consortium,
+    output: Path,
+    now: datetime.datetime,
+    base: Path = Path(),
+    case: Case | None = None,
+    *,
+    warn: Callable[[str], None] = lambda text: None,
 ) -> Consortium:
     """Create the consortium in a folder that does not exist yet. Raises ConfigurationError, GridError.
 
     Paths in the consortium file are relative to `base`. In the returned consortium, `organizations` also includes the
-    organizations listed under `members`. `case` replaces the content of the grid's files.
+    organizations listed under `members`. `case` replaces the content of the grid's files. `warn` gets each warning
+    about the initial contracts.
     """
     ready = [read_settings(base / member, Member) for member in consortium.members]
     consortium = consortium.model_copy(update={"organizations": (*consortium.organizations, *ready)})
@@ -89,7 +97,20 @@ def create_consortium(
         shutil.rmtree(partial, ignore_errors=True)
         raise
     partial.rename(output)
+    for warning in _contract_warnings(consortium, grid) if grid else ():
+        warn(warning)
     return consortium
+
+
+def _contract_warnings(consortium: Consortium, grid: CutGrid) -> Iterator[str]:
+    organizations = {one.name for one in consortium.organizations}
+    others = {(one.name, name) for name, chain in consortium.regions.items() for one in chain.participants}
+    yield from contract_warnings(grid.settings.contracts, grid.resources, grid.cut.network)
+    by_name: dict[str, list[str]] = {}
+    for one in grid.settings.contracts:
+        if warnings := one.home_warnings(lambda party, region: party in organizations or (party, region) in others):
+            by_name.setdefault(one.name, warnings)
+    yield from (warning for warnings in by_name.values() for warning in warnings)
 
 
 def unfinished(output: Path) -> Path:

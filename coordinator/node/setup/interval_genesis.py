@@ -26,6 +26,7 @@ from coordinator.interval.connections.limits import check_limitable
 from coordinator.interval.connections.ratings import unit_ratings_w, whole_limit_w
 from coordinator.interval.statements.decisions import TIES_MAX
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, ROWS_MAX
+from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.market.coupling.public import PublicNetwork, topology_id
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
@@ -40,6 +41,7 @@ from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
+from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import Case, load_name
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
@@ -324,6 +326,22 @@ def check_contracts(agreed: Sequence[ContractTerms], resources: Mapping[str, lis
     for one in agreed:
         own = next(own for own in resources.values() if any(entry["name"] == one.resources[0] for entry in own))
         one.check_places({entry["bus"] for entry in own}, resources)
+
+
+def contract_warnings(
+    agreed: Sequence[ContractTerms], resources: Mapping[str, list[dict[str, Any]]], network: DcNetwork
+) -> list[str]:
+    """Return the warnings about initial contracts. Of several copies with one name, only the first has warnings."""
+    if not agreed:
+        return []
+    entries = {entry["name"]: entry for own in resources.values() for entry in own}
+    sites = sites_of_network(network)
+    by_name: dict[str, list[str]] = {}
+    for one in agreed:
+        owner = entries[one.resources[0]]["owner"]
+        if not by_name.get(one.name):
+            by_name[one.name] = one.warnings(lambda name: sites.get(entries[name]["bus"], Site()), owner)
+    return [warning for warnings in by_name.values() for warning in warnings]
 
 
 def check_sizes(resources: Mapping[str, Sequence[object]], ties: int) -> None:

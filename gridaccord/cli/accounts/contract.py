@@ -8,6 +8,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -32,6 +33,7 @@ from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
+from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
@@ -136,7 +138,7 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
     intervals = [] if books is None else [one for one in books.scheduled() if not books.is_settled(one)]
     if books is None or not intervals:
         raise RunError(f"contract {one.name}: no region has a schedule for resource {one.resources[0]}")
-    _warn(one.price_warnings(site_of_resource(books, one.resources[0]).carrier))
+    _warn(one.warnings(partial(site_of_resource, books)))
     period = {
         "begins": _start(intervals[0]),
         "ends": _start(intervals[-1]) + timedelta(seconds=intervals[-1].duration_s),
@@ -185,10 +187,17 @@ def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Add
     books = RegionIntervals.of(view_of(opened, name))
     for one in given:
         one.check_places({found.bus for found in books.resources().values()}, _all_regions(opened))
-        _warn(one.price_warnings(site_of_resource(books, one.resources[0]).carrier))
+        _warn(one.warnings(partial(site_of_resource, books)))
+        _warn(one.home_warnings(partial(_is_registered, opened)))
     owners = {found.owner for one in contracts for resource in one.resources if (found := books.resource(resource))}
     parties = {party for one in contracts for party in (one.payer, one.payee)} | owners
     _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
+
+
+def _is_registered(home: Home, party: str, region: str) -> bool:
+    """Return whether this node knows that a region has a participant."""
+    has_chain = region in (one.name for one in (*home.settings.chains, *home.settings.follows))
+    return has_chain and participant_of(view_of(home, region), party) is not None
 
 
 def _warn(warnings: Iterable[str]) -> None:

@@ -30,7 +30,9 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     from gridaccord_base.settings import read_settings
 
     settings = read_settings(consortium, Consortium)
-    created = create_consortium(settings, output, datetime.datetime.now(datetime.UTC), consortium.parent)
+    about_contracts: list[str] = []
+    now = datetime.datetime.now(datetime.UTC)
+    created = create_consortium(settings, output, now, consortium.parent, warn=about_contracts.append)
     for organization in created.organizations:
         echo(f"{output / organization.name}  listens on {organization.listen or organization.address}")
     for chain in created.chains:
@@ -45,7 +47,7 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
             sections: Any = Home(output / seats[0]).genesis(name).content["modules"]
             for member in seats:
                 _write_gateway_file(output / member, member, name, case, sections, intervals)
-    for warning in (*created.warnings, *unused):
+    for warning in (*created.warnings, *unused, *map(printable, about_contracts)):
         echo(f"warning: {warning}", err=True)
 
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
 from actors.fleet.plan import LOAD
+from coordinator.economy.baseline import DAY_S
 from coordinator.economy.templates import TEMPLATES
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
@@ -18,7 +19,6 @@ from gridaccord.scenario.parties import MEMBERS_MAX, Community, Event, Household
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
-from topology.grid import ELECTRICITY, Grid, load_name
 
 
 def contracts_of(scenario: Scenario, intervals: Sequence[Interval]) -> tuple[ContractTerms, ...]:
@@ -44,14 +44,6 @@ def contracts_of(scenario: Scenario, intervals: Sequence[Interval]) -> tuple[Con
     return tuple(found)
 
 
-def contract_warnings(scenario: Scenario, grid: Grid) -> list[str]:
-    """Return the warnings about contracts for units and loads of other carriers than electricity."""
-    carriers = {load_name(bus): carrier for bus, carrier in grid.carrier_of.items()}
-    carriers |= {grid.resource_names[unit.id]: grid.carrier_of.get(unit.bus, ELECTRICITY) for unit in grid.resources}
-    own = (one for one in scenario.contracts if one.resources[0] in carriers)
-    return [warning for one in own for warning in one.price_warnings(carriers[one.resources[0]])]
-
-
 def period_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[str]:
     """Return a warning for each contract that applies to no interval of the run."""
     starts = [_time(interval.start_s) for interval in intervals]
@@ -61,6 +53,23 @@ def period_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[s
         for number, contract in enumerate(scenario.contracts)
         if not any(contract.begins <= start < contract.ends for start in starts)
     ]
+
+
+def baseline_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[str]:
+    """Return a warning for each event that has too few earlier days for its baseline."""
+    warnings = []
+    for number, event in enumerate(scenario.events):
+        alike = [one for one in scenario.events if (one.caller, one.households) == (event.caller, event.households)]
+        event_days = {at.start_s // DAY_S for place, at in enumerate(intervals) for one in alike if one.lasts(place)}
+        for interval in intervals[event.interval : event.interval + 1]:
+            earlier_s = range(interval.start_s - DAY_S, intervals[0].start_s - 1, -DAY_S)
+            days = sum(at_s // DAY_S not in event_days for at_s in earlier_s)
+            if days < event.baseline_days:
+                problem = f"the run has this time on {days} earlier days without an event, and the baseline needs"
+                warnings.append(
+                    f"events[{number}]: {problem} {event.baseline_days}; begin later, or it pays no premium"
+                )
+    return warnings
 
 
 def _group(key: str, name: str, groups: Mapping[str, HouseholdGroup]) -> HouseholdGroup:

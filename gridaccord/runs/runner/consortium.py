@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from actors.fleet.plan import BATTERY, LOAD, drawn
@@ -224,12 +224,14 @@ def write_consortium(
     load_buses: Sequence[str] = (),
     ratings_w: Mapping[str, int] | None = None,
     case: Case | None = None,
+    warn: Callable[[str], None] = lambda text: None,
 ) -> None:
     """Write the folders of all organizations to `output`, which must not exist yet.
 
     `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
     a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
-    `case` is the scenario's case, if it has been read. Raises ConfigurationError.
+    `case` is the scenario's case, if it has been read. `warn` gets the warnings about contracts.
+    Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -294,4 +296,4 @@ def write_consortium(
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )
-    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case)
+    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case, warn=warn)

@@ -15,7 +15,7 @@ from actors.regions.part import Part
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
-from gridaccord.runs.runner.agreements import contract_warnings, period_warnings
+from gridaccord.runs.runner.agreements import baseline_warnings, period_warnings
 from gridaccord.runs.runner.consortium import with_patience, write_consortium
 from gridaccord.runs.runner.daily_plans import DailyPlans
 from gridaccord.runs.runner.day_ahead import (
@@ -74,8 +74,8 @@ def prepare(
         check_strategies(fleet)
     has_plans = scenario.commitment or market.parameters.stores
     about_strategies = preview_warnings(market.plans.values()) if has_plans and case is not None else ()
-    about_contracts = contract_warnings(scenario, market.case.grid)
-    about_contracts += period_warnings(scenario, case_intervals(market.intervals))
+    about_contracts = period_warnings(scenario, case_intervals(market.intervals))
+    about_contracts += baseline_warnings(scenario, case_intervals(market.intervals))
     _check_faults(scenario, market)
     check_network_faults(scenario)
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
@@ -137,6 +137,7 @@ def prepare(
             load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
             ratings_w=anchor_ratings_w(market),
             case=case,
+            warn=about_contracts.append,
         )
     parts = [_part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()]
     daily = DailyPlans(folder, market) if is_daily else None

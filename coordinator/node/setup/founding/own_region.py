@@ -26,6 +26,7 @@ from coordinator.node.setup.interval_genesis import (
     PublicMarket,
     check_contracts,
     check_sizes,
+    contract_warnings,
     equivalent_of,
     market_case,
     own_market,
@@ -84,7 +85,7 @@ class RegionFile(RegionBooks):
 
 @dataclass(frozen=True, slots=True)
 class RegionPart:
-    """Both parts of a region, and warnings about what its files hold in vain. Without a market, `public` is None."""
+    """Both parts of a region, and warnings about its files. Without a market, `public` is None."""
 
     public: PublicGrid | None
     private: PrivatePart
@@ -117,8 +118,9 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     market = own_market(settings, grid, secret, resources)
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
     unused = [counted("units and loads in other regions, which are left out", foreign)] if foreign else []
+    warnings = [*unused, *contract_warnings(own.contracts, resources, grid.network)]
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
-    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(unused), trial, case)
+    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(warnings), trial, case)
 
 
 def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:

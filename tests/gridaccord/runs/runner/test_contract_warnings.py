@@ -4,8 +4,10 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
+from gridaccord.api.running import RunListener
 from tests.gridaccord.runs.runner.support import scenario_file
 from tests.gridaccord.support import ROOT
+from tests.gridaccord.test_report import in_a_browser, opened
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
@@ -32,7 +34,7 @@ def congested(folder, **keys):
     write_csv_folder(Case(Grid("congested", 100.0, buses, lines, units), costs), folder / "congested")
     households = [group("sun", "a", solar_kw=2000), group("shade", "b")]
     settings = {"case": "congested", "load_profile": NOON, "households": households, "batteries": [], **keys}
-    return scenario_file(folder, intervals=2, organizations=1, devices={"meters": 20}, **settings)
+    return scenario_file(folder, organizations=1, **{"intervals": 2, "devices": {"meters": 20}} | settings)
 
 
 def test_each_contract_that_does_not_pay_as_written_gets_a_warning(tmp_path, capsys):
@@ -78,3 +80,77 @@ def test_a_community_cannot_share_electricity_with_a_customer_for_heat(tmp_path)
     )
     with pytest.raises(ga.GridAccordError, match="members cannot share energy between electricity and heat"):
         ga.run(file, tmp_path / "run", in_process=True)
+
+
+class Heading(RunListener):
+    def heading(self, prepared):
+        self.warnings = prepared.warnings
+
+
+def test_terms_that_hardly_mean_what_they_say_get_a_warning_before_the_run(tmp_path):
+    tariff = "billed + withdrawn_wh * (hour > 9 ? day_price : 0) / 1000000"
+    sound = {"formula": tariff, "values": {"day_price": 40_000_000}}
+    contracts = [
+        contract("sound", **sound, zone="Europe/Rome", begins="2035-01-01T00:00:00+01:00", payee_region="coast"),
+        contract("no zone", **sound, begins="2035-01-01T00:00:00+01:00"),
+        contract("no unit", tariff, values={"day_price": 40}),
+        contract("pump", **sound, payer="alpha", payee="shade", resources=["converter-heat-pump"]),
+        contract("not the owner", **sound, payer="shade", payee="warm-001", resources=["load-town"]),
+        contract("heat", "mean_price", payer="warm", resources=["warm"]),
+        contract("stranger", "1", payer_region="coast"),
+    ]
+    file = scenario_file(
+        tmp_path,
+        intervals=2,
+        organizations=1,
+        case=str(ROOT / "examples/carriers/grid"),
+        batteries=[],
+        devices={"meters": 40},
+        households=[group("shade", "town"), group("warm", "town-heat", count=2)],
+        contracts=[one | {"begins": one["begins"].replace("2035", "2024")} for one in contracts],
+        events=[{"caller": "alpha", "households": "shade", "interval": 1, "premium_per_mwh": 100}],
+    )
+    listener = Heading()
+    assert ga.run(file, tmp_path / "run", in_process=True, listener=listener).verified
+    beginnings = [
+        "events[0]: the run has this time on 0 earlier days without an event, and the baseline needs 1",
+        "contract no zone: `begins` is a local time, but `hour` counts in UTC",
+        "contract no unit: values.day_price: 40 counts in millionths, so it is below a cent; write 40000000",
+        "contract pump: converter-heat-pump is a converter, so the energy that it draws counts as injected",
+        "contract not the owner: it replaces the market's price for load-town, but its owner alpha is no party",
+        "contract heat: load-warm-001 trades heat, but `mean_price`",
+        "contract stranger: shade-001 is not known as a participant of coast",
+    ]
+    assert [text[: len(start)] for text, start in zip(listener.warnings, beginnings, strict=True)] == beginnings
+
+
+def test_a_fixed_price_names_the_day_ahead_positions_that_it_leaves_out(tmp_path):
+    tariff = contract("tariff", "billed + withdrawn_wh * 25", payer="alpha", payee="shade", resources=["load-b"])
+    file = congested(
+        tmp_path,
+        day_ahead=True,
+        devices={"meters": 20, "flexible_share": 0},
+        contracts=[tariff | {"covers_percent": 50}],
+    )
+    # The load buys 18 MW at 10 a day ahead. It then takes 60 MW at 40, which makes each position worth 540.
+    for name, demand_mw in (("series", 18), ("actual", 60)):
+        rows = (f"2035-05-01T{hour}:00:00+00:00,demand,b,{demand_mw}\n" for hour in (12, 13))
+        (tmp_path / "congested" / f"{name}.csv").write_text("time,element,id,value_mw\n" + "".join(rows))
+    scenario = ga.read_scenario(file).model_copy(update={"load_profile": None})
+    result = ga.run(scenario, tmp_path / "run", in_process=True)
+    (warning,) = (text for text in result.warnings if "contract" in text)
+    assert warning.startswith("beside the price of contract tariff, its meters gain 540.00 in 2 intervals")
+
+
+@in_a_browser
+def test_money_of_a_contract_between_regions_is_not_called_congestion_rent(tmp_path):
+    fee = contract("fee", "6000000", payee_region="south")
+    result = ga.run(
+        congested(tmp_path, contracts=[fee], intervals=4, load_profile=NOON | {"factors": [1] * 4}),
+        tmp_path / "run",
+        in_process=True,
+    )
+    text, complaints = opened(result.folder / "report.html", tmp_path)
+    assert complaints == []
+    assert ">remainder<" in text
+    assert ">remainder: congestion rent" not in text
