@@ -16,11 +16,11 @@ pricing      the rules that turn a dispatch into payments
 spreads      the prices that a user's rule would give to stores
 commitment   the costs of starts and the side payments of each planned day
 setting      all that a scenario fixes before the first interval, and the plans that follow from it
+outcome      the result of one interval
 day/         plans each day, runs its units in real time, and closes it
 incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 connections  the export and import limits of connections
 ac_check     the AC check of the dispatches
-outcome      the result of one interval
 transfers    the payments between regions, and the refunds of losses
 tally        fills the tables of `figures`, and adds them up
 headroom     warns if units lack the room to pick up their share of an outage

@@ -41,7 +41,6 @@ _SOLD = {
     "day_ahead_payments": "day_ahead_payment",
     "reserve_payments": "reserve_payment",
     "real_time_payments": "real_time_payment",
-    "side_payments": "side_payment",
 }
 
 
@@ -114,7 +113,7 @@ class StudyResult:
     real_time_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The part of `payments` that is the dispatch less the position, times the real-time price."""
     side_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
-    """The rest of `payments`: what keeps a unit from a loss, what consumers pay for that, and refunds of losses."""
+    """Also with `commitment`: what keeps a unit from a loss, what consumers pay for that, and refunds of losses."""
     forecasts: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The forecast of each series of demand and available power in MW, in columns such as `available:wind`."""
     actuals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
@@ -211,6 +210,7 @@ class Recorder:
         self.connections: list[dict[str, tuple[int, int]]] = []
         self.zonal: list[ZonalResult] = []
         self.sold: list[Sold] = []
+        self.side_payments: list[FloatArray] = []
         self.taps: list[Mapping[str, float]] = []
         self.reactive_var: list[Mapping[str, int]] = []
         self.causes = _Causes()
@@ -228,6 +228,8 @@ class Recorder:
             self.link_prices += ((self.count, *pair) for pair in zip(network.link_ids, prices, strict=True) if pair[1])
         self.zonal += [outcome.zonal] if outcome.zonal else []
         self.sold += [outcome.sold] if outcome.sold else []
+        if self._simulation.days:
+            self.side_payments.append(outcome.side_payment + outcome.loss_refund)
         stated = outcome.cleared.voltages
         self.taps.append(stated.tap_positions if stated else {})
         self.reactive_var.append(stated.reactive_var if stated else {})
@@ -325,6 +327,8 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
         for name, series in zip(("forecasts", "actuals"), forecast_and_actual(setting.market), strict=True):
             passed = {key: values[recorded] for key, values in series.items()}
             of_stages[name] = pd.DataFrame(passed, index).rename_axis(columns="series")
+    if history.side_payments:
+        of_stages["side_payments"] = frame(np.array(history.side_payments), resources)
     limited = list(dict.fromkeys(name for own in connections for name in own))
     limit_w = np.array([[own.get(name, (np.nan, np.nan)) for name in limited] for own in connections])
     export_mw, import_mw = np.moveaxis(limit_w.reshape(len(intervals), -1, 2), 2, 0) / W_PER_MW

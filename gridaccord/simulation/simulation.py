@@ -51,6 +51,7 @@ from gridaccord.simulation.incidents.payments import (
     note_missing_reserve,
     note_uplift,
 )
+from gridaccord.simulation.incidents.redispatch import RedispatchGains
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders, Strategies
 from gridaccord.simulation.outcome import ClearedOutcome
@@ -146,6 +147,11 @@ class Simulation:
         self._bidders = Bidders(setting.tables, strategic, committed, target_of, store_class)
         if self.stages:
             self.stages.stores.bidders = self._bidders.stores
+        stores = (site.store for site in setting.market.parameters.stores)
+        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
+        roster = Roster(identities, setting.market.parameters.rules, stores, setting.market.case)
+        self.monitor = Monitor(roster)
+        self._redispatch_gains = RedispatchGains(roster)
         self._previewed = -1
         # Agents have to act before anything can be expected of them.
         if setting.awaits_previews and not setting.steered:
@@ -155,9 +161,6 @@ class Simulation:
         self.tally = Tally(setting)
         self._other_totals_before: Mapping[str, float] = {}
         self._stored_values_before: Mapping[str, float] = {}
-        stores = (site.store for site in setting.market.parameters.stores)
-        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
-        self.monitor = Monitor(Roster(identities, setting.market.parameters.rules, stores, setting.market.case))
         self._connections = Connections(setting)
         self._without_headroom: frozenset[str] = frozenset()
         self.tap_positions: Mapping[str, float] = {}
@@ -201,7 +204,10 @@ class Simulation:
             self.days.previews = previews
             previews = Previews(strategies, self.setting.told_periods, market.parts)
         levels = {name: store.level for name, store in self._bidders.stores.items()}
-        self.setting = self.setting.expecting(previews, self.number // market.parts, levels)
+        setting = self.setting.expecting(previews, self.number // market.parts, levels)
+        if setting is not self.setting:
+            self._redispatch_gains.begin_anew()
+        self.setting = setting
         self._bidders.follow(self.setting.tables)
         if self.days:
             self.days.follow(self.setting)
@@ -292,6 +298,7 @@ class Simulation:
         market = self.setting.market
         for name, level_wh in market.levels_wh.get(market.intervals[self.number].start_s, {}).items():
             self._bidders.stores[name].level = level_wh * UNITS_PER_WH
+            self._redispatch_gains.begin_anew()
 
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""
@@ -447,7 +454,7 @@ class Simulation:
             self.monitor.check_day_ahead_prices(cleared, outcome.sold.prices, self.setting.market)
         if outcome.zonal:
             self.monitor.check_earlier_prices(cleared, outcome.prices, ZONAL_MARKET)
-            self.monitor.check_redispatch(cleared, outcome.redispatch_mw)
+            self._redispatch_gains.note(self.monitor.log, cleared, outcome, self._target)
 
     def _open(self) -> _Network:
         """Return the network of the next interval. With planned days, also decide once which units run in it."""

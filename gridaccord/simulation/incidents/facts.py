@@ -62,7 +62,6 @@ class Roster:
         self.case = case
         self.place = {name: place for place, name in enumerate(names)}
         self.stores = {self.place[store.name]: store for store in stores}
-        self.giving_back = [self.place[name] for name, identity in identities.items() if identity.gives_back]
         name_of: Mapping[str, str] = case.grid.resource_names if case else {}
         self.units = {
             self.place[name_of[unit.id]]: unit

@@ -32,11 +32,11 @@ class Kind(Enum):
     PRICE_FLOOR = "prices reach the floor, with down to -{peak} per MWh (bus {names})"
     RESERVE = "up to {peak} MW of reserve cannot be delivered ({names})"
     UPLIFT = "consumers pay {total} of uplift, which is more than their energy costs ({names})"
-    STORE_UPLIFT = "stores pay {total} of uplift, which is more than they gain by trading ({names})"
+    STORE_UPLIFT = "stores pay {total} of uplift, which lowers their gain by trading ({names})"
     LOSS_PRICE = "the loss part of prices is inexact, which changes the refund of losses by {total} (near bus {names})"
     LOSS_SURPLUS = "congestion_rent includes {total} that prices collect beyond the cost of losses (near bus {names})"
     DEFICIT = "the operators have a deficit of {total} ({names})"
-    REDISPATCH = "redispatch pays stores for up to {peak} MWh in a row, which is more than they hold ({names})"
+    REDISPATCH = "stores earn about {total} more with redispatch than their plans would ({names})"
 
 
 class Notice(NamedTuple):

@@ -25,7 +25,6 @@ from topology.units import W_PER_MW
 
 DAY_AHEAD_MARKET = "the day-ahead market had no other offer left for energy or reserve"
 ZONAL_MARKET = "the zonal market had no other offer left within its limits of trade"
-_OFFERED_AGAIN = "a store that redispatch keeps from its plan offers the same energy again, and is paid each time"
 _UNSETTLED = "the voltage passes did not settle, as when a tap changer is about to step or a Q(U) curve is steep"
 
 
@@ -43,8 +42,6 @@ class Monitor:
         self._shortfalls = {place: Shortfall() for place in roster.stores}
         self._hindered: dict[int, Causes] = {}
         """Why the market last curtailed a unit, or kept a store from charging. The harm may show only later."""
-        self._redispatched_mwh: dict[int, float] = {}
-        """How far redispatch has moved each store in one direction, without a break."""
         self.log = IncidentLog()
         self.lacking_mwh: dict[str, float] = {}
 
@@ -119,20 +116,6 @@ class Monitor:
             is_shown = self._is_beyond(SCARCITY, np.minimum(prices, cleared.lmp))
             is_shown |= self._is_beyond(SURPLUS, np.maximum(prices, cleared.lmp))
             self._note_prices(cleared, np.where(is_shown, np.nan, prices), {cause: []})
-
-    def check_redispatch(self, cleared: ClearedInterval, redispatch_mw: FloatArray) -> None:
-        """Note the stores that a zonal market's redispatch has moved by more energy than they can hold."""
-        roster = self._roster
-        sizes = {}
-        for place in roster.giving_back:
-            moved_mwh = redispatch_mw[place] * cleared.interval.duration_s / SECONDS_PER_HOUR
-            before_mwh = self._redispatched_mwh.get(place, 0.0)
-            moved_mwh += before_mwh if moved_mwh * before_mwh > 0 else 0.0
-            self._redispatched_mwh[place] = moved_mwh
-            physics = roster.stores[place].physics_in(cleared.number)
-            if abs(moved_mwh) * physics.charge_ppm > physics.capacity_wh + ROUNDING_W:
-                sizes[roster.shown[place]] = abs(moved_mwh)
-        self.log.add(Kind.REDISPATCH, cleared.interval, sizes, {_OFFERED_AGAIN: []})
 
     def check_day_ahead_prices(
         self, cleared: ClearedInterval, prices: FloatArray, market: ScenarioMarket | None

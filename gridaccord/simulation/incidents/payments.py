@@ -18,12 +18,13 @@ from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
 _CENT = 0.01
+_TOLERATED_SHARE_OF_GAIN = 0.05
 _SURPLUS_TOLERANCE = 0.2
 """With true marginal losses, prices collect twice the cost of losses. The surplus may miss that cost by this share."""
 
 
 def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplift]) -> None:
-    """Note the uplift that exceeds its payers' energy bill or a store's gain, with the last interval of its day."""
+    """Note the uplift that exceeds its payers' energy bill or lowers a store's gain, with its day's last interval."""
     for uplift in (uplift for uplift in days if uplift.amount > max(uplift.energy_bill, 0) + _CENT):
         causes = {
             "a region's own consumers cover the losses of {}": [*map(monitor.shown, uplift.units)],
@@ -35,7 +36,7 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
         for uplift in days
         for name, (share, gain) in uplift.traders.items()
         # A store that has spent much more than it has earned keeps that energy for a later day.
-        if monitor.is_store(name) and share > abs(gain) + _CENT
+        if monitor.is_store(name) and share > _TOLERATED_SHARE_OF_GAIN * abs(gain) + _CENT
     }
     cause = "a store pays a share for the energy that it charges, and its plan does not expect that"
     monitor.log.add(Kind.STORE_UPLIFT, cleared.interval, shares, {cause: []})

@@ -1,5 +1,7 @@
 """The laws of pricing rules: who keeps the money that a rule leaves, and what redispatch may change."""
 
+import re
+
 import numpy as np
 import pytest
 
@@ -80,18 +82,34 @@ def test_a_unit_pays_back_a_start_that_redispatch_saves():
     assert [result.profits["coal"].sum(), result.totals["redispatch_cost"]] == pytest.approx([6000] * 2, abs=0.01)
 
 
-@pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
-def test_a_warning_names_a_store_that_redispatch_pays_again_and_again():
-    """In the south, the battery could charge only from gas. It buys its 20 MWh in each hour, and never gets them."""
+def with_battery(bus, demand_mw, commitment):
+    """The south gets up to 100 MW from the north, and any more from gas. The zonal price is 20, or 40 above 170 MW."""
     sizes = {"coal": ("n", 170, 20), "mid": ("n", 100, 40), "gas": ("s", 200, 80)}
-    units = {name: (bus, name, 0, most_mw, 0, cost) for name, (bus, most_mw, cost) in sizes.items()}
-    series = {"demand:s": [100] * 3 + [200] * 3}
-    market = market_of({"n": "Z", "s": "Z"}, units, series, {"ns": ("n", "s", 0.1, 100)}).with_keys(pricing="zonal")
+    units = {name: (at, name, 0, most_mw, 0, cost) for name, (at, most_mw, cost) in sizes.items()}
+    market = market_of({"n": "Z", "s": "Z"}, units, {"demand:s": demand_mw}, {"ns": ("n", "s", 0.1, 100)})
+    stores = [ga.Battery(name="b", bus=bus, power_mw=20, energy_mwh=20, initial=0)]
+    return market.with_keys(pricing="zonal", commitment=commitment, stores=stores).study().simulate()
 
-    def simulate(bus):
-        battery = ga.Battery(name="b", bus=bus, power_mw=20, energy_mwh=20, initial=0)
-        return market.with_keys(stores=[battery]).study().simulate()
 
-    assert simulate("n").totals["store_profits"] == pytest.approx(20 * (40 * 0.9**0.5 - 20 / 0.9**0.5), abs=0.1)
-    with pytest.warns(UserWarning, match=r"redispatch pays stores .* more than they hold \(battery-b\)"):
-        simulate("s")
+PLANNED_PROFIT = 20 * (40 * 0.9**0.5 - 20 / 0.9**0.5)
+CANNOT_CHARGE = [100] * 3 + [200] * 3
+CAN_CHARGE_LATER = [100, 60, 60, 200, 200]
+GAIN = r"stores earn about ([\d,.]+) more with redispatch than their plans would \(battery-b\)"
+
+
+@pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize("commitment", [False, True])
+def test_a_store_that_keeps_its_plan_gets_no_warning(commitment):
+    result = with_battery("n", CANNOT_CHARGE, commitment)
+    assert result.totals["store_profits"] == pytest.approx(PLANNED_PROFIT, abs=0.1)
+
+
+@pytest.mark.parametrize("commitment", [False, True])
+@pytest.mark.parametrize("demand_mw", [CANNOT_CHARGE, CAN_CHARGE_LATER])
+def test_a_warning_says_what_a_store_gains_by_redispatch(demand_mw, commitment):
+    """Redispatch keeps the battery from charging, once or again and again, or calls it before its planned sale."""
+    with pytest.warns(UserWarning, match=GAIN) as caught:
+        result = with_battery("s", demand_mw, commitment)
+    (warning,) = caught
+    gain = float(re.search(GAIN, str(warning.message))[1].replace(",", ""))
+    assert result.totals["store_profits"] - gain == pytest.approx(PLANNED_PROFIT, abs=0.1)

@@ -46,8 +46,8 @@ def test_a_region_without_consumers_names_the_surplus_in_its_rent(tmp_path):
     assert "(near bus n)" in text
 
 
-@pytest.mark.parametrize(("start_cost", "is_warned"), [(2500, True), (250, False)])
-def test_a_store_that_loses_its_gain_to_uplift_gets_a_warning(tmp_path, start_cost, is_warned):
+@pytest.mark.parametrize(("start_cost", "is_warned"), [(2500, True), (250, True), (25, False)])
+def test_a_store_that_loses_a_part_of_its_gain_to_uplift_gets_a_warning(tmp_path, start_cost, is_warned):
     """The store buys 10 MWh at 30, and sells them at 35. That is a 25th of all withdrawals, so it pays that share."""
     units = {"base": unit("a", 0, 120, 30), "plant": unit("a", 10, 100, 35)}
     market = market_of({"a": "A"}, units, {"demand:a": [80, 160]}, starts={"plant": start_cost})
@@ -55,7 +55,9 @@ def test_a_store_that_loses_its_gain_to_uplift_gets_a_warning(tmp_path, start_co
     market = market.with_tables(stores=rows(columns, lake=("a", 10, 0, 10, 10)))
     study, texts = in_both_ways(market.with_keys(commitment=True, look_ahead_h=0), tmp_path)
     assert study.payments["storage-lake"].sum() == pytest.approx(50 - start_cost / 25, abs=0.01)
-    assert [text[:24] for text in texts] == ["stores pay 100 of uplift"] * is_warned
+    assert [text.partition(",")[0] for text in texts] == [f"stores pay {start_cost // 25} of uplift"] * is_warned
+    shares = {"base": 0, "plant": start_cost, "load-a": -start_cost * 24 / 25, "storage-lake": -start_cost / 25}
+    assert study.side_payments.sum().to_dict() == pytest.approx(shares, abs=0.01)
 
 
 def test_a_run_warns_of_a_gas_contract_at_the_mean_price_of_electricity(tmp_path):
