@@ -46,6 +46,7 @@ def read_case(
     as_early_release: bool = False,
     is_before_0_5: bool = False,
     can_import: bool = False,
+    is_before_0_6: bool = False,
 ) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
@@ -54,6 +55,7 @@ def read_case(
     `as_before` gives a stored run the case that releases up to format 4 read. With `as_early_release`, MATPOWER's DC
     lines also have neither losses nor costs, and names in CSV files are not trimmed. `is_before_0_5` gives the case
     of release 0.4, which lacks outage rates, pandapower's stores, controllers and options, and PyPSA's taps.
+    `is_before_0_6` gives that of release 0.5, whose CGMES lines lack their ratio and conductance.
     `can_import` is for the grid of one region, whose units need not cover its demand.
     Raise GridError with the name of the file.
     """
@@ -61,7 +63,7 @@ def read_case(
     if not as_before:
         _check_sizes(path)
     try:
-        case = _read_case(path, plan, as_before, as_early_release, is_before_0_5 or as_before)
+        case = _read_case(path, plan, as_before, as_early_release, is_before_0_5 or as_before, is_before_0_6)
     except MemoryError:
         raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
     return accepted(case, str(path), allow_unread=allow_unread or as_before, can_import=can_import)
@@ -82,7 +84,9 @@ def _check_sizes(path: Path) -> None:
             raise GridError(str(file), "", problem, "save a smaller part of the grid, or a shorter time")
 
 
-def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool, is_before_0_5: bool) -> Case:
+def _read_case(
+    path: Path, plan: bool, as_before: bool, as_early_release: bool, is_before_0_5: bool, is_before_0_6: bool
+) -> Case:
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
         case = replace(_as_before(case), commitment=Commitment()) if as_before else case
         case = with_actual(case if with_own_series else with_series(case, folder), folder)
@@ -92,7 +96,7 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool, 
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
         ".raw": read_raw_as_before if as_before else read_psse,
         ".json": partial(read_pandapower, as_before=as_before, is_before_0_5=is_before_0_5),
-        **dict.fromkeys((".zip", ".xml"), partial(read_cgmes, as_before=as_before)),
+        **dict.fromkeys((".zip", ".xml"), partial(read_cgmes, as_before=as_before, is_before_0_6=is_before_0_6)),
     }
     if is_pglib_uc(path):
         return with_actual(read_pglib_uc(path), path.parent)
@@ -112,7 +116,7 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool, 
     if _is_foreign(path) and source_folder(path):
         return completed(read_rts_gmlc(path, with_outages=not is_before_0_5), path, with_own_series=True)
     if _is_foreign(path) and cgmes_files(path):
-        return completed(read_cgmes(path, as_before=as_before), path)
+        return completed(readers[".zip"](path), path)
     ignored = (*(NEW_IN_0_4 if as_before else ()), *(NEW_IN_0_5 if is_before_0_5 else ()))
     case = read_csv_folder(path, verbatim=as_early_release, ignored=ignored)
     return _as_before(case) if as_before else case

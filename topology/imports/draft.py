@@ -35,11 +35,14 @@ class Draft:
     """A case that is being read. Impedances are per unit on `BASE_MVA`, and taps and phase shifts count.
 
     With `as_before`, a reader gives the market what it gave up to format 4, for the stored runs of those releases.
-    `is_before_0_5` does the same for release 0.4.
+    `is_before_0_5` does the same for release 0.4, and `is_before_0_6` for release 0.5.
     """
 
-    def __init__(self, path: Path, *, as_before: bool = False, is_before_0_5: bool = False) -> None:
+    def __init__(
+        self, path: Path, *, as_before: bool = False, is_before_0_5: bool = False, is_before_0_6: bool = False
+    ) -> None:
         self.is_before_0_5 = is_before_0_5 or as_before
+        self.is_before_0_6 = is_before_0_6 or self.is_before_0_5
         self.path, self.as_before = path, as_before
         self.account, self.reactive = Account(), ReactiveData()
         self.buses: dict[str, Bus] = {}

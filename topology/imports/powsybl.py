@@ -187,7 +187,15 @@ class _Conversion:
         """Half of a tie-line has the base impedance of the whole line, which ends at `far`."""
         base_ohm = tail.base_kv * (far or head).base_kv / BASE_MVA
         line = Branch(_name(row), tail.id, head.id, row["r"] / base_ohm, row["x"] / base_ohm, ratings=ratings)
-        self._draft.add_branch(line, base_ohm * (row["b"] if "b" in row else row["b1"] + row["b2"]))
+        conductance_s, charging_s = (row[one] if one in row else row[f"{one}1"] + row[f"{one}2"] for one in "gb")
+        if self._draft.is_before_0_6:
+            self._draft.add_branch(line, base_ohm * charging_s)
+            return
+        # A line does not transform, so the same kV at both ends are different voltages per unit.
+        if head.base_kv != tail.base_kv:
+            self._draft.reactive.ratios[line.id] = head.base_kv / tail.base_kv
+        head_ohm = head.base_kv**2 / BASE_MVA
+        self._draft.add_branch(line, head_ohm * charging_s, head_ohm * _or_zero(conductance_s))
 
     def add_transformers(self) -> None:
         changers = self._network.get_ratio_tap_changers(attributes=["regulating"])

@@ -61,7 +61,13 @@ def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
         return read_case_archive(folder.path / _CASE)
     file = folder.path / _FILE
     as_before = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file) < 2
-    case = read_case(path, allow_unread=scenario.allow_unread, as_before=as_before, is_before_0_5=choices.is_before_0_5)
+    case = read_case(
+        path,
+        allow_unread=scenario.allow_unread,
+        as_before=as_before,
+        is_before_0_5=choices.is_before_0_5,
+        is_before_0_6=True,
+    )
     return scenario.completed(_as_before_0_6(case))
 
 

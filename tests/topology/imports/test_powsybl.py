@@ -9,7 +9,7 @@ from zipfile import ZipFile
 import pypowsybl
 import pytest
 
-from tests.topology.imports.flows import flows_mw, powsybl_flows_mw
+from tests.topology.imports.flows import ac_voltages_pu, flows_mw, powsybl_flows_mw
 from topology.case_files import case_files, read_case
 from topology.errors import GridError
 from topology.imports.draft import Draft
@@ -106,6 +106,38 @@ def test_a_tie_line_between_380_and_400_kv_is_one_line():
     grid = replace(grid, buses=tuple(replace(bus, shunt_mw=0) for bus in grid.buses))
     ours, theirs = powsybl_flows_mw(network, grid)
     assert ours == pytest.approx(theirs, abs=1e-2)
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize("is_tie", [False, True])
+def test_a_line_between_380_and_400_kv_does_not_transform(tmp_path, is_tie):
+    """410 kV feed 500 MW and 100 Mvar over 3 + j30 ohm, and about 399 kV arrive."""
+    network = pypowsybl.network.create_empty()
+    levels = {"id": ["A", "B"], "substation_id": ["a", "b"], "topology_kind": ["BUS_BREAKER"] * 2}
+    network.create_substations(id=["a", "b"])
+    network.create_voltage_levels(**levels, nominal_v=[380, 400])
+    network.create_buses(id=["1", "2"], voltage_level_id=["A", "B"])
+    control = {"target_p": 500, "target_v": 410, "voltage_regulator_on": True}
+    network.create_generators(id="g", voltage_level_id="A", bus_id="1", min_p=0, max_p=900, **control)
+    network.create_loads(id="l", voltage_level_id="B", bus_id="2", p0=500, q0=100)
+    if is_tie:
+        for level, bus in ("A1", "B2"):
+            half = {"r": 1.5, "x": 15, "g": 1e-5, "b": 2e-4, "p0": 0, "q0": 0, "pairing_key": "X"}
+            network.create_boundary_lines(id=f"half{bus}", voltage_level_id=level, bus_id=bus, **half)
+        network.create_tie_lines(id="tie", boundary_line1_id="half1", boundary_line2_id="half2")
+        case = case_of(network, buses_of(network), Draft(tmp_path))
+    else:
+        ends = {"voltage_level1_id": "A", "bus1_id": "1", "voltage_level2_id": "B", "bus2_id": "2"}
+        network.create_lines(id="line", r=3, x=30, g1=1e-5, g2=1e-5, b1=2e-4, b2=2e-4, **ends)
+        network.save(tmp_path / "grid.zip", "CGMES")
+        case = read_case(tmp_path / "grid.zip")
+        stored = read_case(tmp_path / "grid.zip", is_before_0_6=True)
+        assert (stored.grid, stored.reactive.ratios, stored.reactive.conductance_pu) == (case.grid, {}, {})
+    pypowsybl.loadflow.run_ac(network)
+    true_kv = network.get_buses().v_mag["B_0"]
+    assert 400 * ac_voltages_pu(case)["B_0"] == pytest.approx(true_kv, abs=0.5 if is_tie else 0.01)
+    assert sum(case.reactive.conductance_pu.values()) == pytest.approx(2e-5 * (380 if is_tie else 400) ** 2 / 100)
 
 
 @pytest.mark.slow
