@@ -24,7 +24,7 @@ from gridaccord.report.payments import RunPayments
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
 from gridaccord.runs.results.hub_history import EndedInterval
-from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord.runs.results.interval_outcome import RULES, stated_voltages
 from gridaccord.runs.results.production import Costs, known_stores, sites_of, store_steps, true_costs, trusted_market
 from gridaccord.runs.results.tables import FOLDER, WARNINGS, write_tables
 from gridaccord.scenario.cases import MarketInterval
@@ -32,6 +32,7 @@ from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.incidents.causes import ALONE, LINE_OUTAGE
 from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Roster
+from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_reactive_prices
 from gridaccord.simulation.incidents.log import Notice
 from gridaccord.simulation.incidents.monitor import Monitor
 from topology.units import W_PER_MW, watts
@@ -117,6 +118,10 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
             prices = np.array([sold_at.get(bus, np.nan) for bus in cleared.network.bus_ids])
             monitor.check_day_ahead_prices(cleared, prices, market)
         payments.note(monitor, cleared, interval)
+        signed = (region.schedules[interval] for region in then.regions)
+        if stated := stated_voltages(cleared.network, (one.schedule for one in signed if not one.is_alone)):
+            note_feeder_losses(monitor, cleared, stated, record.outcomes[interval].flow_w)
+            note_reactive_prices(monitor, cleared, stated)
     return list(monitor.log.notices())
 
 

@@ -8,6 +8,7 @@ from functools import cached_property
 
 import pyarrow.parquet as pq
 
+from coordinator.commitment.pricing.result import Priced
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.collect import RunRecord
@@ -23,6 +24,7 @@ from gridaccord.simulation.incidents.payments import (
     note_losses,
     note_missing_reserve,
     note_uplift,
+    surplus_of_positions,
 )
 
 
@@ -38,7 +40,10 @@ class RunPayments:
         outcome = self._record.outcomes[interval]
         refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
         if outcome.losses is not None:
-            note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund)
+            names = [regions[number].name for number in self._record.study.grid.region_of_bus]
+            sold = [day for region in regions for day in _sold_days(region, interval)]
+            of_positions = surplus_of_positions(cleared, outcome.losses, names, sold) if sold else 0.0
+            note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund, of_positions)
         note_uplift(monitor, cleared, [uplift for region in regions for uplift in _uplift(region, interval)])
         if lines := [line for region in regions for line in region.day_ahead.settled.get(interval, ())]:
             missing_w = {line.resource: line.missing_reserve_w for line in lines}
@@ -67,6 +72,13 @@ class RunPayments:
                 last = rents[span.end_s - region.parameters.duration_s]
                 last[region.name] = last.get(region.name, 0.0) - of_operator / MICRO
         return rents
+
+
+def _sold_days(region: RegionHistory, interval: Interval) -> Iterator[tuple[int, Priced]]:
+    """Yield the start and the result of the day whose positions a region has paid in an interval."""
+    for span, day in region.day_ahead.days.items() if region.day_ahead.settled.get(interval) else ():
+        if span.start_s <= interval.start_s < span.end_s and day.planned.priced:
+            yield span.start_s, day.planned.priced
 
 
 def _uplift(region: RegionHistory, last: Interval) -> Iterator[Uplift]:

@@ -42,6 +42,7 @@ from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
 from gridaccord.simulation.headroom import Headroom, headroom_warnings
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
+from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_reactive_prices
 from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
 from gridaccord.simulation.incidents.payments import (
@@ -50,6 +51,7 @@ from gridaccord.simulation.incidents.payments import (
     note_losses,
     note_missing_reserve,
     note_uplift,
+    surplus_of_positions,
 )
 from gridaccord.simulation.incidents.redispatch import RedispatchGains
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
@@ -445,8 +447,19 @@ class Simulation:
         cleared = ClearedInterval(number, timed, network, self.setting.site, outcome.book, outcome.honest, *results)
         self.monitor.check(cleared, has_shed=outcome.shed_mwh > 0)
         note_uplift(self.monitor, cleared, due.uplift)
+        flow_w = outcome.cleared.flow_w
         if (losses := outcome.cleared.losses) is not None and self._rule is nodal:
-            note_losses(self.monitor, cleared, losses, outcome.cleared.flow_w, outcome.loss_refund.sum())
+            of_positions: FloatArray | float = 0.0
+            if self.days and outcome.sold:
+                day = self.days.day
+                regions = [self.setting.market.region_of_site[bus] for bus in network.bus_ids]
+                sold = ((day.intervals[0].start_s, priced) for priced in day.priced.values())
+                of_positions = surplus_of_positions(cleared, losses, regions, sold)
+            note_losses(self.monitor, cleared, losses, flow_w, outcome.loss_refund.sum(), of_positions)
+        if stated := outcome.cleared.voltages:
+            note_feeder_losses(self.monitor, cleared, stated, flow_w)
+            if self._rule is nodal:
+                note_reactive_prices(self.monitor, cleared, stated)
         if outcome.sold:
             note_missing_reserve(self.monitor, cleared, due.missing_reserve_w)
             lacking = deficits(cleared, self.tally.rents(outcome, timed), outcome.loss_refund.sum())

@@ -35,6 +35,9 @@ class Kind(Enum):
     STORE_UPLIFT = "stores pay {total} of uplift, which lowers their gain by trading ({names})"
     LOSS_PRICE = "the loss part of prices is inexact, which changes the refund of losses by {total} (near bus {names})"
     LOSS_SURPLUS = "congestion_rent includes {total} that prices collect beyond the cost of losses (near bus {names})"
+    LOSS_DEFICIT = "congestion_rent lacks {total} that is paid out for losses, but not collected (near bus {names})"
+    FEEDER_LOSSES = "feeders lose {total} MWh more than the market buys ({names})"
+    REACTIVE_PRICE = "units get {total} for reactive power that they do not supply (bus {names})"
     DEFICIT = "the operators have a deficit of {total} ({names})"
     REDISPATCH = "stores earn about {total} more with redispatch than their plans would ({names})"
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 
 import numpy as np
 
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.commitment.pricing.result import Priced
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
@@ -15,6 +17,7 @@ from gridaccord.simulation.incidents.facts import ClearedInterval
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
 from topology.arrays import FloatArray
+from topology.dc import RESISTANCE_BITS
 from topology.units import W_PER_MW
 
 _CENT = 0.01
@@ -42,24 +45,80 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
     monitor.log.add(Kind.STORE_UPLIFT, cleared.interval, shares, {cause: []})
 
 
-def note_losses(monitor: Monitor, cleared: ClearedInterval, losses: Losses, flow_w: FloatArray, refund: float) -> None:
-    """Note the zones whose surplus from losses does not fit their flows, or is not in the `refund` of all regions."""
-    worth_per_w = -from_fixed(losses.shadow_price, PRICE_BITS) / MICRO / W_PER_MW * cleared.interval.hours
+def note_losses(
+    monitor: Monitor,
+    cleared: ClearedInterval,
+    losses: Losses,
+    flow_w: FloatArray,
+    refund: float,
+    of_positions: FloatArray | float = 0.0,
+) -> None:
+    """Note the zones whose surplus from losses does not fit their flows, or is not the `refund` of all regions.
+
+    `of_positions` is the `surplus_of_positions`.
+    """
+    worth_per_w = _loss_prices(losses) / W_PER_MW * cleared.interval.hours
     cost = worth_per_w * losses.true_w(np.rint(flow_w).astype(np.int64))
     surplus = worth_per_w * losses.limit_w
 
-    def by_bus(amounts: FloatArray) -> dict[str, float]:
+    def note(kind: Kind, amounts: FloatArray, cause: str) -> None:
         zones = np.flatnonzero(amounts > _CENT)
-        return {cleared.network.bus_ids[np.argmax(losses.zone == zone)]: amounts.item(zone) for zone in zones}
+        sizes = {cleared.network.bus_ids[np.argmax(losses.zone == zone)]: amounts.item(zone) for zone in zones}
+        monitor.log.add(kind, cleared.interval, sizes, {cause: []})
 
     error = np.abs(surplus - cost)
     cause = "a linear market jumps between offers that differ by less than their marginal losses, or finds a limit late"
-    sizes = by_bus(error * (error > _SURPLUS_TOLERANCE * np.abs(cost)))
-    monitor.log.add(Kind.LOSS_PRICE, cleared.interval, sizes, {cause: []})
+    note(Kind.LOSS_PRICE, error * (error > _SURPLUS_TOLERANCE * np.abs(cost)), cause)
+    is_kept = np.zeros(len(losses), np.bool_)
     if np.maximum(surplus, 0).sum() > refund + _CENT:
         consumers = cleared.site[(cleared.power_w < 0) & (cleared.site < len(losses.zone))]
-        sizes = by_bus(surplus * ~np.isin(np.arange(len(losses)), losses.zone[consumers]))
-        monitor.log.add(Kind.LOSS_SURPLUS, cleared.interval, sizes, {"the region has no consumers to refund": []})
+        is_kept = ~np.isin(np.arange(len(losses)), losses.zone[consumers])
+    is_negative = worth_per_w < 0
+    in_rent = surplus * (is_kept | is_negative) + of_positions
+    differs = np.abs(in_rent) > _SURPLUS_TOLERANCE * np.abs(surplus)
+    # If prices are negative only behind a full line, the deficit is small beside its rent.
+    is_all_negative = np.nanmax(cleared.lmp) < 0
+    for cause, zones in {
+        "at negative prices, nothing is refunded, and marginal losses leave a deficit": is_negative & is_all_negative,
+        "the region has no consumers to refund": is_kept & ~is_negative,
+        "the refund follows real time, but positions have paid for other losses, or at other prices": (
+            differs & ~is_kept & ~is_negative
+        ),
+    }.items():
+        note(Kind.LOSS_SURPLUS, in_rent * zones, cause)
+        note(Kind.LOSS_DEFICIT, -in_rent * zones, cause)
+
+
+def surplus_of_positions(
+    cleared: ClearedInterval, losses: Losses, region_of_bus: Sequence[str], days: Iterable[tuple[int, Priced]]
+) -> FloatArray:
+    """Return what positions add to each zone's surplus from losses. `days` has the start and result of each region.
+
+    They pay marginal losses at day-ahead prices, and get them back at the prices and slopes of real time.
+    """
+    sold: dict[tuple[str, str], tuple[int, float]] = {}
+    for start_s, priced in days:
+        number = (cleared.interval.start_s - start_s) // priced.duration_s
+        ahead = priced.terms.intervals[number]
+        rows = priced.terms.networks[ahead.network].rows
+        price_of = {row.name: -price / MICRO for row, price in zip(rows, ahead.row_prices, strict=True)}
+        for one in priced.loss_flows:
+            sold[priced.book.region, one.line] = one.flow_w[number], price_of.get(one.row, 0.0)
+    ends = zip(losses.ends.bus.tolist(), losses.ends.line.tolist(), strict=True)
+    places = [(region_of_bus[bus], cleared.network.branch_ids[line]) for bus, line in ends]
+    own_ends = Counter(places)
+    summed_w, ahead_price = np.array([sold.get(place, (0, 0.0)) for place in places]).reshape(-1, 2).T
+    sold_w = summed_w / [own_ends[place] for place in places]
+    per_w = from_fixed(losses.ends.resistance, RESISTANCE_BITS)
+    loss_w = per_w * sold_w**2 / 2
+    bought_back = _loss_prices(losses)[losses.zone_of_end] * (per_w * losses.around_w * sold_w - loss_w)
+    per_h = np.bincount(losses.zone_of_end, ahead_price * loss_w - bought_back, len(losses)) / W_PER_MW
+    return np.asarray(per_h * cleared.interval.hours)
+
+
+def _loss_prices(losses: Losses) -> FloatArray:
+    """Return what a lost MWh costs in each zone."""
+    return -from_fixed(losses.shadow_price, PRICE_BITS) / MICRO
 
 
 def note_missing_reserve(monitor: Monitor, cleared: ClearedInterval, missing_w: Mapping[str, int]) -> None:

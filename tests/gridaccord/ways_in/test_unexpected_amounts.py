@@ -5,7 +5,7 @@ import warnings
 import pytest
 
 from gridaccord import RunListener
-from tests.gridaccord.laws.markets import market_of, rows
+from tests.gridaccord.laws.markets import Market, hourly, market_of, rows
 from tests.gridaccord.ways_in.test_payers import TWO_REGIONS, unit
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
@@ -44,6 +44,79 @@ def test_a_region_without_consumers_names_the_surplus_in_its_rent(tmp_path):
     assert rent == pytest.approx(263, 0.06)
     assert text.startswith(f"congestion_rent includes {rent:.2f}".rstrip("0"))
     assert "(near bus n)" in text
+
+
+@pytest.mark.parametrize(
+    ("south_mw", "words", "rent"),
+    [(101, None, -5.7), (80, "includes", 115), (130, "lacks", -2577)],
+    ids=["calm", "less demand", "a peaker"],
+)
+def test_a_refund_of_losses_that_the_positions_have_not_paid_gets_a_warning(tmp_path, south_mw, words, rent):
+    """A day ahead, the line loses 5.3 MW at about 52.7, so prices collect 277. Then the second hour deviates.
+
+    With 80 MW, it loses 3.3 MW, and 174 are refunded. With 130 MW, 110 flow, and lose 6.05 MW at about 474.
+    The deviations themselves add only 12 and 13 to what prices collect.
+    """
+    market = with_losses(500, 10).with_keys(day_ahead=True)
+    market = market.with_tables(
+        units=market.tables["units"].assign(max_mw=[123.025, 300]), actual=hourly({"demand:s": [100, south_mw]})
+    )
+    study, texts = in_both_ways(market, tmp_path)
+    found = study.totals["congestion_rent"]
+    # Marginal losses may belong to flows that are off by 5 %.
+    assert found == pytest.approx(rent, rel=0.1)
+    assert [text.split()[1] for text in texts] == [words] * bool(words)
+    for text in texts:
+        assert float(text.split()[2].replace(",", "")) == pytest.approx(abs(found), rel=0.03)
+        assert "the refund follows real time" in text
+
+
+def test_losses_at_negative_prices_name_their_deficit(tmp_path):
+    """The line loses 5.26 MW for two hours, at about -21."""
+    market = with_losses(90, 10)
+    market = market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-20, 90]))
+    study, (text,) = in_both_ways(market, tmp_path)
+    assert study.totals["operator_deficit"] == pytest.approx(222, rel=0.06)
+    assert text.startswith(f"congestion_rent lacks {study.totals['operator_deficit']:.2f}".rstrip("0"))
+
+
+def lane(folder, demand_mvar, lowest_pu):
+    """A line of 0.02 + j0.02 pu feeds 2 MW. At its end, a small plant is cheap. A dear engine stands next door."""
+    tables = {
+        "system": "key,value\nbase_mva,1",
+        "buses": "id,demand_mw\nhead,0\nend,2\nnext,0",
+        "branches": "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n"
+        "lane,head,end,0.02,0.02,10\nspur,end,next,0,0.0001,10",
+        "units": "id,bus,min_mw,max_mw,slack\ngrid,head,0,10,true\nplant,end,0,0.1,false\nengine,next,0,2,false",
+        "cost_polynomials": "unit,c0,c1\ngrid,0,50\nplant,0,10\nengine,0,150",
+        "series": "time,demand:end\n2030-01-07T07:00:00+00:00,2",
+        "ac/buses": "id,demand_mvar,min_voltage_pu,max_voltage_pu\n"
+        f"head,0,0.9,1.1\nend,{demand_mvar},{lowest_pu},1.1\nnext,0,0.9,1.1",
+        "ac/units": "id,min_mvar,max_mvar\ngrid,,\nplant,0,0\nengine,0,0",
+    }
+    (folder / "lane/ac").mkdir(parents=True)
+    for name, text in tables.items():
+        (folder / f"lane/{name}.csv").write_text(text + "\n")
+    return Market(folder / "lane").with_keys(voltage=True)
+
+
+@pytest.mark.parametrize("demand_mvar", [0, 1])
+def test_a_unit_that_gets_the_price_of_its_neighbours_reactive_power_gets_a_warning(tmp_path, demand_mvar):
+    """A MW at the end is worth 150. A var lowers the voltage as much as a watt, so half a var adds half of 100."""
+    study, texts = in_both_ways(lane(tmp_path, demand_mvar, 0.97), tmp_path)
+    assert study.lmp["end"].item() == pytest.approx(150 + 50 * demand_mvar, abs=2)
+    assert [text[:9] for text in texts] == ["units get"] * demand_mvar
+    for text in texts:
+        assert float(text.split()[2]) == pytest.approx(study.payments["plant"].item() - 0.1 * 150, abs=0.05)
+
+
+@pytest.mark.parametrize("demand_mvar", [0, 1])
+def test_a_feeder_that_loses_more_than_the_market_buys_gets_a_warning(tmp_path, demand_mvar):
+    """The lane loses 0.02 * (1.9**2 + 1) / 0.938**2 = 0.105 MW, and the market buys 0.02 * 1.94**2 = 0.075 MW."""
+    _, texts = in_both_ways(lane(tmp_path, demand_mvar, 0.9).with_keys(losses=True), tmp_path)
+    assert [text[:12] for text in texts] == ["feeders lose"] * demand_mvar
+    for text in texts:
+        assert float(text.split()[2]) == pytest.approx(0.030, abs=0.001)
 
 
 @pytest.mark.parametrize(("start_cost", "is_warned"), [(2500, True), (250, True), (25, False)])
