@@ -77,6 +77,7 @@ class SheddingProgram:
         kinds = np.split(self._columns, np.cumsum(widths)[:-1])
         self._supply, self._charge, self._discharge, self._shed, self._excess, self._overload, links, angles = kinds
         self._in_region = in_region
+        self._tie_efficiency = year.tie_efficiency
         self._optimum = np.zeros(len(self._columns))
         self._low = np.zeros(len(self._columns))
         self._high = np.full(len(self._columns), np.inf)
@@ -115,6 +116,7 @@ class SheddingProgram:
 
         No region sheds more than alone, unless flows through its lines leave no other way. Within that limit, the
         total is the least. The regions then keep equal shares of what they would lack alone, as far as the grid allows.
+        For that, the total may rise by the share that a link loses. Otherwise its region would be helped last.
         """
         allowed_mw = alone_mw + _SLACK_MW
         if (self.shed_mw > allowed_mw + _SLACK_MW).any():
@@ -125,7 +127,8 @@ class SheddingProgram:
         if np.count_nonzero(is_short) > 1 and is_helped:
             allowed_mw = np.maximum(allowed_mw, self.shed_mw)
             self._row_high[self._allowances] = allowed_mw + _SLACK_MW
-            shed_mw = self._equal_shares_mw(self._shed, self._in_region, allowed_mw * is_short)
+            losses_mw = self.shed_mw.sum() * (1 / self._tie_efficiency - 1)
+            shed_mw = self._equal_shares_mw(self._shed, self._in_region, allowed_mw * is_short, losses_mw)
             self._optimum = self._within(shed_mw + _SLACK_MW)
         return self._shortage()
 
@@ -143,8 +146,10 @@ class SheddingProgram:
             excess_mw = self._equal_shares_mw(self._excess, sp.identity(len(demand_mw), format="csr"), demand_mw)
         return np.asarray(excess_mw)
 
-    def _equal_shares_mw(self, columns: IntArray, in_region: sp.csr_matrix, claims_mw: FloatArray) -> FloatArray:
-        """Return these columns' sum in each region, with the total and the overloads of the last optimum.
+    def _equal_shares_mw(
+        self, columns: IntArray, in_region: sp.csr_matrix, claims_mw: FloatArray, extra_mw: float = 0.0
+    ) -> FloatArray:
+        """Return these columns' sum in each region, with the last optimum's overloads, and its total plus `extra_mw`.
 
         The largest share of a claim is made as small as possible, then the next one, and so on. That is unique.
         """
@@ -159,7 +164,8 @@ class SheddingProgram:
         blocks: Any = [[self._matrix, None], [sp.csr_matrix(totals), None], [sums, claims], [sums, None]]
         matrix = sp.bmat(blocks)
         is_open = claims_mw > 0
-        highs = totals @ self._optimum + _SLACK_MW, np.where(is_open, 0, np.inf), np.full(len(claims_mw), np.inf)
+        totals_mw = totals @ self._optimum + (extra_mw, 0) + _SLACK_MW
+        highs = totals_mw, np.where(is_open, 0, np.inf), np.full(len(claims_mw), np.inf)
         row_high = np.concatenate([self._row_high, *highs])
         row_low = np.append(self._row_low, np.full(len(row_high) - len(self._row_low), -np.inf))
         shares, settled = np.arange(len(row_high))[-2 * len(claims_mw) :].reshape(2, -1)

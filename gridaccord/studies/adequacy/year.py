@@ -45,6 +45,8 @@ class Year:
         self.regions = tuple(sorted(market.regions))
         self.region_of_bus = np.array([self.regions.index(market.region_of_site[bus.id]) for bus in grid.buses])
         self.ties = frozenset(switches_between_regions(grid, market.region_of_site))
+        self.tie_efficiency = _lowest_efficiency(grid, self.ties)
+        """The lowest efficiency of a link between regions."""
         self.weights_h = np.array([interval.hours for interval in intervals])
         clock = (datetime.fromisoformat(interval.time or "1970-01-01").replace(tzinfo=None) for interval in intervals)
         self.times = np.array([*clock], dtype="datetime64[s]")
@@ -110,6 +112,12 @@ class Year:
 
 def _whole_w(power_mw: FloatArray | float) -> FloatArray:
     return np.asarray(np.rint(power_mw * W_PER_MW))
+
+
+def _lowest_efficiency(grid: Grid, switches: frozenset[Key]) -> float:
+    ends = {link.to_bus for link in grid.links if (LINK_SWITCH, link.id) in switches} & grid.link_ends.keys()
+    efficiencies = (converter.outputs[0].efficiency for converter in grid.converters if converter.from_bus in ends)
+    return min((efficiency for efficiency in efficiencies if 0 < efficiency < 1), default=1.0)
 
 
 def _failing_connections(grid: Grid) -> Iterator[tuple[Key, Failures]]:

@@ -118,6 +118,19 @@ def test_regions_share_only_their_surplus(demand_mw, unserved_mwh):
     assert (result.lole_h, result.eens_mwh) == (1, sum(unserved_mwh))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("to_b", "to_c"), [(1, 0.97), (0.97, 1), (0.98, 0.9), (0.95, 0.95)])
+def test_a_region_behind_a_link_with_losses_gets_its_share(to_b, to_c):
+    case = frames(
+        {"demand:a": [60], "demand:b": [160], "demand:c": [120]},
+        buses=["aa", "bb", "cc"],
+        units=[(f"coal {bus}", bus, 100) for bus in "abc"],
+        links=[("ab", "a", "b", -100, 100, to_b), ("ac", "a", "c", -100, 100, to_c)],
+    )
+    kept = 1 - 40 / (60 / to_b + 20 / to_c)
+    assert adequacy(case).regions.eens_mwh.tolist() == pytest.approx([0, 60 * kept, 20 * kept], abs=1e-4)
+
+
 def test_a_region_does_not_shed_to_make_room_for_a_transit():
     # The line ab lets a send 160 MW if b adds its spare 10. Each MW that b shed would give c two.
     case = frames(
