@@ -48,6 +48,10 @@ def references_in(payment: Payment) -> list[str]:
     return [*dict.fromkeys(reference.upper() for reference in _ORDER.findall(payment.reference))]
 
 
+def invoices_named_in(payment: Payment) -> list[int]:
+    return _numbers_in(payment, _NAMED)
+
+
 def _numbers_in(payment: Payment, pattern: re.Pattern[str]) -> list[int]:
     """Return the numbers that a pattern finds in a reference. Without a title, the customer's id is not among them."""
     found = pattern.findall(_ORDER.sub("", payment.reference))

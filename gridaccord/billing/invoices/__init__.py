@@ -11,7 +11,8 @@ ledger       finds or creates the ledger of a folder, and sends transactions to 
 gaps         names the values that a month lacks
 payments     makes the chain's payments match payments.csv
 terms        the transactions that make the chain's terms match the files
-prices       the transactions that give a period its prices, and what an invoiced one keeps
+kept         decides which prices and VAT an invoiced period keeps
+prices       the transactions that give a period its prices
 outdated     finds the periods whose invoices do not follow from the files
 auditing     checks that a ledger's invoices follow from its readings
 month        all steps from the files to the invoices of a month

@@ -16,7 +16,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from coordinator.economy.supply.profiles import STEPS_PER_DAY
 from coordinator.economy.supply.rates import clock_times, covers_week
-from coordinator.economy.supply.records import DAY_MINUTES, FOREVER_S, PRICE_MAX, STEP_S, TEXT_BYTES, Item
+from coordinator.economy.supply.records import DAY_MINUTES, FOREVER_S, PRICE_MAX, STEP_S, TEXT_BYTES, Item, Month
 from coordinator.economy.supply.tariffs import (
     COMPONENTS_MAX,
     EVERY_DAY,
@@ -132,7 +132,7 @@ def texts(value: object) -> list[str]:
     return list(map(str, value if isinstance(value, list) else [value]))
 
 
-def _seconds(day: date | None, zone: str, otherwise_s: int) -> int:
+def seconds_of(day: date | None, zone: str, otherwise_s: int) -> int:
     if day is None:
         return otherwise_s
     return min(max(0, int(datetime.combine(day, time(), ZoneInfo(zone)).timestamp())), FOREVER_S)
@@ -152,8 +152,14 @@ class VatSettings(Strict):
 
 
 def vat_rates(settings: Sequence[VatSettings], zone: str) -> tuple[VatRate, ...]:
-    rates = (VatRate(_seconds(vat.begins, zone, 0), int(vat.percent * PPM / 100)) for vat in settings)
+    rates = (VatRate(seconds_of(vat.begins, zone, 0), int(vat.percent * PPM / 100)) for vat in settings)
     return tuple(sorted(rates, key=lambda rate: rate.from_s))
+
+
+def vat_in(rates: Sequence[VatRate], month: Month) -> tuple[VatRate, ...]:
+    """Return the rates that apply within a period."""
+    begun = [rate for rate in rates if rate.from_s <= month.from_s]
+    return (*begun[-1:], *(rate for rate in rates if month.from_s < rate.from_s < month.until_s))
 
 
 def _checked_vat(settings: tuple[VatSettings, ...]) -> tuple[VatSettings, ...]:
@@ -194,8 +200,8 @@ class _DatedSettings(Strict):
         return self
 
     def dated(self, record: _Dated, zone: str) -> _Dated:
-        from_s = _seconds(self.valid_from, zone, 0)
-        return replace(record, from_s=from_s, until_s=_seconds(self.valid_until, zone, FOREVER_S))
+        from_s = seconds_of(self.valid_from, zone, 0)
+        return replace(record, from_s=from_s, until_s=seconds_of(self.valid_until, zone, FOREVER_S))
 
 
 def _succeeded(records: Sequence[_Dated], kinds: Sequence[object]) -> tuple[_Dated, ...]:

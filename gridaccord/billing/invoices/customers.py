@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from functools import partial
-from itertools import compress, pairwise
+from itertools import accumulate, compress, pairwise
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 from zoneinfo import ZoneInfo
@@ -23,6 +23,7 @@ from topology.tables.numbers import CellError
 from topology.tables.table import Cells, Header, Table, header_with, is_notes, read_table
 from topology.tables.text import LARGEST_TEXT_BYTES, Notation, keyword
 from topology.tables.times import TimeReader
+from topology.validation import counted
 
 CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
 _CUSTOMER_COLUMNS = ("customer", "meter", "from")
@@ -41,6 +42,8 @@ _OPTIONAL_COLUMNS = (
 _PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
 _SYNONYMS = {"to": "until", "end": "until", "share": "share_percent", "share_%": "share_percent"}
 _REFERENCE_BYTES, _AMOUNT_MAX = 140, 10**9
+_ALL_SHARES_PPM = PPM - PPM // 100
+"""Rounded shares may miss 100 % by a little."""
 _T = TypeVar("_T")
 
 
@@ -69,6 +72,8 @@ class Customers:
     """The time of each customer's first row. A row that ends when it begins counts here, but is no contract."""
     producers: Collection[str] = ()
     """The meters that never import."""
+    passing_warnings: Sequence[tuple[int, int, str]] = ()
+    """Warnings that hold only for some time, each after its start and its end."""
 
 
 def read_addresses(folder: Path) -> dict[str, Address]:
@@ -122,22 +127,39 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
             if supplies[earlier].until_s > supplies[later].from_s:
                 problem = f"meter {meter} still belongs to the contract in line {table.lines[earlier]}"
                 raise table.error(later, problem, "set `until` there to this row's `from`")
-    warnings += _check_shares(table, supplies, tariffs)
+    share_warnings, passing_warnings = _check_shares(table, supplies, tariffs)
+    warnings += [*share_warnings, *_rival_accounts(table, supplies)]
     return Customers(
         {meter: [supplies[row] for row in rows] for meter, rows in rows_of.items()},
         _addresses(table),
         warnings,
         {supply.customer: supply.from_s for supply in sorted(supplies, key=lambda supply: -supply.from_s)},
         set(compress(meters, _column(table, "only_exports", _is_yes))),
+        passing_warnings,
     )
 
 
-def _check_shares(table: Table, supplies: Sequence[Supply], tariffs: TariffFile) -> list[str]:
-    """Raise GridError if a community's fixed shares exceed 100 % at some time. Return warnings."""
+def _rival_accounts(table: Table, supplies: Sequence[Supply]) -> Iterator[str]:
+    """Warn if the running contracts of a customer have different bank details, since it gets a single order."""
+    for column in ("iban", "mandate"):
+        stated = defaultdict[str, set[str]](set)
+        for supply, cell in zip(supplies, _column(table, column, str), strict=True):
+            if cell and supply.until_s == FOREVER_S:
+                stated[supply.customer].add("".join(cell.upper().split()))
+        if customers := [customer for customer, cells in stated.items() if len(cells) > 1]:
+            problem = counted(f"customers whose running contracts differ in `{column}`", customers)
+            yield f"{CUSTOMERS}: {problem}; the latest row counts for all, so give each account its own customer id"
+
+
+def _check_shares(
+    table: Table, supplies: Sequence[Supply], tariffs: TariffFile
+) -> tuple[list[str], list[tuple[int, int, str]]]:
+    """Raise GridError if a community's fixed shares exceed 100 % at some time. Return lasting and passing warnings."""
     changes: dict[str, Counter[int]] = {
         name: Counter() for name, one in tariffs.communities.items() if one.key == "fixed"
     }
     warnings: list[str] = []
+    passing: list[tuple[int, int, str]] = []
     for row, supply in enumerate(supplies):
         if supply.from_s == supply.until_s:
             continue
@@ -146,16 +168,21 @@ def _check_shares(table: Table, supplies: Sequence[Supply], tariffs: TariffFile)
         elif supply.share_ppm and supply.community in ("", *tariffs.communities) and not warnings:
             warnings.append(f"{CUSTOMERS}: line {table.lines[row]}: share_percent is not used without the key `fixed`")
     for name, by_time in changes.items():
-        total_ppm = most_ppm = 0
-        for at_s in sorted(by_time):
-            total_ppm += by_time[at_s]
-            most_ppm = max(most_ppm, total_ppm)
+        times_s = sorted(by_time)
+        totals_ppm = list(accumulate(by_time[at_s] for at_s in times_s))
+        most_ppm = max(totals_ppm, default=0)
         shares = f"the shares of the community {name} add up to {most_ppm * 100 / PPM:g} %"
         if by_time and not 0 < most_ppm <= PPM + len(supplies):
             raise table.error(None, shares, "give each member its share_percent, 100 or less in all")
-        if by_time and most_ppm < PPM - PPM // 100:
+        if by_time and most_ppm < _ALL_SHARES_PPM:
             warnings.append(f"{CUSTOMERS}: {shares}; the rest of its exports goes to the grid")
-    return warnings
+            continue
+        for (from_s, until_s), total_ppm in zip(pairwise(times_s), totals_ppm, strict=False):
+            if total_ppm < _ALL_SHARES_PPM:
+                day = datetime.fromtimestamp(from_s, ZoneInfo(tariffs.time_zone)).date()
+                shares = f"from {day} on, the shares of the community {name} add up to {total_ppm * 100 / PPM:g} %"
+                passing.append((from_s, until_s, f"{CUSTOMERS}: {shares}; the rest of its exports goes to the grid"))
+    return warnings, passing
 
 
 def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> tuple[list[Payment], list[str]]:

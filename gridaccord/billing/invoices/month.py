@@ -152,6 +152,11 @@ async def _send_terms(
     _check_chosen(ledger, customers, wishes.customers)
     prices, warnings = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
+    warnings += [
+        text
+        for from_s, until_s, text in customers.passing_warnings
+        if from_s < month.until_s and month.from_s < until_s
+    ]
     warnings += await record_payments(folder, ledger, tariffs)
     if prices and month.name in books.periods(me):
         forget_checks(ledger)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from coordinator.economy.supply.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAYMENTS, Payments
-from coordinator.economy.supply.open_items import references_in
+from coordinator.economy.supply.open_items import invoices_named_in, references_in
 from coordinator.economy.supply.records import Payment
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing.invoices.customers import PAYMENTS, read_addresses, read_payments
@@ -35,6 +35,7 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
             raise InvoiceError(f"{PAYMENTS}: {_text(row)} is recorded with another date; {remedy}")
         warnings.append(f"{PAYMENTS}: {_text(row)} is {'corrected' if row.amount else 'taken back'}")
     warnings += _unlike_their_orders([*new, *changed], ledger)
+    warnings += _for_other_customers(new, ledger)
     replacements: list[Payment] = []
     for old, row in _renamed(list(unlisted.values()), new):
         del unlisted[_key(old)]
@@ -65,6 +66,25 @@ def _unlike_their_orders(rows: Sequence[Payment], ledger: Ledger) -> Iterator[st
                     f"{PAYMENTS}: {_text(row)} has {money(abs(row.amount), 'EUR')}, but its order has"
                     f" {money(ordered, 'EUR')}; the customer's account gets the difference, so omit a bank's fee"
                 )
+
+
+def _for_other_customers(rows: Sequence[Payment], ledger: Ledger) -> Iterator[str]:
+    """Warn of rows that have the number and the amount of another customer's invoice."""
+    books = ledger.books
+    strays = [
+        (row, number)
+        for row in rows
+        if not row.is_instalment
+        for number in invoices_named_in(row)
+        if number <= books.last_number(ledger.supplier) and not books.invoice(ledger.supplier, row.customer, number)
+    ]
+    invoices = {invoice.number: invoice for invoice in books.invoices(ledger.supplier)} if strays else {}
+    for row, number in strays:
+        if (invoice := invoices.get(number)) and invoice.due == row.amount:
+            yield (
+                f"{PAYMENTS}: {_text(row)} fits an invoice of {invoice.customer}, but counts for {row.customer};"
+                " if it pays that invoice, correct its customer"
+            )
 
 
 def _renamed(unlisted: Sequence[Payment], new: Sequence[Payment]) -> Iterator[tuple[Payment, Payment]]:

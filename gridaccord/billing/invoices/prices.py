@@ -24,26 +24,26 @@ from coordinator.economy.supply.module import (
     Shares,
     check_period,
 )
-from coordinator.economy.supply.records import FOREVER_S, MONTH, STEP_S, Item, Month, Supply, months_of
+from coordinator.economy.supply.records import MONTH, STEP_S, Item, Month, Supply, months_of
 from coordinator.economy.supply.series import step_means
 from coordinator.economy.supply.tariffs import (
-    IMPORT_ITEMS,
     KWH_PER_MWH,
     NO_PRICE,
     Community,
     Component,
+    PriceList,
     PriceSeries,
     SharingKey,
     Tariff,
-    VatRates,
 )
 from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record, has_additions
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
-from gridaccord.billing.invoices.components import KEYS, RateSettings, Terms, vat_rates
+from gridaccord.billing.invoices.components import KEYS, RateSettings, Terms, vat_in, vat_rates
 from gridaccord.billing.invoices.gaps import local_text
+from gridaccord.billing.invoices.kept import by_name, merged_components, merged_vat
 from gridaccord.billing.invoices.ledger import InvoiceError
 from gridaccord.billing.invoices.price_files import PriceFile, read_prices, read_shares
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
@@ -120,18 +120,26 @@ class _Changes:
         for tariff in today.tariffs:
             tariffs[tariff.name] = self._tariff(tariff, tariffs.get(tariff.name))
         wanted = replace(kept or today, from_s=today.from_s, tariffs=today.tariffs)
-        if self._has_dates(vat_rates(self.tariffs.vat_percent, self.tariffs.time_zone)):
-            wanted = replace(wanted, vat_ppm=today.vat_ppm, dated_vat=today.dated_vat)
-        self.files_differ |= wanted != today
+        self.files_differ |= replace(wanted, vat_ppm=today.vat_ppm, dated_vat=today.dated_vat) != today
+        wanted = self._with_vat(wanted, kept)
         self._add(SET_PRICES, replace(wanted, tariffs=tuple(tariffs[name] for name in sorted(tariffs))), known)
         if self.tariffs.holidays and not any("holiday" in rate.days for rate in self.tariffs.rates()):
             self.warnings.append(f"{TARIFFS}: holidays is not used; add `holiday` to the `days` of a rate")
         if not kept and str(today.rounding).strip("0") != "1":
             self.warnings.append(f"{TARIFFS}: round_to also rounds each line and the VAT; round_total_to does not")
 
+    def _with_vat(self, prices: PriceList, kept: PriceList | None) -> PriceList:
+        today = vat_rates(self.tariffs.vat_percent, self.tariffs.time_zone)
+        merged = merged_vat(kept.vat, today, self.month) if kept else today
+        self.files_differ |= merged != today
+        rates = vat_in(merged, self.month) or merged[:1]
+        # A date from before the period changes no amount. It lets a later run see that the rate has moved.
+        ignored_s = 0 if Rule.TARIFF_COMPONENTS.applies(self.books.records.view) else self.month.from_s
+        return replace(prices, vat_ppm=rates[0].vat_ppm, dated_vat=rates if rates[-1].from_s > ignored_s else ())
+
     def _tariff(self, today: Tariff, kept: Tariff | None) -> Tariff:
         components = self._components(f"tariffs.{today.name}", self.tariffs.tariffs[today.name], today, kept)
-        credit_vat = today.credit_vat if kept is None or self._has_dates(today.credit_vat) else kept.credit_vat
+        credit_vat = merged_vat(kept.credit_vat, today.credit_vat, self.month) if kept else today.credit_vat
         self.files_differ |= credit_vat != today.credit_vat
         return Tariff.of(today.name, components, credit_vat)
 
@@ -143,15 +151,26 @@ class _Changes:
         wanted = Community.of(name, self.supplier, today.from_s, (kept or today).key, components)
         self.files_differ |= wanted.key != today.key
         self._add(SET_COMMUNITY, wanted, known)
+        if not kept:
+            self._check_sides(wanted)
         return wanted
+
+    def _check_sides(self, community: Community) -> None:
+        """Warn if a community pays more for each kWh than it gets, as when the prices are written from its side."""
+        prices = [(component.item, rate) for component in community.components for rate in component.rates]
+        if any(rate.series for _, rate in prices):
+            return
+        most_bought = sum(max(0, rate.price) for item, rate in prices if item is Item.FROM_COMMUNITY)
+        least_sold = min((rate.price for item, rate in prices if item is Item.TO_COMMUNITY), default=0)
+        if least_sold > most_bought:
+            self.warnings.append(
+                f"{TARIFFS}: communities.{community.name} loses money on each kWh; buy_per_kwh is what members pay,"
+                " and sell_per_kwh is what they get"
+            )
 
     def _add(self, kind: str, wanted: Record, known: Record | None) -> None:
         if wanted != known:
             self.records.append((kind, wanted))
-
-    def _has_dates(self, vat: VatRates) -> bool:
-        """Return whether rates of VAT have dates, and reach back to the period."""
-        return bool(vat) and vat[-1].from_s > 0 and vat[0].from_s < self.month.until_s
 
     def _components(
         self, place: str, settings: Terms, today: Tariff | Community, kept: Tariff | Community | None
@@ -159,7 +178,8 @@ class _Changes:
         components: Sequence[Component] = today.components
         # Terms that lacked a price for the whole period cannot have been invoiced.
         if kept is not None and all(component.rates for component in kept.components):
-            components = self._merged(kept.components, today.components, settings)
+            listed = self.tariffs.in_period(settings, self.month)
+            components = merged_components(kept.components, components, listed, self.month, self.tariffs.time_zone)
             self.files_differ |= {*components} != {*today.components}
         for component in components:
             self.used_series.update(rate.series for rate in component.rates)
@@ -173,7 +193,7 @@ class _Changes:
         zone = self.tariffs.time_zone
         stops = [
             (name, local_text(component.until_s, zone))
-            for name, components in _by_name(settings.records(zone)).items()
+            for name, components in by_name(settings.records(zone)).items()
             for component in components
             if self.month.from_s <= component.until_s < self.month.until_s
             and not any(other.from_s == component.until_s for other in components)
@@ -188,34 +208,6 @@ class _Changes:
             " without it"
             for (item, name), day in stops
         ]
-
-    def _merged(self, kept: Sequence[Component], today: Sequence[Component], settings: Terms) -> Sequence[Component]:
-        """Return the components of an invoiced period. Item and name say which of today's stands for a kept one."""
-        before, now, listed = map(_by_name, (kept, today, settings.records(self.tariffs.time_zone)))
-        with_ends = {(item, name) for item, name, _ in settings.ends()}
-        merged: list[Component] = []
-        for name in before | now:
-            old = before.get(name, [])
-            new = now.get(name, [])
-            if old and not _is_dated(old) and name not in with_ends:
-                # A price without dates does not become a dated one because a later price follows it.
-                as_stated = [_without_later_ends(component, self.month) for component in new]
-                new = new if as_stated == old or _is_dated(as_stated) else as_stated
-            has_moved = _is_dated(old) and (name not in listed or _is_dated(listed[name]))
-            if all(component.rates for component in new) and (_is_dated(new) or has_moved):
-                merged += new
-            elif new and self._has_dates(new[0].vat):
-                merged += [replace(component, vat=new[0].vat) for component in old]
-            else:
-                merged += old
-        # After a change of names, following only the dated half would charge twice, or not at all.
-        gone = [before[name] for name in before.keys() - now.keys()]
-        come = [now[name] for name in now.keys() - before.keys()]
-        is_renamed = any(
-            _is_dated(old) != _is_dated(new) and _basis(old) == _basis(new) for old in gone for new in come
-        )
-        has_import = [any(component.item in IMPORT_ITEMS for component in side) for side in (kept, merged)]
-        return kept if is_renamed or has_import == [True, False] else merged
 
     @property
     def _max_per_kwh(self) -> tuple[float, float]:
@@ -233,6 +225,8 @@ class _Changes:
             if component.item.is_energy and abs(price) > (whole_max if is_whole else part_max):
                 remedy = f"write {price / 100:g}, or add `max_per_kwh: {np.ceil(abs(price)):g}` if it is right"
                 raise InvoiceError(f"{stated} a kWh looks like a price in cents; {remedy}")
+            if price < 0 and not (component.item.is_charge or component.name or rate.series or rate.when):
+                self.warnings.append(f"{stated} makes customers pay for their export; a credit has no minus sign")
             if component.item is Item.DAYS and price > 5 * whole_max:
                 self.warnings.append(f"{stated} a day is unusual; if these are cents, write {price / 100:g}")
 
@@ -322,28 +316,3 @@ class _Changes:
                 self.warnings.append(
                     f"{file}: {problem}; write 30 for 30 %, or the rest of its exports goes to the grid"
                 )
-
-
-def _by_name(components: Sequence[Component]) -> dict[tuple[Item, str], list[Component]]:
-    groups: dict[tuple[Item, str], list[Component]] = {}
-    for component in components:
-        groups.setdefault((component.item, component.name), []).append(component)
-    return groups
-
-
-def _without_later_ends(component: Component, month: Month) -> Component:
-    def end_s(until_s: int) -> int:
-        return until_s if until_s < month.until_s else FOREVER_S
-
-    rates = tuple(replace(rate, until_s=end_s(rate.until_s)) for rate in component.rates)
-    return replace(component, rates=rates, until_s=end_s(component.until_s))
-
-
-def _is_dated(components: Sequence[Component]) -> bool:
-    return any(component.is_dated for component in components)
-
-
-def _basis(components: Sequence[Component]) -> Item:
-    """Return the item of a group. Items that can stand in for each other count as one."""
-    item = components[0].item
-    return {Item.USED: Item.FROM_GRID, Item.MONTHS: Item.DAYS}.get(item, item)

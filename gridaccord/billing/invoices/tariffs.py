@@ -45,6 +45,7 @@ from gridaccord.billing.invoices.components import (
     Vat,
     checked_date,
     texts,
+    vat_in,
     vat_rates,
 )
 from gridaccord.billing.invoices.pages import (
@@ -198,8 +199,7 @@ class TariffFile(Strict):
 
     def price_list(self, month: Month) -> PriceList:
         vat = vat_rates(self.vat_percent, self.time_zone)
-        first = next((rate for rate in reversed(vat) if rate.from_s <= month.from_s), vat[0])
-        later = [rate for rate in vat if first.from_s < rate.from_s < month.until_s]
+        first, *later = vat_in(vat, month) or vat[:1]
         return PriceList(
             from_s=month.from_s,
             currency=self.currency,
@@ -225,16 +225,19 @@ class TariffFile(Strict):
         key = SharingKey[settings.key.upper()]
         return Community.of(name, manager, month.from_s, key, self._components(settings, month))
 
+    def in_period(self, settings: Terms, month: Month) -> Terms:
+        """Return the settings in which each price per year has become the period's price per month."""
+        numbers = [int(name[-2:]) for name in months_of(month.name)]
+        return settings.in_months(range(numbers[0] - 1, numbers[-1]), self.round_to)
+
     def _components(self, settings: Terms, month: Month) -> list[Component]:
         """Return the components and rates that touch a period, with its holidays."""
 
         def touches(record: Component | Rate) -> bool:
             return record.from_s < month.until_s and month.from_s < record.until_s
 
-        numbers = [int(name[-2:]) for name in months_of(month.name)]
-        settings = settings.in_months(range(numbers[0] - 1, numbers[-1]), self.round_to)
         components = []
-        for component in filter(touches, settings.records(self.time_zone)):
+        for component in filter(touches, self.in_period(settings, month).records(self.time_zone)):
             rates = tuple(filter(touches, component.rates))
             holidays = self._holidays_in(month) if any(rate.weekdays >> HOLIDAY for rate in rates) else ()
             components.append(replace(component, rates=rates, holidays=holidays))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator
+from datetime import timedelta
 from functools import cached_property
 from itertools import compress
 
@@ -62,6 +63,7 @@ from topology.tables.clock import Instants, Seconds, read_instants, rows_by_grou
 from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Table, is_notes
 from topology.tables.text import keyword
+from topology.tables.times import TimeReader
 from topology.validation import counted
 
 _Rows = NDArray[np.intp]
@@ -70,6 +72,7 @@ _UNITS = WH_PER_UNIT | W_PER_UNIT
 _FORMULA = re.compile(r'^="(.*)"$')
 """Portals write long numbers like this, so that spreadsheets keep all digits."""
 _FRACTION = re.compile(r":\d\d:\d\d[.,](\d+)")
+_DATE = re.compile(r"(?!9999)\d{1,4}[-./ ]\w{1,9}[-./ ](?!9999)\d{1,4}|\d{8}")
 _NEW_METER_WH = 100_000
 """A higher value that never changes is taken for the register of an idle meter."""
 
@@ -243,7 +246,10 @@ class _Reader:
         if len(names) > 1 and not (chosen or is_wide or are_rates or all(map(direction_in, names))):
             problem = counted("several columns have numbers", names)
             meter = table.notation.setting("meter_column", "NAME")
-            raise self._ask(problem, "column", f"NAME. If one of them names the meter, {meter}")
+            both = "If they are the two directions, call them import and export"
+            raise self._ask(problem, "column", f"NAME. {both}. If one of them names the meter, {meter}")
+        if chosen and (unchosen := [table.names[place] for place in places if place not in chosen]):
+            self.warnings.append(counted("columns with numbers that `column` leaves out", unchosen))
         if len(set(names)) < len(names):
             raise table.error(None, "two columns have the same name", "keep one of the two")
         return chosen or places or [others[-1]], is_wide
@@ -375,11 +381,34 @@ class _Reader:
     def _stated_intervals(self, rows: _Rows) -> tuple[Seconds, Seconds]:
         start_s, earliest_s = self._starts.of(rows), self._times.earliest_s[rows]
         length_s = np.where(earliest_s > start_s, earliest_s, self._times.latest_s[rows]) - start_s
+        if (whole_days_s := self._with_last_days_s(rows, start_s, start_s + length_s)) is not None:
+            return start_s, whole_days_s
         for row in rows[length_s <= 0]:
             raise self._table.error(row, "the interval does not end after its start", "correct its times")
         # Portals end an interval with its last second or minute, as in 02:00 to 02:14.
         length_s += (length_s % 60 == 59) + 60 * ((length_s % 300 == 240) & (start_s % 300 == 0).all())
         return start_s, start_s + length_s
+
+    def _with_last_days_s(self, rows: _Rows, start_s: Seconds, end_s: Seconds) -> Seconds | None:
+        """Return the ends of the days in the column of ends, if these are last days, as in 1 to 31 January."""
+        if self._days is None or (end_s < start_s).any() or np.isin(end_s[end_s > start_s], start_s).any():
+            return None
+        following_s, is_whole_months = (column[rows] for column in self._days)
+        are_last_days = (end_s == start_s) | np.isin(following_s, start_s) | is_whole_months
+        return following_s if are_last_days.any() else None
+
+    @cached_property
+    def _days(self) -> tuple[Seconds, NDArray[np.bool_]] | None:
+        """If the rows have dates without times: the day after each end, and whether a row then has whole months."""
+        columns = self._starts.cells, self._times.cells
+        if not all(_DATE.fullmatch(text) for cells in columns for text in cells.texts):
+            return None
+        starts, ends = ([*map(TimeReader(cells.texts, self._table.notation), cells.texts)] for cells in columns)
+        following = [day + timedelta(1) for day in ends]
+        begins_month = np.array([day.day == 1 for day in starts])[columns[0].codes[:, 0]]
+        ends_month = np.array([day.day == 1 for day in following])[columns[1].codes[:, 0]]
+        cells = columns[1]._replace(texts=[day.isoformat() for day in following])
+        return read_instants(self._table, cells, closing=True).earliest_s, begins_month & ends_month
 
     def _lengths_s(self, rows: _Rows, times_s: Seconds, stamp: Stamp, is_power: bool) -> Seconds:
         if self._columns.step is not None:

@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.economy.supply.records import Item
 from gridaccord import GridAccordError, invoice
-from gridaccord.billing.invoices.customers import read_payments
+from gridaccord.billing.invoices.customers import read_customers, read_payments
 from gridaccord.billing.invoices.tariffs import read_tariffs
 from tests.gridaccord.billing.invoices.priced import JANUARY, write_tariff
 from tests.gridaccord.billing.invoices.support import edit
@@ -172,3 +172,104 @@ def test_payments_from_a_bank_statement(tmp_path):
     assert read("payments.csv", '50;"Invoice\xa01\nthanks"')[0][0].reference == "Invoice 1 thanks"
     with pytest.raises(GridAccordError, match="line 2: amount '50,00 €' has a currency sign"):
         read("payments.csv", "50,00 €;x")
+
+
+@slow
+def test_a_later_rate_of_vat_does_not_apply_an_edited_one_to_the_past(house):
+    home = "{per_kwh: 0.2}"
+    dated = "[{percent: 16}, {from: 2025-03-01, percent: 19}]"
+    assert invoiced(house, home, vat="19", preview=False) == (73.78, "")
+    assert invoiced(house, home, "2025-02", vat="16", preview=False) == (64.96, "")
+    assert invoiced(house, home, "2025-03", vat=dated, preview=False) == (73.78, "")
+    total, warnings = invoiced(house, home, vat=dated)
+    assert (total, "give --reprice" in warnings) == (73.78, True)
+    assert invoiced(house, home, vat=dated, reprice=True)[0] == 71.92
+    assert invoiced(house, home, "2025-03", vat=dated.replace("03-01", "04-01")) == (71.92, "")
+
+
+@slow
+@pytest.mark.parametrize(
+    ("before", "after", "total"),
+    [
+        (", {name: L, per_kwh: 0.01, from: 2025-01-01}", ", {name: L, per_kwh: 0.02, from: 2025-02-01}", 65.1),
+        (", {name: L, per_kwh: 0.01, from: 2025-01-01}", ", {name: L, per_kwh: 0.01, from: 2025-02-01}", 62),
+        (", {name: L, per_year: 100, from: 2025-01-01}", ", {name: L, per_year: 100, from: 2025-02-01}", 62),
+        (", {name: L, per_kwh: 0.01, until: 2025-01-11}", ", {name: L, per_kwh: 0.01, until: 2025-01-21}", 64),
+        ("", ", {name: L, per_month: [{price: 5}, {from: 2025-07-01, price: 6}]}", 62),
+    ],
+)
+def test_a_levy_follows_a_corrected_date_but_not_its_successor(house, before, after, total):
+    invoiced(house, f"[{{name: E, per_kwh: 0.2}}{before}]", preview=False)
+    assert invoiced(house, f"[{{name: E, per_kwh: 0.2}}{after}]")[0] == total
+
+
+@slow
+def test_a_night_rate_without_dates_is_kept_beside_a_dated_day_rate(house):
+    home = '{per_kwh: [{from: "06:00", until: "18:00", valid_from: 2025-01-01, price: DAY}, {price: NIGHT}]}'
+    assert invoiced(house, home.replace("DAY", "0.3").replace("NIGHT", "0.1"), preview=False)[0] == 62
+    assert invoiced(house, home.replace("DAY", "0.3").replace("NIGHT", "0.2"))[0] == 62
+    assert invoiced(house, home.replace("DAY", "0.5").replace("NIGHT", "0.2"))[0] == 93
+
+
+@slow
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "2025-01-01,2025-01-31,310\n",
+        "01.01.2025,14.01.2025,140\n15.01.2025,03.02.2025,200\n",
+        "".join(f"{day},{day},10\n" for day in DAYS),
+        "2025-01-01,2025-01-31,300\n2025-01-31,2025-02-01,10\n",
+        "2025-01-01,2025-02-01,310\n",
+    ],
+    ids=["a month", "two parts", "single days", "ends that are starts", "first days"],
+)
+def test_rows_with_first_and_last_days_have_no_gaps(house, rows):
+    (house / "meters/M1.csv").write_text(f"from,to,usage kWh\n{rows}")
+    assert invoiced(house, "{per_kwh: 0.2}") == (62, "")
+
+
+@slow
+def test_a_chosen_column_names_those_that_it_leaves_out(house):
+    (house / "meters/M1.csv").write_text("from,to,usage kWh,PV kWh\n2025-01-01,2025-02-01,310,90\n")
+    with pytest.raises(GridAccordError, match="call them import and export"):
+        invoiced(house, "{per_kwh: 0.2}")
+    (house / "meters/formats.yaml").write_text("column: usage kWh")
+    assert "`column` leaves out: 1 (PV kWh)" in invoiced(house, "{per_kwh: 0.2}")[1]
+
+
+@slow
+def test_a_new_tenant_without_a_share_is_named(house):
+    rows = "A,M1,home,c,2025-01-01,2025-02-10,100\nB,M1,home,c,2025-02-10,,\n"
+    (house / "customers.csv").write_text(CUSTOMERS.replace("\n", ",share_percent\n") + rows)
+    more = "communities: {c: {key: fixed, buy_per_kwh: 0.1, sell_per_kwh: 0.1}}"
+    warning = "from 2025-02-10 on, the shares of the community c add up to 0 %"
+    assert [warning in invoiced(house, "{per_kwh: 0.2}", f"2025-0{n}", more=more)[1] for n in "12"] == [False, True]
+
+
+@slow
+@pytest.mark.parametrize(
+    ("feed_in", "buy", "warning"),
+    [(0.1, 0.08, "communities.c loses money"), (-0.1, 0.1, "makes customers pay for their export")],
+)
+def test_prices_from_the_wrong_side_are_named(house, feed_in, buy, warning):
+    more = f"communities: {{c: {{key: by_use, buy_per_kwh: {buy}, sell_per_kwh: 0.1}}}}"
+    warnings = invoiced(house, f"{{per_kwh: 0.2, feed_in_per_kwh: {feed_in}}}", more=more)[1]
+    assert (warning in warnings, warnings.count("tariffs.yaml")) == (True, 1)
+
+
+@slow
+def test_a_payment_of_another_customers_invoice_is_named(house):
+    (house / "customers.csv").write_text(f"{CUSTOMERS}A,M1,home,,2025-01-01,2025-01-11\nB,M1,home,,2025-01-11,\n")
+    invoiced(house, "{per_kwh: 0.2}", preview=False)
+    (house / "payments.csv").write_text("customer,date,amount,reference\nA,2025-02-05,42,Invoice 2\n")
+    assert "'Invoice 2' of A fits an invoice of B" in invoiced(house, "{per_kwh: 0.2}")[1]
+    edit(house / "payments.csv", "A,", "B,")
+    assert invoiced(house, "{per_kwh: 0.2}")[1] == ""
+
+
+@pytest.mark.parametrize(("until", "count"), [("", 1), ("2025-02-01", 0)])
+def test_two_accounts_of_one_customer_are_named(house, until, count):
+    rows = f"A,M1,home,,2025-01-01,{until},DE89370400440532013000\nA,M2,home,,2025-02-01,,AT611904300234573201\n"
+    (house / "customers.csv").write_text(CUSTOMERS.replace("\n", ",iban\n") + rows)
+    write_tariff(house, "{per_kwh: 0.2}")
+    assert " ".join(read_customers(house, read_tariffs(house), "me").warnings).count("differ in `iban`") == count
