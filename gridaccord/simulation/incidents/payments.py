@@ -102,7 +102,8 @@ def surplus_of_positions(
         ahead = priced.terms.intervals[number]
         rows = priced.terms.networks[ahead.network].rows
         price_of = {row.name: -price / MICRO for row, price in zip(rows, ahead.row_prices, strict=True)}
-        for one in priced.loss_flows:
+        # A run's verification reports a malformed entry.
+        for one in (one for one in priced.loss_flows if number < len(one.flow_w)):
             sold[priced.book.region, one.line] = one.flow_w[number], price_of.get(one.row, 0.0)
     ends = zip(losses.ends.bus.tolist(), losses.ends.line.tolist(), strict=True)
     places = [(region_of_bus[bus], cleared.network.branch_ids[line]) for bus, line in ends]
