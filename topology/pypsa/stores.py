@@ -16,6 +16,9 @@ from topology.grid import StoreRow
 from topology.pypsa.elements import BRANCHES, CONVERTERS, STORES, Element, Elements
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.snapshots import Snapshots
+from topology.units import W_PER_MW
+
+_ROUNDED_TO_ZERO_WH = 0.5
 
 
 class Stores:
@@ -79,6 +82,9 @@ class Stores:
             field: one.min() if field == "min_mwh" or one.min() < 0 else one.max() for field, one in fields.items()
         }
         sizes: dict[str, Any] = {field: float(value) for field, value in widest.items()}
+        # An interior-point solver leaves a tiny size for a store that it does not build. The market counts whole Wh.
+        if 0 < sizes["max_mwh"] * W_PER_MW <= _ROUNDED_TO_ZERO_WH:
+            sizes["max_mwh"] = 0.0
         return StoreRow(name, bus, **sizes, cyclic=is_cyclic(store)), fields
 
 

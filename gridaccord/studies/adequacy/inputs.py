@@ -149,6 +149,9 @@ def _check_carriers(case: Case) -> None:
     grid = case.grid
     carrier_of = {bus.id: bus.carrier for bus in grid.buses}
     stored = {carrier_of[store.bus] for store in case.stores}
+    # A store that was not built leaves only its converters.
+    supplied = {carrier_of.get(unit.bus) for unit in grid.resources}
+    stored |= {carrier_of[converter.from_bus] for converter in grid.converters} - supplied
     # A by-product that nobody takes would keep its converter from running.
     joint = {output.bus for converter in grid.converters if len(converter.outputs) > 1 for output in converter.outputs}
     used = joint.union(case.load_buses)

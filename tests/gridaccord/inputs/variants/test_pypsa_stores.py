@@ -43,6 +43,17 @@ def test_the_remedy_gives_the_benefit_of_a_larger_store():
     assert not result.warnings["with"]
 
 
+@pytest.mark.parametrize("size", [0, 3e-10, 4.5e-7, 2e-6])
+def test_a_store_that_the_optimum_has_not_built_changes_nothing(size):
+    network = town_with_battery()
+    network.stores[["e_nom", "e_cyclic"]] = size, True
+    network.links["p_nom"] = size / 1000
+    study = ga.Study(network, changes=[{"change": "unit", "id": "plant", "max_mw": 90}])
+    assert study.adequacy(2, workers=1).eens_mwh == pytest.approx(6 * 10, abs=1e-3)
+    cheap = {"add": "unit", "id": "cheap", "bus": "town", "max_mw": 10, "marginal_cost": 5}
+    assert ga.Study(network, changes=[cheap]).benefit(workers=1).benefit == pytest.approx(30 * (5 + 55), abs=0.1)
+
+
 def test_a_charger_is_refused_as_a_converter():
     with pytest.raises(ga.GridAccordError, match="charger is a converter"):
         ga.Study(town_with_battery(), changes=[{"change": "link", "id": "charger", "max_mw": 200}])
