@@ -3,7 +3,8 @@
     python -m benchmarks.pypsa_benefit base_s_4_elec.nc --link "FR0 0" "ES0 0" 2000 --battery "ES0 0" 1000
 
 PyPSA solves all snapshots as one program. It has no unserved demand, so its copy gets a generator for load shedding at
-each bus, at GridAccord's value of lost load. A battery lasts four hours, and begins empty.
+each bus, at GridAccord's value of lost load. A network that is not solved keeps its existing capacities. A battery
+lasts four hours, and begins empty.
 
 Several prices can be optimal. So each gain gets the range of all of them, and ours must lie within 3 % of that range.
 """
@@ -68,6 +69,8 @@ def solved_by_pypsa(path: Path, project: Project | None) -> Any:
     network = load_network(path)
     if network.is_solved:
         network.optimize.fix_optimal_capacities()
+    for components in network.components:
+        components.static[components.static.filter(like="_nom_extendable").columns] = False
     if project:
         network.add(project.component, "new", **project.attributes)
     demand_mw = _demand_mw(network)

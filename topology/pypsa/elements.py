@@ -140,9 +140,26 @@ class Elements:
         for element in self.of("loads", *_CAPACITY):
             self._check(element)
         self.extendable = [one for one in self.of(*_CAPACITY) if one.is_extendable]
-        if self.extendable and not network.is_solved and not any(one.optimal_capacity.any() for one in self.extendable):
+        self.is_expanded = bool(network.is_solved) or any(one.optimal_capacity.any() for one in self.extendable)
+        """Whether the `extendable` elements have their optimal capacities. Otherwise they keep the existing ones."""
+        for element in () if self.is_expanded else self.extendable:
+            element.row[f"{_CAPACITY[element.kind]}_extendable"] = False
+        if self.extendable and not self.is_expanded and not any(one.capacity.any() for one in self.of("generators")):
             remedy = "run `n.optimize()` in PyPSA and save the network again, because GridAccord plans no investments"
             raise self.extendable[0].error("its capacity is not chosen yet", remedy)
+
+    def fixed_network(self) -> Any:
+        """Return the network with the capacities that the elements have, so that PyPSA optimizes only its operation."""
+        if not self.extendable:
+            return self.network
+        if self.is_expanded:
+            self.network.optimize.fix_optimal_capacities()
+            return self.network
+        # The caller may still want to expand the original.
+        network = self.network.copy()
+        for kind, capacity in _CAPACITY.items():
+            getattr(network.c, kind).static[f"{capacity}_extendable"] = False
+        return network
 
     def of(self, *kinds: str) -> list[Element]:
         return [element for kind in kinds for element in self._kinds[kind]]

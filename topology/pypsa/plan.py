@@ -117,11 +117,10 @@ def _has_results(elements: Elements) -> bool:
 
 def _solved(elements: Elements, restrict: Callable[..., None] | None) -> Elements:
     """Let PyPSA optimize the operation of the network. `restrict` may change the model first."""
-    network, options = elements.network, {"solver_name": "highs", "solver_options": _SOLVER, "progress": False}
+    options = {"solver_name": "highs", "solver_options": _SOLVER, "progress": False}
     with _silence():
+        network = elements.fixed_network()
         try:
-            if elements.extendable:
-                network.optimize.fix_optimal_capacities()
             _, outcome = network.optimize(
                 multi_investment_periods=network.has_periods, extra_functionality=restrict, **options
             )

@@ -52,6 +52,11 @@ _MOST_MW = 1e6
 """People write capacities such as 1e9 for no limit. They are read as this one, or as ten times all demand if more."""
 _AMPLE = 100
 """An infinite capacity is read as this multiple of all demand and all finite capacities together."""
+_EXPANDED = "capacities that are taken from the saved results, without capital costs"
+_NOT_EXPANDED = (
+    "the network is not solved, so nothing is expanded (for that, run `n.optimize()` in PyPSA and save it); "
+    "extendable elements that keep their existing capacity"
+)
 
 
 def is_pypsa(path: Path) -> bool:
@@ -107,7 +112,7 @@ class _Reader:
         self._reasons = reasons_to_plan(elements, self._stores)
         self._named = defaultdict[str, list[str]](list)
         for one in elements.extendable:
-            self._named["capacities that are taken from the saved results, without capital costs"].append(one.name)
+            self._named[_EXPANDED if elements.is_expanded else _NOT_EXPANDED].append(one.name)
         self._plan, self._origin = None, ""
         if plan and self._reasons:
             elements, self._origin = with_results(elements, self._reasons)
