@@ -2,7 +2,8 @@
 
 At the expected price, the offer gives the planned power. The store leaves its plan for a better price, and its energy
 gets dearer the further it falls behind. Energy that the market needs later costs the price cap, energy that a later
-limit needs is not for sale, and energy that would spill is worth nothing.
+limit needs is not for sale, and energy that would spill is worth nothing. In a shortage that the plan expects, the
+store sells no more than planned.
 
 Inside this module, power is positive for charging, and a bid is the most that the store pays to charge one MWh.
 """
@@ -103,6 +104,11 @@ def _bids(
     needed_w = reaching(target.lowest_level) - beyond_w
     if 0 < needed_w <= _SLIVER_W and not aimed_w:
         needed_w = 0
+    if expected > rules.price_cap_micro_per_mwh and store.fuel_micro_per_mwh is None:
+        # The plan keeps this energy although demand is shed. No price up to the cap could say so.
+        # A marginal store keeps a little more, so that rounding does not decide between the cap and the planned price.
+        is_marginal = 0 < target.power_w - limits.solar_w < limits.discharge_w
+        needed_w = max(needed_w, min(planned_w, aimed_w) + is_marginal * _LEAST_BEYOND_W)
     least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
     most_w = max(min(room_w, limits.charge_w), least_w)
     reserved_w = reaching(target.reserved_level) - (beyond_w or _LEAST_BEYOND_W)

@@ -30,6 +30,11 @@ def test_reserved_energy_costs_the_cap_and_needed_energy_is_not_for_sale():
     assert [sold_mw(curve, price) for price in (40, 50, 500, 10_000)] == pytest.approx([0, 10, 40, 70], abs=1e-5)
 
 
+def test_in_a_planned_shortage_a_store_sells_no_more_than_planned():
+    target = Target(10 * MILLION, 10_000 * MILLION, 90 * MWH, 90 * MWH, 0, *[10_000 * MILLION] * 3)
+    assert sold_mw(offer_from_target(lake(), 0, target, 100 * MWH, 3600), 10_000) == pytest.approx(10, abs=1e-5)
+
+
 def test_energy_that_would_spill_is_free():
     target = Target(0, 20 * MILLION, 500 * MWH, 0, 0, *[50 * MILLION] * 3)
     assert sold_mw(offer_from_target(lake(30), 0, target, 990 * MWH, 3600), 0.001) == 20

@@ -13,7 +13,7 @@ from actors.fleet import storage
 from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore
 from actors.fleet.production import stored_price
 from actors.fleet.storage import UNITS_PER_WH
-from actors.fleet.store_offers import needed_power_w, offer_from_target
+from actors.fleet.store_offers import USUAL_RULES, needed_power_w, offer_from_target
 from actors.look_ahead.targets import Trajectory, targets_of
 from coordinator.commitment.model import SECONDS_PER_HOUR
 from coordinator.interval.statements.schedules import Curve
@@ -153,9 +153,10 @@ class RealStore:
             expected = self._carried(market, record.initial_wh * UNITS_PER_WH, day.planned.day.start_s, start_s, day)
             if abs(expected - level) > _RESOLUTION * store.capacity_wh * UNITS_PER_WH:
                 planned_level = expected
+        # A position reserves no energy. So in a shortage, the store still offers all that it has.
         trajectory = Trajectory(
             [sold.power_w[period] for period in periods],
-            [prices[period] / MICRO for period in periods],
+            [min(prices[period], USUAL_RULES.price_cap_micro_per_mwh) / MICRO for period in periods],
             [0.0] * len(periods),
             stored_price([*filter(is_usual, prices)], store) / MICRO,
         )
