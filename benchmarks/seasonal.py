@@ -7,11 +7,13 @@ The networks have reservoirs, batteries and hydrogen caverns of a country's size
 cyclic store. Both programs read the same file in this process, with one thread, and their CPU time includes reading.
 The growth compares the study with that of a file that has only the first tenth of the hours.
 With `--part-days`, the parts run one after the other. They and the undivided study both store their results.
+The two take turns, and the shortest time of each counts.
 """
 
 from __future__ import annotations
 
 import argparse
+import gc
 import logging
 import sys
 import time
@@ -35,6 +37,7 @@ MOST_OF_UNDIVIDED = 1.15
 _PLANTS = {"nuclear": (0.22, 12), "combined cycle": (0.33, 65), "gas turbine": (0.3, 130), "diesel": (0.6, 280)}
 """The capacity of each kind of plant as a share of the mean demand of its bus, and its typical cost per MWh."""
 _BUSES_OF_COUNTRY = 3
+_TURNS = 2
 
 
 class Solved(NamedTuple):
@@ -124,6 +127,7 @@ def seasonal_network(seed: int, *, days: int = 364, step_h: int = 3, buses: int 
 
 
 def ours(file: Path, part_days: int | None = None, *, is_stored: bool = False) -> Solved:
+    gc.collect()
     started_s = time.process_time()
     totals = Study(file, part_days=part_days).simulate(workers=1 if part_days or is_stored else None).totals
     return Solved(float(totals["production_cost"]), float(totals["shed_mwh"]), time.process_time() - started_s)
@@ -154,8 +158,9 @@ def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
         is_met("nothing is shed", not study.shed_mwh),
     ]
     if part_days:
-        undivided_s = ours(file, is_stored=True).cpu_s
-        ratio = study.cpu_s / undivided_s
+        turns_s = [[ours(file, days, is_stored=True).cpu_s for days in (None, part_days)] for _ in range(_TURNS)]
+        undivided_s, divided_s = np.min(turns_s, axis=0).tolist()
+        ratio = divided_s / undivided_s
         text = f"the parts take {ratio:.2f} times the {undivided_s:.1f} CPU s of the undivided study"
         return is_met(text, ratio <= MOST_OF_UNDIVIDED) and all(met)
     network: Any = pypsa.Network(file)
