@@ -802,6 +802,8 @@ class Case:
     """The stores that replace the units with their ids, once the case has several intervals."""
     refilled: frozenset[str] = frozenset()
     """The stores that must end with their first energy, such as cyclic ones. A scenario's own go by their resource."""
+    cycle_values: Mapping[str, float] = field(default_factory=dict, compare=False, repr=False)
+    """The water value per MWh of each store that was cyclic, by its resource, as the cycle ends and begins."""
     usable_shares: Mapping[str, float] = field(default_factory=dict, compare=False, repr=False)
     """If the file states other sizes: the size of an element such as `unit wind`, as a share of the stated one."""
 

@@ -2,7 +2,8 @@
 
 The horizon is cut into stages. Each stage may buy any energy at its start, and sell what is left at its end. If both
 sides of a cut use the same price, the stages add up to a lower bound (Lagrangian duality). With the true water values
-as prices, that bound is the optimum.
+as prices, that bound is the optimum. For a cyclic store, the end of the horizon and its start are such a cut too.
+A store whose price is NaN does not trade.
 """
 
 from __future__ import annotations
@@ -19,11 +20,13 @@ from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
 
-def selling_at(values_per_mwh: FloatArray, sites: Sequence[StoreSite], stop: int) -> list[Worth]:
+def selling_at(
+    values_per_mwh: FloatArray, sites: Sequence[StoreSite], stop: int, unsold: Sequence[Worth]
+) -> list[Worth]:
     """Return terminal values with one price for all the energy of a store, before the interval `stop`."""
     return [
-        Worth(0, ((site.store.physics_in(stop - 1).capacity_wh, round(value * MICRO)),))
-        for site, value in zip(sites, values_per_mwh.tolist(), strict=True)
+        worth if np.isnan(value) else Worth(0, ((site.store.physics_in(stop - 1).capacity_wh, round(value * MICRO)),))
+        for site, value, worth in zip(sites, values_per_mwh.tolist(), unsold, strict=True)
     ]
 
 
@@ -37,25 +40,29 @@ def stage_cost(
     numbers: range,
     periods: Sequence[Period],
     sites: Sequence[StoreSite],
-    first_values: FloatArray | None,
-    last_values: FloatArray | list[Worth],
+    first_values: FloatArray,
+    last_values: FloatArray,
+    unsold: Sequence[Worth],
     rules: MarketRules,
     repetitions: float,
     spreads: Spreads | None,
 ) -> float:
     """Return the lowest cost of a stage, plus its first energy, less its last energy. Raises SolverError.
 
-    Without `first_values`, the stores begin with their own energy. Terminal values only constrain the last energy.
+    A store that does not trade begins with its own energy, and its entry of `unsold` constrains its last energy.
     """
     stores = [site.store for site in sites]
     initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
-    terminal = last_values if isinstance(last_values, list) else selling_at(last_values, sites, numbers.stop)
-    program = LookAhead(periods, sites, StoreLimits.of(stores, numbers), initial_wh, terminal, rules, repetitions)
-    if first_values is not None:
-        buy_first_energy(program, first_values, sites, numbers.start)
+    terminal = selling_at(last_values, sites, numbers.stop, unsold)
+    limits = StoreLimits.of(stores, numbers)
+    # The last limit of a cyclic store is the level that was chosen for it, and the optimum may have another one.
+    is_sold = ~np.isnan(last_values)
+    limits.least_wh[-1, is_sold] = limits.least_wh[-2:, is_sold].min(axis=0)
+    program = LookAhead(periods, sites, limits, initial_wh, terminal, rules, repetitions)
+    buy_first_energy(program, first_values, sites, numbers.start)
     if spreads:
         program.settle_with(spreads)
     plan = program.plan()
-    bought = 0.0 if first_values is None else plan.initial_wh @ first_values
-    sold = 0.0 if isinstance(last_values, list) else plan.level_wh[-1] @ last_values
+    bought = np.nansum(plan.initial_wh * first_values)
+    sold = np.nansum(plan.level_wh[-1] * last_values)
     return float(plan.cost.sum() + (bought - sold) * repetitions / W_PER_MW)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
-from math import ceil
+from math import ceil, floor
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -41,6 +41,7 @@ _STEERING_DAYS = 14
 """A store that ends a window this many days of full power below the coarse level values its energy twice as much."""
 _MOST_PASSES = 8
 _SAME_PER_MWH = 0.005
+_NOISE_WH = 0.01
 SpreadsOf = Callable[[range, Plan | None], Spreads]
 """Returns the spreads of some intervals: those of a small trade, or of a plan's. NaN means that a store has none."""
 
@@ -67,21 +68,33 @@ class Excerpt(NamedTuple):
     is_optimal: bool
 
 
-def cyclic_levels_wh(
+def cycle_state(
     numbers: range,
     period_of: Callable[[int], Period],
     sites: Sequence[StoreSite],
     rules: MarketRules,
     is_cyclic: BoolArray,
-) -> FloatArray:
-    """Return the first level of each store, if the marked ones choose it and end with it. Raises SolverError."""
+    *,
+    is_exact: bool = False,
+) -> SeamState:
+    """Return the state in which the marked stores begin and end, if they may choose it. Raises SolverError."""
     stores = [site.store for site in sites]
     terminal = [Worth(store.limits_in(numbers[-1]).least_wh) for store in stores]
-    if len(numbers) * columns_of(period_of(numbers.start), sites) > _WHOLE_COLUMNS:
-        return coarse_program(numbers, period_of, sites, terminal, rules)[0].cyclic_levels_wh(is_cyclic)
-    initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
-    program = LookAhead([*map(period_of, numbers)], sites, StoreLimits.of(stores, numbers), initial_wh, terminal, rules)
-    return program.cyclic_levels_wh(is_cyclic)
+    is_coarse = len(numbers) * columns_of(period_of(numbers.start), sites) > _most_columns(sites, is_exact=is_exact)
+    if is_coarse:
+        program = coarse_program(numbers, period_of, sites, terminal, rules)[0]
+    else:
+        initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
+        limits = StoreLimits.of(stores, numbers)
+        program = LookAhead([*map(period_of, numbers)], sites, limits, initial_wh, terminal, rules)
+    levels_wh, values_per_mwh = program.cycle(is_cyclic, leaves_room=is_coarse or not is_exact)
+    # The last level is a lower limit. If it were rounded up, it would bind, and the water value could not set prices.
+    return SeamState([floor(level_wh + _NOISE_WH) for level_wh in levels_wh], values_per_mwh.clip(min=0).tolist())
+
+
+def _most_columns(sites: Sequence[StoreSite], *, is_exact: bool) -> int:
+    """Return the size up to which one program covers a whole horizon."""
+    return _EXACT_COLUMNS if is_exact and any(map(lasts_a_day, sites)) else _WHOLE_COLUMNS
 
 
 class Outlook:
@@ -92,6 +105,7 @@ class Outlook:
     A plan that revises an `earlier` one has short windows, and keeps its coarse pass.
     With `spreads_of`, stores plan for the prices of a pricing rule.
     At a seam of a longer horizon, `first_values` and `final_values` have its water values per MWh.
+    The ends of a horizon that `is_undivided` are such a seam for cyclic stores, with the values of `cycle_state`.
     With an `excerpt` of that horizon's plan, nothing is planned again.
     Windows keep the cost near the optimum, but not each price. So a plan that `is_exact` avoids them for longer.
     """
@@ -108,8 +122,9 @@ class Outlook:
         final_wh: Mapping[str, int] = MappingProxyType({}),
         earlier: Outlook | None = None,
         spreads_of: SpreadsOf | None = None,
-        first_values: Mapping[str, float] | None = None,
-        final_values: Mapping[str, float] | None = None,
+        first_values: Mapping[str, float] = MappingProxyType({}),
+        final_values: Mapping[str, float] = MappingProxyType({}),
+        is_undivided: bool = True,
         excerpt: Excerpt | None = None,
         is_exact: bool = False,
     ) -> None:
@@ -128,11 +143,14 @@ class Outlook:
         self._step_wh = ceil(duration_s / SECONDS_PER_HOUR)
         self._first_values = self._by_column(first_values)
         self._final_values = self._by_column(final_values)
-        if self._final_values is not None:
-            pairs = zip(self._final, self._final_values.tolist(), strict=True)
-            self._final = [self._held_at(worth.least_wh, round(value * MICRO)) for worth, value in pairs]
+        self._final = [
+            worth if np.isnan(value) else self._held_at(worth.least_wh, round(value * MICRO))
+            for worth, value in zip(self._final, self._final_values.tolist(), strict=True)
+        ]
+        self._has_seam = bool(first_values or final_values)
+        self._has_exact_cycle = is_undivided and is_exact
         self._excerpt = excerpt
-        self._whole_columns = _EXACT_COLUMNS if is_exact else _WHOLE_COLUMNS
+        self._is_exact = is_exact
         self._costs = list(excerpt.costs) if excerpt else []
         self._spreads: list[FloatArray] = []
         self._targets: list[list[Target]] = [*map(list, excerpt.targets)] if excerpt else [[] for _ in sites]
@@ -165,20 +183,20 @@ class Outlook:
         cuts = [] if self._is_one_window else list(self.numbers[self._window_length :: self._window_length])
         coarse = None
         if cuts and self._is_large.any():
-            coarse = self._coarse if first_values is None and final_values is None else self._trading_coarse()
+            coarse = self._trading_coarse() if self._has_seam else self._coarse
         inner = [self._values_per_mwh(cut, coarse) for cut in cuts]
         stages = [range(*ends) for ends in pairwise([self.numbers.start, *cuts, self.numbers.stop])]
-        lasts = [*inner, self._final if final_values is None else final_values]
         bound = 0.0
         repetitions = None
-        for stage, first, last in zip(stages, [first_values, *inner], lasts, strict=True):
+        for stage, first, last in zip(stages, [first_values, *inner], [*inner, final_values], strict=True):
             periods = [*map(self._period_of, stage)]
             repetitions = repetitions or sum(at.weight_h for at in periods) / sum(at.hours for at in periods) or 1.0
             rows = slice(stage.start - self.numbers.start, stage.stop - self.numbers.start)
             spreads = Spreads(*np.hstack(self._spreads)[:, rows]) if self._spreads else None
-            bound += stage_cost(stage, periods, self._sites, first, last, self._rules, repetitions, spreads)
-        bought = 0.0 if first_values is None else self._first_wh @ first_values
-        sold = 0.0 if final_values is None else last_wh @ final_values
+            trades = first, last, self._final
+            bound += stage_cost(stage, periods, self._sites, *trades, self._rules, repetitions, spreads)
+        bought = np.nansum(self._first_wh * first_values)
+        sold = np.nansum(last_wh * final_values)
         return max(float(sum(self._costs) + (bought - sold) * (repetitions or 1.0) / W_PER_MW - bound), 0.0)
 
     def excerpt(self, numbers: range) -> Excerpt | None:
@@ -245,12 +263,11 @@ class Outlook:
         return values_per_mwh.clip(0, (self._rules.price_cap_micro_per_mwh - 1) / MICRO)
 
     def _trading_coarse(self) -> CoarsePlan:
-        values = self._final_values
-        terminal = self._final if values is None else selling_at(values, self._sites, self.numbers.stop)
+        terminal = selling_at(self._final_values, self._sites, self.numbers.stop, self._final)
         return CoarsePlan(self.numbers, self._period_of, self._sites, terminal, self._rules, self._first_values)
 
-    def _by_column(self, by_name: Mapping[str, float] | None) -> FloatArray | None:
-        return np.array([by_name[store.name] for store in self._stores]) if by_name else None
+    def _by_column(self, by_name: Mapping[str, float]) -> FloatArray:
+        return np.array([by_name.get(store.name, np.nan) for store in self._stores])
 
     def _held_at(self, level_wh: int, value_micro: int) -> Worth:
         """A fixed level leaves prices open where the store is marginal. A tiny step makes them its water value."""
@@ -329,14 +346,18 @@ class Outlook:
     @property
     def _is_one_window(self) -> bool:
         is_short = len(self.numbers) <= self._window_length + self._overlap
-        return is_short or bool(not self._earlier and self._all_columns <= self._whole_columns and self._is_large.any())
+        return is_short or (not self._earlier and self._fits_one_program and bool(self._is_large.any()))
+
+    @cached_property
+    def _fits_one_program(self) -> bool:
+        return self._all_columns <= _most_columns(self._sites, is_exact=self._is_exact)
 
     @property
     def _is_optimal(self) -> bool:
         if self._excerpt:
             return self._excerpt.is_optimal
-        has_seam = self._first_values is not None or self._final_values is not None
-        return self._is_one_window and not self._guide_from and not has_seam
+        has_best_ends = not self._has_seam or (self._has_exact_cycle and self._fits_one_program)
+        return self._is_one_window and not self._guide_from and has_best_ends
 
     @cached_property
     def _lowest(self) -> list[list[int]]:
@@ -367,7 +388,7 @@ class Outlook:
             program = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules)
             if guide:
                 program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
-            elif not done and self._first_values is not None:
+            elif not done:
                 program.trade_initial_energy(initial_wh - self._step_wh, initial_wh + self._step_wh, self._first_values)
             if spreads:
                 program.settle_with(spreads)

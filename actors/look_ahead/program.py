@@ -44,6 +44,7 @@ _CAUTION = 0.005
 _RESERVED_MARGIN = 0.1
 """Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
 _OFFERS_IN_RESERVING = 1e-4
+_MANY_PERIODS = 2000
 _SPAN = 1000
 """The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
 
@@ -153,10 +154,12 @@ class LookAhead:
             self._columns.cost[columns] += cost * self._weight
 
     def trade_initial_energy(self, least_wh: FloatArray, most_wh: FloatArray, price_per_mwh: FloatArray) -> None:
-        """Let the stores begin at any level in a range, and pay a price for the difference."""
-        self._columns.low[self._initial] = least_wh - self._initial_wh
-        self._columns.high[self._initial] = most_wh - self._initial_wh
-        self._columns.cost[self._initial] = price_per_mwh * self._energy_weight
+        """Let the stores begin at any level in a range, and pay a price for the difference, unless it is NaN."""
+        trades = ~np.isnan(price_per_mwh)
+        columns = self._initial[trades]
+        self._columns.low[columns] = (least_wh - self._initial_wh)[trades]
+        self._columns.high[columns] = (most_wh - self._initial_wh)[trades]
+        self._columns.cost[columns] = price_per_mwh[trades] * self._energy_weight
 
     def plan(self) -> Plan:
         """Return the optimum. If energy is scarce only through rounding, stores overdraw. Raises SolverError."""
@@ -206,11 +209,11 @@ class LookAhead:
             self._model.set_column_bounds(self._initial, bound, bound)
         return np.asarray(self._water_values(self._solve(is_estimate=True))[0] * self._limits.kept[0])
 
-    def cyclic_levels_wh(self, is_cyclic: BoolArray) -> FloatArray:
-        """Return the best first levels, if the marked stores may begin at any level with which they also end.
+    def cycle(self, is_cyclic: BoolArray, *, leaves_room: bool) -> tuple[FloatArray, FloatArray]:
+        """Return the best first levels in Wh and the last water values, if the marked stores end as they begin.
 
-        Often a range of levels is equally good. Its middle leaves the most room to a plan with more detail.
-        Call this instead of `plan`. Raises SolverError.
+        Often a range of levels is equally good. Its middle `leaves_room` to a plan with more detail, but takes
+        longer to find. Call this instead of `plan`. Raises SolverError.
         """
         limits = self._limits
         most_wh = np.where(is_cyclic, np.minimum(limits.most_wh[0], limits.most_wh[-1]), self._initial_wh)
@@ -221,15 +224,16 @@ class LookAhead:
         bounds_wh = np.zeros(len(rows)), np.full(len(rows), np.inf)
         penalty = self._columns.cost[self._missing[-1, is_cyclic]]
         self._soft_rows.append(_SoftRows(self._matrix(len(rows), terms), *bounds_wh, penalty, np.full(len(rows), -1)))
-        ends_wh = []
-        for price_per_mwh in (_NUDGE_PER_MWH, -_NUDGE_PER_MWH):
+        solutions = []
+        for price_per_mwh in (0.0, _NUDGE_PER_MWH, -_NUDGE_PER_MWH) if leaves_room else (0.0,):
             self.trade_initial_energy(least_wh, most_wh, np.full(len(most_wh), price_per_mwh))
             if self._is_loaded:
                 low, high = (limit[self._initial] / self._unit_w for limit in (self._columns.low, self._columns.high))
                 self._model.change_columns(self._initial, self._columns.cost[self._initial], high)
                 self._model.set_column_bounds(self._initial, low, high)
-            ends_wh.append(self._solve(is_estimate=True).columns[self._initial] * self._unit_w + self._initial_wh)
-        return np.asarray(np.mean(ends_wh, axis=0).clip(least_wh, most_wh))
+            solutions.append(self._solve(is_estimate=True))
+        middle_wh = np.mean([solution.columns[self._initial] for solution in solutions[-2:]], axis=0) * self._unit_w
+        return (middle_wh + self._initial_wh).clip(least_wh, most_wh), self._water_values(solutions[0])[-1]
 
     def _water_values(self, solution: Solution) -> FloatArray:
         return -solution.duals[: self._level.size].reshape(self._level.shape) / self._energy_weight
@@ -421,6 +425,8 @@ class LookAhead:
             np.append(columns.high, range_w) / self._unit_w,
             presolve=False,
         )
+        if len(self._periods) > _MANY_PERIODS:
+            self._model.expect_long_chains()
         self._is_loaded = True
         for rows in self._soft_rows:
             self._add(self._no_factors(len(rows.period)), rows)

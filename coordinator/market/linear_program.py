@@ -28,6 +28,7 @@ _SEARCH_NODES = 200
 _FEW_COLUMNS = 1000
 _FEW_IN_GROUP = 3
 _STEEPEST_EDGE, _CHOOSE_SIMPLEX = 2, 0
+_DEVEX = 1
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
 
@@ -215,6 +216,10 @@ class LinearProgram:
         """Do without scaling, which HiGHS would compute anew after each `add_columns`. Keep exact edge weights."""
         self._set("simplex_scale_strategy", 0)
         self._set("simplex_dual_edge_weight_strategy", _STEEPEST_EDGE)
+
+    def expect_long_chains(self) -> None:
+        """Estimate the edge weights. Exact ones take long if rows link thousands of periods."""
+        self._set("simplex_dual_edge_weight_strategy", _DEVEX)
 
     def expect_new_costs(self) -> None:
         """Continue with the primal simplex while the basis stays feasible. Perturbed costs would blur small ones."""

@@ -17,7 +17,7 @@ function showStore(store) {
   storeChart("store-level", `level of ${name}`, unit, [level, ...others.filter((line) => line.values?.some(Boolean))]);
   const hasValue = store.energy_value_eur_per_mwh.some(known);
   document.getElementById("store-value-part").hidden = !hasValue;
-  if (hasValue) storeChart("store-value", `value of the energy in ${name}`, PER_MWH, [{ name: "value in the look-ahead", color: "#c2578f", dash: null, values: store.energy_value_eur_per_mwh }]);
+  if (hasValue) storeChart("store-value", `value of the energy in ${name}`, PER_MWH, [{ name: "water value", color: "#c2578f", dash: null, values: store.energy_value_eur_per_mwh }]);
 }
 
 function showStores() {

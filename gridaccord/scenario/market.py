@@ -212,6 +212,7 @@ def _market(
     for key, store in scenario.stores.items():
         notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, clock))
     planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))
+    ends_s = (intervals[0].start_s, intervals[-1].end_s) if case.cycle_values else ()
     return ScenarioMarket(
         case,
         region_of_site,
@@ -226,6 +227,7 @@ def _market(
         unmerged=unmerged,
         planning=planning,
         is_before_0_5=bool(choices and choices.is_before_0_5),
+        seam_values=dict.fromkeys(ends_s, case.cycle_values),
         identities=_identities(scenario, case, parameters, intervals[0]),
     )
 

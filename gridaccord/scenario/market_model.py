@@ -123,6 +123,7 @@ class ScenarioMarket:
     levels_wh: Levels = field(default_factory=dict)
     """In a part of a study: the levels of all stores at its seams."""
     seam_values: WaterValues = field(default_factory=dict)
+    """The water values at these seams, and those of cyclic stores at both ends of the whole study."""
     excerpts: Excerpts = field(default_factory=dict, repr=False)
     identities: Mapping[str, Identity] = field(default_factory=dict, repr=False)
     """What each resource is, by its name."""

@@ -2,19 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from itertools import pairwise
+from typing import NamedTuple
 
 import numpy as np
 
 from actors.fleet.plan import MILLION
-from actors.look_ahead.outlook import cyclic_levels_wh
+from actors.look_ahead.outlook import cycle_state
 from actors.look_ahead.periods import followers
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import market_of
+from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.offers import OfferTables
 from topology.grid import Case
+
+
+class Cycles(NamedTuple):
+    """The first and last energy of each cyclic store by its id, and its water value per MWh by its resource."""
+
+    levels_mwh: Mapping[str, float]
+    values_per_mwh: Mapping[str, float]
+
+
+NO_CYCLES = Cycles({}, {})
 
 
 def with_closed_cycles(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = ()) -> Case:
@@ -22,36 +35,47 @@ def with_closed_cycles(scenario: Scenario, case: Case, intervals: Sequence[Marke
 
     The cycle is the studied period, or these `intervals`. Raises the errors of `market_of`, and SolverError.
     """
-    return with_cycles_at(case, cyclic_levels_mwh(scenario, case, intervals))
+    return with_cycles(case, cheapest_cycles(scenario, case, intervals))
 
 
-def cyclic_levels_mwh(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = ()) -> dict[str, float]:
-    """Return the cheapest first energy of each cyclic store, by its id. Raises as `with_closed_cycles` does."""
+def cheapest_cycles(
+    scenario: Scenario,
+    case: Case,
+    intervals: Sequence[MarketInterval] = (),
+    is_exact: Callable[[ScenarioMarket], bool] = lambda _: False,
+) -> Cycles:
+    """Return the best cycles. `is_exact` says whether a market gets an exact plan. Raises as `with_closed_cycles`."""
     cyclic = {row.resource: row for row in case.stores if row.cyclic}
     if not cyclic:
-        return {}
+        return NO_CYCLES
     market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
     market = market.ahead or market
     names = [site.store.name for site in followers(market.parameters.stores)]
     is_cyclic = np.array([name in cyclic for name in names])
     if not is_cyclic.any():
-        return {}
+        return NO_CYCLES
     outlook = OfferTables(market, ()).outlook
     numbers = range(len(market.intervals))
-    levels_wh = cyclic_levels_wh(numbers, outlook.period, outlook.followers, outlook.rules, is_cyclic)
-    return {
-        cyclic[name].id: min(round(level_wh) / MILLION, cyclic[name].max_mwh)
-        for name, level_wh in zip(names, levels_wh.tolist(), strict=True)
+    state = cycle_state(numbers, outlook.period, outlook.followers, outlook.rules, is_cyclic, is_exact=is_exact(market))
+    levels_mwh = {
+        cyclic[name].id: min(level_wh / MILLION, cyclic[name].max_mwh)
+        for name, level_wh in zip(names, state.levels_wh, strict=True)
         if name in cyclic
     }
+    # Stores return to their first energy at each gap, so the two ends then share no water value.
+    if any(earlier.end_s != later.start_s for earlier, later in pairwise(market.intervals)):
+        return Cycles(levels_mwh, {})
+    values = {name: value for name, value in zip(names, state.values_per_mwh, strict=True) if name in cyclic}
+    return Cycles(levels_mwh, values)
 
 
-def with_cycles_at(case: Case, levels_mwh: Mapping[str, float]) -> Case:
+def with_cycles(case: Case, cycles: Cycles) -> Case:
     """Return the case in which these stores begin and end with these energies."""
+    levels_mwh, values_per_mwh = cycles
     if not levels_mwh:
         return case
     stores = tuple(
         row._replace(cyclic=False, initial_mwh=levels_mwh[row.id]) if row.id in levels_mwh else row
         for row in case.stores
     )
-    return replace(case, stores=stores, refilled=case.refilled.union(levels_mwh))
+    return replace(case, stores=stores, refilled=case.refilled.union(levels_mwh), cycle_values=values_per_mwh)

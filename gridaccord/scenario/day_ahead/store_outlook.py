@@ -68,8 +68,8 @@ class StoreOutlook:
 
     The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
     With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
-    Stores are to reach `levels_wh`, and go on from exactly these levels. `seam_values` has the water values there.
-    Between these levels, they follow the `excerpts` of a longer plan, or else plan themselves.
+    Stores are to reach `levels_wh`, and go on from exactly these levels. `seam_values` has the water values there,
+    and at the ends of a cycle. Between these levels, stores follow the `excerpts` of a longer plan, or plan themselves.
 
     The day-ahead stage takes the power of a store as given if its strategy changes its offers in the `previews`, if it
     plans for the prices of a rule (`spreads_of`), or if it has planned in another market, that of the `leader`.
@@ -387,8 +387,9 @@ class StoreOutlook:
             final_wh=final_wh,
             earlier=earlier,
             spreads_of=self.spreads_of,
-            first_values=self.seam_values.get(self.intervals[numbers.start].start_s),
-            final_values=self.seam_values.get(self.intervals[numbers[-1]].end_s),
+            first_values=self.seam_values.get(self.intervals[numbers.start].start_s, {}),
+            final_values=self.seam_values.get(self.intervals[numbers[-1]].end_s, {}),
+            is_undivided=not self.levels_wh,
             excerpt=self.excerpts.get(self.intervals[numbers.start].start_s),
             is_exact=self.is_exact,
         )

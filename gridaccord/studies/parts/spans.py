@@ -7,6 +7,7 @@ import pickle
 import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import pairwise
 from typing import TypeVar
 from uuid import uuid4
@@ -16,7 +17,7 @@ from actors.fleet.storage import UNITS_PER_WH, stored_after
 from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, StoreOutlook, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.units import has_quadratic_costs
-from gridaccord.simulation.cycles import cyclic_levels_mwh, with_cycles_at
+from gridaccord.simulation.cycles import NO_CYCLES, Cycles, cheapest_cycles, with_cycles
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import nodal, pricing_rule
 from gridaccord.simulation.setting import Setting
@@ -44,8 +45,8 @@ class Span:
     days: int
     levels_wh: Levels = field(default_factory=dict)
     seam_values: WaterValues = field(default_factory=dict)
-    cycles_mwh: Mapping[str, float] = field(default_factory=dict)
-    """The energy with which each cyclic store begins and ends the whole study."""
+    cycles: Cycles = NO_CYCLES
+    """The state in which the cyclic stores begin and end the whole study."""
     is_exact: bool = False
     packed_excerpts: bytes = field(default=b"", repr=False)
     """The undivided plan of the stores, if the part follows it. It is packed, because a sweep holds all of them."""
@@ -88,7 +89,7 @@ class Span:
             ahead=market.ahead and self.cut(market.ahead),
             forced_outages={at - numbers.start: out for at, out in market.forced_outages.items() if at in numbers},
             levels_wh=_reachable(market, self.levels_wh, (self.start_s, self.end_s, self.horizon_s)),
-            seam_values=self.seam_values,
+            seam_values={**market.seam_values, **self.seam_values},
             excerpts=_unpacked(self.packed_excerpts),
             planning=market.planning._replace(warm_up_until_s=self.start_s),
         )
@@ -97,12 +98,11 @@ class Span:
 def divide(inputs: Inputs, case: Case) -> list[Span]:
     """Return the parts of a study. Without `part_days`, there is one. Raises the errors of `Setting`, SolverError."""
     with inputs.scenario.opened() as scenario:
-        cycles_mwh = cyclic_levels_mwh(scenario, case)
-        case = with_cycles_at(case, cycles_mwh)
+        cycles = cheapest_cycles(scenario, case, is_exact=partial(_is_exact, inputs))
+        case = with_cycles(case, cycles)
         market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
     market = market.ahead or market
-    clears_as_planned = _clears_as_planned(inputs, market)
-    is_exact = inputs.wants_exact_prices and clears_as_planned
+    is_exact = _is_exact(inputs, market)
     market = replace(market, planning=market.planning._replace(is_exact=is_exact))
     days = market.days
     midnights_s = [*(market.intervals[day.start].start_s for day in days), market.intervals[-1].end_s]
@@ -116,7 +116,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         seams = [(days[at - 1], days[at]) for at in firsts[1:]]
         outlook = _undivided_outlook(inputs, case, market)
         planned_wh, values = outlook.states_around(seams)
-        followed = outlook if clears_as_planned else None
+        followed = outlook if _clears_as_planned(inputs, market) else None
         levels_wh = _reachable(market, planned_wh, [midnights_s[first] for first in firsts])
         # The study ends as an undivided one does.
         levels_wh = {time_s: levels for time_s, levels in levels_wh.items() if time_s != midnights_s[-1]}
@@ -127,9 +127,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
         own_values = {at: values[at] for at in own_wh if at in values}
         excerpts = followed.excerpts_of(_numbers(market, *ends) for ends in pairwise(times_s)) if followed else {}
-        spans.append(
-            Span(*times_s, stop - first, own_wh, own_values, cycles_mwh, is_exact, _packed(excerpts), study_id)
-        )
+        spans.append(Span(*times_s, stop - first, own_wh, own_values, cycles, is_exact, _packed(excerpts), study_id))
     return spans
 
 
@@ -158,6 +156,10 @@ def _clears_as_planned(inputs: Inputs, market: ScenarioMarket) -> bool:
     has_price_takers = any(site.store.is_price_taker for site in market.parameters.stores)
     has_stage = market.planning.is_committed or market.planning.is_priced
     return _is_honest_and_nodal(inputs) and not (is_estimated or has_price_takers or has_stage)
+
+
+def _is_exact(inputs: Inputs, market: ScenarioMarket) -> bool:
+    return inputs.wants_exact_prices and _clears_as_planned(inputs, market)
 
 
 def _packed(excerpts: Excerpts) -> bytes:

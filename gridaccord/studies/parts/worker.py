@@ -8,7 +8,7 @@ from typing import Any, NotRequired, Protocol, TypedDict
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.simulation.cycles import with_cycles_at
+from gridaccord.simulation.cycles import with_cycles
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.result import Recorder
 from gridaccord.simulation.setting import Setting
@@ -106,7 +106,7 @@ def _whole_market(scenario: Scenario, case: Case, span: Span) -> ScenarioMarket:
     market = _LATEST_MARKET.get(span.study_id)
     _LATEST_MARKET.clear()
     if market is None:
-        market = market_of(scenario, with_cycles_at(case, span.cycles_mwh), on_chains=False, with_plans=False)
+        market = market_of(scenario, with_cycles(case, span.cycles), on_chains=False, with_plans=False)
     if not span.is_last:
         _LATEST_MARKET[span.study_id] = market
     return market

@@ -10,7 +10,7 @@ from gridaccord.scenario.scenario import LOOK_AHEAD_MAX_H
 SOURCES = {
     "plans": "gaps of the commitment plans",
     "horizon": "short sight of the commitment plans",
-    "stores": "look-ahead of the stores",
+    "stores": "store planner",
     "seams": "seams between parts",
     "rounding": "rounding",
     "samples": "choice of weather years",

@@ -7,9 +7,13 @@ import pytest
 
 import gridaccord as ga
 from actors.look_ahead import outlook
+from benchmarks.seasonal import seasonal_network
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
 from gridaccord.runs.runner.run_market import stored_case
+from gridaccord.simulation import cycles
+from gridaccord.studies.study_folder.folder import StudyFolder
+from tests.topology.pypsa.support import optimum
 from topology.csv_folder import write_csv_folder
 from topology.pypsa.reading import pypsa_library
 
@@ -72,6 +76,81 @@ def test_the_last_days_fill_a_reservoir_for_the_first_ones(part_days, is_coarse,
         monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
     network = with_dam(town(80, periods=48, step_h=6), [0] * 32 + [90] * 16, max_hours=200)
     assert cost_and_shed(ga.Study(network, part_days=part_days), workers=1) == (288 * (80 - 30) * 50, 0)
+
+
+def dam_between_two_dry_steps(size=1.0, order=slice(None)):
+    """Two wet steps fill the dam with 50 MW for one step. 40 MW replace all oil, and 10 MW a part of the turbine."""
+    network = town([size * demand_mw for demand_mw in (100, 40, 40, 80)[order]], step_h=12)
+    network.add("Generator", "gas", bus="town", p_nom=60 * size, marginal_cost=50)
+    network.add("Generator", "turbine", bus="town", p_nom=30 * size, p_max_pu=[0, 1, 1, 1][order], marginal_cost=70)
+    network.add("Generator", "oil", bus="town", p_nom=200, marginal_cost=100)
+    sizes = {"p_nom": 50 * size, "p_min_pu": 0, "max_hours": 12, "inflow": [0, 200, 200, 0]}
+    network.add("StorageUnit", "dam", bus="town", cyclic_state_of_charge=True, **sizes)
+    return network
+
+
+@pytest.mark.parametrize("part_days", [None, 1])
+@pytest.mark.parametrize("size", [1, 1.0123456789, 0.98765432])
+@pytest.mark.parametrize("order", [slice(None), slice(None, None, -1)])
+def test_a_cyclic_reservoir_has_one_water_value_at_both_ends(order, size, part_days):
+    """With a fixed level, any price from that of gas to that of oil would fit the step without the turbine."""
+    result = ga.Study(dam_between_two_dry_steps(size, order), part_days=part_days).simulate(workers=1)
+    assert result.prices["town"].tolist() == pytest.approx([70, 0, 0, 70], abs=0.01)
+    assert result.totals["total_cost"] == pytest.approx(12 * size * (120 * 50 + 10 * 70), abs=0.02)
+
+
+@pytest.mark.parametrize("part_days", [None, 1])
+@pytest.mark.parametrize(("level_wh", "excess"), [(360e6, 120 * (100 - 70)), (540e6, 60 * (70 - 50))])
+def test_the_error_covers_a_poor_level_of_a_cycle(level_wh, excess, part_days, monkeypatch, tmp_path):
+    """The best level is 480 MWh. A coarse pass may miss it, so that oil runs, or water replaces gas."""
+    monkeypatch.setattr(cycles, "cycle_state", lambda *_, **__: outlook.SeamState([level_wh], [70.0]))
+    result = ga.Study(dam_between_two_dry_steps(), part_days=part_days).simulate(output=tmp_path, workers=1)
+    assert result.totals["total_cost"] == pytest.approx(12 * 6700 + excess, abs=0.02)
+    assert StudyFolder(tmp_path).cost_errors()["stores"] == pytest.approx(excess, abs=0.02)
+
+
+@pytest.mark.parametrize("part_days", [None, 1])
+def test_a_store_that_must_end_full_does_not_sell_in_a_shortage(part_days):
+    """It would have to buy the energy back in the same shortage, with a loss of a fifth."""
+    network = town([100, 100, 100, 100], step_h=12)
+    network.add("Generator", "gas", bus="town", p_nom=60, marginal_cost=50)
+    battery = {"add": "store", "id": "new", "bus": "town", "max_mwh": 120, "initial_mwh": 120, "charge_efficiency": 0.8}
+    battery |= {"charge_mw": 20, "discharge_mw": 20}
+    result = ga.Study(network, changes=[battery], part_days=part_days).benefit(workers=1)
+    assert result.benefit == pytest.approx(0, abs=1)
+
+
+def test_a_benefit_chooses_cyclic_levels_without_the_coarse_pass(monkeypatch):
+    monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+    costs = []
+    for has_battery in (False, True):
+        network = cyclic_seasons()
+        if has_battery:
+            network.add("StorageUnit", "new", bus="bus0", p_nom=100, max_hours=4)
+        costs.append(optimum(network))
+    battery = {"add": "store", "id": "new", "bus": "bus0", "max_mwh": 400, "charge_mw": 100, "discharge_mw": 100}
+    result = ga.Study(cyclic_seasons(), changes=[battery], part_days=14).benefit(workers=1)
+    assert result.effects.loc["total_cost", ["without", "with"]].tolist() == pytest.approx(costs, rel=1e-7)
+    assert abs(result.benefit - (costs[0] - costs[1])) <= result.benefit_error < 1e-5 * costs[0]
+
+
+def cyclic_seasons():
+    network = seasonal_network(1, days=28, step_h=6, buses=2)
+    network.storage_units["cyclic_state_of_charge"] = True
+    network.stores["e_cyclic"] = True
+    return network
+
+
+@pytest.mark.parametrize("plan", [False, True])
+def test_a_network_that_is_not_solved_keeps_its_capacities(plan):
+    network = with_dam(with_double_line(town()), [0, 0, 20, 20])
+    network.add("Generator", "wind", bus="town", p_nom=0, capital_cost=1)
+    network.generators["p_nom_extendable"] = True
+    network.lines["s_nom_extendable"] = True
+    study = ga.Study(network, plan=plan)
+    assert cost_and_shed(study) == (160 * 10 + 200 * 50, 0)
+    assert sum("nothing is expanded" in text and ": 5 (" in text for text in study.case.warnings) == 1
+    assert network.generators["p_nom_extendable"].all()
 
 
 def test_a_case_in_csv_files_keeps_its_cyclic_stores(tmp_path):
