@@ -9,7 +9,7 @@ import socket
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import chdir, contextmanager, redirect_stdout, suppress
+from contextlib import ExitStack, chdir, contextmanager, redirect_stdout, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -34,6 +34,8 @@ _ENVIRONMENT = {
 }
 _SEVERAL_MACHINES = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
 """Sets `ENABLE_RAY_CLUSTER` in the processes that Ray starts, on Linux too."""
+_WITHOUT_STATISTICS = {"enable_metrics_collection": False, "event_stats": False, "task_events_report_interval_ms": 0}
+"""A local cluster has no dashboard that could show them."""
 _AUTH_MODE = "RAY_AUTH_MODE"
 OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
@@ -64,9 +66,9 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     if chosen == OWN_CLUSTER:
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
-        with _demanding_token(), chdir(sys.prefix), confined_to_machine(), _without_monitors():
+        with _demanding_token(), chdir(sys.prefix), confined_to_machine(), _without_monitors(), _as_batch_job():
             # If Ray finds a TPU, it asks the cloud's metadata service about it.
-            _start(chosen, num_cpus=own_cpus, resources={"TPU": 0})
+            _start(chosen, num_cpus=own_cpus, resources={"TPU": 0}, _system_config=dict(_WITHOUT_STATISTICS))
         return
     _read_environment()  # An earlier local cluster has left its demand for a token in Ray's settings.
     with TemporaryDirectory() as folder:
@@ -149,6 +151,21 @@ def _without_monitors() -> Iterator[None]:
     One would add machines, and the other would forward the output of workers. Ray has no public setting for this.
     """
     with patch("ray._private.node.Node.start_monitor"), patch("ray._private.node.Node.start_log_monitor"):
+        yield
+
+
+@contextmanager
+def _as_batch_job() -> Iterator[None]:
+    """Give Linux's policy SCHED_BATCH to the processes and threads that start within a `with` block.
+
+    They keep their share of the CPU, but a thread that wakes up no longer interrupts a running one. Otherwise each vote
+    interrupts its sender if the nodes of a run share a few cores, and all work with cold caches.
+    """
+    with ExitStack() as stack:
+        with suppress(OSError):  # A sandbox may forbid these calls.
+            if sys.platform == "linux" and os.sched_getscheduler(0) == os.SCHED_OTHER:
+                os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+                stack.callback(os.sched_setscheduler, 0, os.SCHED_OTHER, os.sched_param(0))
         yield
 
 

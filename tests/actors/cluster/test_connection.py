@@ -46,3 +46,18 @@ def test_the_token_of_a_local_cluster_is_forgotten_before_joining_another(tmp_pa
     environment |= {"HOME": str(tmp_path), "RAY_AUTH_TOKEN": "0123456789abcdef"}
     printed = subprocess.check_output([sys.executable, "-c", AFTER_A_LOCAL_CLUSTER], env=environment, text=True)
     assert printed.split() == ["True", "False"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this policy")
+def test_only_the_processes_of_a_local_cluster_are_batch_jobs(monkeypatch):
+    policies = [os.SCHED_OTHER]
+    at_start = []
+    monkeypatch.setattr(os, "environ", {})
+    monkeypatch.setattr(os, "sched_getscheduler", lambda _: policies[-1])
+    monkeypatch.setattr(os, "sched_setscheduler", lambda _, policy, priority: policies.append(policy))
+    monkeypatch.setattr(ray, "init", lambda **_: at_start.append(policies[-1]))
+    connect("local")
+    assert (at_start, policies[-1]) == ([os.SCHED_BATCH], os.SCHED_OTHER)
+    policies.append(os.SCHED_IDLE)
+    connect("local")
+    assert at_start[-1] == policies[-1] == os.SCHED_IDLE, "the user's own choice stays"
