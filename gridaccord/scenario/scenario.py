@@ -337,6 +337,9 @@ class HeldCase:
             return _case_hashes(Path(folder), with_commitment=True)
 
 
+_PACE = Pace(delay_ms=200, heartbeat_ms=1000)
+
+
 class Scenario(Strict):
     """All settings of a run. Paths are relative to the scenario's file."""
 
@@ -385,9 +388,9 @@ class Scenario(Strict):
     own_stores: tuple[OwnStore, ...] = ()
     strategies: tuple[Strategy, ...] = ()
     market: Market = Market()
-    pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)
+    pace: Pace = _PACE
     """Timing of the regions' chains."""
-    hub_pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)
+    hub_pace: Pace = _PACE
     """Timing of the hub's chain."""
     epoch_length: Annotated[int, Field(ge=10, le=1_000_000)] = 1_000
     """Number of blocks in an epoch. Validators and protocol versions change only between epochs."""
@@ -485,6 +488,13 @@ class Scenario(Strict):
             raise ValueError(f"a chain cannot have {given} validators; give 1 to {MAX_VALIDATORS}")
         names = _ALPHABET.split()
         return [*names[:given], *(f"organization-{number}" for number in range(len(names) + 1, given + 1))]
+
+    @field_validator("pace", "hub_pace")
+    @classmethod
+    def _with_default_delay(cls, given: Pace) -> Pace:
+        """Fill the keys that a pace leaves out from the scenario's default. They still do not count as stated."""
+        stated = given.model_fields_set
+        return Pace.model_construct(stated, **dict(_PACE) | {key: getattr(given, key) for key in stated})
 
     @model_validator(mode="after")
     def _day_ahead_commits_units(self) -> Scenario:

@@ -66,7 +66,7 @@ def prepare(
     Raises ConfigurationError, DayAheadRefused, GridError, OfferError, FleetError and FileExistsError.
     """
     if resume:
-        scenario = folder.with_kept_series(scenario, only_missing=True)
+        scenario = folder.as_begun(folder.with_kept_series(scenario, only_missing=True))
     has_begun = resume and folder.has_chains(scenario)
     case = None if has_begun else with_closed_cycles(scenario, scenario.read_case())
     market = stored_market(folder, scenario) if case is None else market_of(scenario, case)

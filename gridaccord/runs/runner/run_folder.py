@@ -33,6 +33,7 @@ from pydantic import JsonValue, TypeAdapter
 from actors.fleet.plan import PlannedStore
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.consortium import unfinished
+from coordinator.settings.chains import Pace
 from gridaccord.locking import now_iso
 from gridaccord.scenario.scenario import Scenario, identity_hash
 from gridaccord_base.errors import ConfigurationError
@@ -142,6 +143,20 @@ class RunFolder:
 
     def is_of(self, scenario: Scenario) -> bool:
         """Return whether the run began with this scenario. A run that has stored its case needs none of its files."""
+        return self._has_hash_of(self.as_begun(scenario))
+
+    def as_begun(self, scenario: Scenario) -> Scenario:
+        """Return the scenario as this run has read it. Up to 0.5.0, a pace without `delay_ms` had a consortium's."""
+        paces: dict[str, Pace] = {"pace": scenario.pace, "hub_pace": scenario.hub_pace}
+        changes = {
+            key: pace.model_copy(update={"delay_ms": Pace().delay_ms})
+            for key, pace in paces.items()
+            if "delay_ms" not in pace.model_fields_set
+        }
+        earlier = scenario.model_copy(update=changes)
+        return earlier if changes and self._has_hash_of(earlier) else scenario
+
+    def _has_hash_of(self, scenario: Scenario) -> bool:
         manifest = self.manifest()
         identity = scenario.identity
         if CASE_FILES in manifest:
