@@ -40,7 +40,7 @@ PATIENT_DELAYS = 12
 That is half of the time that the shortest window of a settlement allows for a region's vote.
 """
 _UNHURRIED_DELAYS = 25
-"""The limit for a region's first bills, and for the hub's decisions about settlements. No vote depends on them."""
+"""The limit for a region's readings and first bills, and the hub's decisions on settlements. No vote needs them."""
 CLEARING_S = 3.0
 """After each statement, the market is assumed to be clearing for this many seconds. Transactions linger only then."""
 FEW_READINGS = 1_024
@@ -107,7 +107,7 @@ class Lingering:
             return _Seen(now_s, None, False, True)
         topic = _topic_of(transaction)
         step = None if topic is None else topic.step
-        can_wait_long = step is Step.METERED or _is_decision(transaction)
+        can_wait_long = step is Step.METERED or transaction.kind == READINGS or _is_decision(transaction)
         return _Seen(now_s, step, self._can_linger(transaction, topic), self._is_hub or not can_wait_long)
 
     def _patient_s(self, seen: _Seen) -> float:

@@ -61,8 +61,8 @@ _EXTRA_WAIT_MAX_S = 3600
 _DELAY_MS_PER_RESOURCE = 1
 _DELAY_MAX_MS = 3_000
 """Each lost message of consensus costs a few delays, as when the nodes start."""
-_HEARTBEAT_MS_PER_RESOURCE = 15
-_QUIET_MS = 3_000
+_HEARTBEAT_MS_PER_RESOURCE = 20
+_QUIET_MS = 4_000
 """A region makes no block while a short coupling lasts. Its readings and bills then share the blocks of its market."""
 
 

@@ -168,6 +168,7 @@ def test_only_a_small_batch_of_readings_waits_and_only_for_a_certain_statement(s
     trading, scheduled = trading_region(), scheduled_region().state.view
     cases = (trading, few), (trading, many), (scheduled, few)
     assert [whole_wait_s(Lingering(is_hub=False, pace=Pace()), *case) for case in cases] == [1, 0, 0]
+    assert whole_wait_s(Lingering(is_hub=False, pace=Pace(heartbeat_ms=9000, delay_ms=250)), trading, few) == 6.25
 
 
 def test_a_decision_waits_longer_than_a_settlement_that_needs_a_vote(net, steps):

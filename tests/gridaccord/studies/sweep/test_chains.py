@@ -49,8 +49,8 @@ def test_a_number_of_organizations_stands_for_their_names():
 @pytest.mark.parametrize(
     ("parameters", "waits"),
     [
-        ({}, (300, 3000, 300, 65, 55)),
-        ({"pace.block_transactions": [50], "market.round_limit": [9]}, (300, 3000, 300, 65, 55)),
+        ({}, (300, 4000, 300, 65, 55)),
+        ({"pace.block_transactions": [50], "market.round_limit": [9]}, (300, 4000, 300, 65, 55)),
         ({"pace.delay_ms": [200], "market.step_s": [15]}, (200, 1000, 300, 15, 55)),
     ],
 )
