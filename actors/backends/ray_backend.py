@@ -91,6 +91,8 @@ class RayBackend:
         self._shared: list[Any] = []
         """The actors with gateways or fleets."""
         self._share = _OWN_CLUSTER_SHARE if is_own_cluster(cluster.address) else 1.0
+        self._syncs_votes = not is_own_cluster(cluster.address)
+        """A run on several machines must go on if one of them loses power."""
         self._groups: list[PlacementGroup] = []
         self._cpus = 0.0
         self._division = Division({}, ())
@@ -190,7 +192,7 @@ class RayBackend:
                 title = f"validators-{name}/{number}" if number else f"validators-{name}"
                 options = _in(group, [*counts].index(name)) | {"num_cpus": cpus, "name": title}
                 self._validators[name, number] = (
-                    ray.remote(ValidatorHost).options(**options).remote(str(home), str(log))
+                    ray.remote(ValidatorHost).options(**options).remote(str(home), str(log), self._syncs_votes)
                 )
         except MachineLost as error:
             for name in {name for name, number in processes if (name, number) not in self._validators}:

@@ -24,13 +24,20 @@ class NodeThread:
     """A running node. If it ends because of an error, the thread calls `failed` with the error."""
 
     def __init__(
-        self, home: Path, log: Path, failed: Callable[[BaseException], None], *, has_process: bool = False
+        self,
+        home: Path,
+        log: Path,
+        failed: Callable[[BaseException], None],
+        *,
+        has_process: bool = False,
+        syncs_votes: bool = True,
     ) -> None:
         """Start the node. With `has_process`, nothing else runs in this process, so its CPU time is the node's.
 
         Raises ConfigurationError if the node's folder is not usable.
         """
         self._has_process = has_process
+        self._syncs_votes = syncs_votes
         self._home = Home(home)
         self._log = log
         self._failed = failed
@@ -94,7 +101,7 @@ class NodeThread:
         """Run the node in the current event loop, until it is stopped."""
         self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
         with self._log.open("a", encoding="utf-8") as stream:
-            self._node = Node(self._home, Log(stream), watch_s=_WATCH_S)
+            self._node = Node(self._home, Log(stream), watch_s=_WATCH_S, syncs_votes=self._syncs_votes)
             self._started.set()
             with Recorder(self._node, self._log.with_suffix(SUFFIX), has_process=self._has_process).recording():
                 await self._node.run(stopping=self._stopping)

@@ -23,9 +23,11 @@ _CHECK_S = 1.0
 class ValidatorHost:
     """Runs an organization's validators of some or all chains. If this process fails, each loses only one validator."""
 
-    def __init__(self, home: str, log: str) -> None:
+    def __init__(self, home: str, log: str, syncs_votes: bool = True) -> None:
         threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
-        self._node = NodeThread(Path(home), Path(log), lambda _: os._exit(_FAILED), has_process=True)
+        self._node = NodeThread(
+            Path(home), Path(log), lambda _: os._exit(_FAILED), has_process=True, syncs_votes=syncs_votes
+        )
 
     def place(self) -> str:
         """Return the id of the Ray node on which this process runs."""

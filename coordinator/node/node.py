@@ -136,11 +136,18 @@ class Node:
     """Runs everything that one node folder configures."""
 
     def __init__(
-        self, home: Home, log: Log | None = None, *, ends_with_its_chains: bool = False, watch_s: float = _WATCH_S
+        self,
+        home: Home,
+        log: Log | None = None,
+        *,
+        ends_with_its_chains: bool = False,
+        watch_s: float = _WATCH_S,
+        syncs_votes: bool = True,
     ) -> None:
         """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change.
 
         The node reloads its files and updates its alerts, health and metrics every `watch_s` seconds.
+        Only a simulation may do without `syncs_votes`: after a power failure, the node could contradict its votes.
         """
         self._watch_s = watch_s
         settings = home.settings
@@ -182,6 +189,7 @@ class Node:
                 ChainMetrics(self._metrics, chain.name),
                 self._log,
                 scheme,
+                syncs_votes,
             )
             self._hosts[genesis.chain_id] = host
             if genesis.has_module(INTERVALS):

@@ -76,6 +76,8 @@ class JournalFile(ClosableFile):
 
     def __init__(self, path: Path, chain_id: bytes, public_key: bytes) -> None:
         """Open a journal and read its records into `found`. Raises JournalCorrupt."""
+        self.syncs_appends = True
+        """If False, appended records survive a killed process, but not a power failure."""
         self._path = path
         self._owner = chain_id, public_key
         self._payloads: dict[bytes, tuple[int, int]] = {}
@@ -120,7 +122,8 @@ class JournalFile(ClosableFile):
         self._failed = True
         with _translated(self._path):
             write_all(self._file, frame)
-            sync_file(self._file)
+            if self.syncs_appends:
+                sync_file(self._file)
         self._failed = False
         self._take(places, len(records), len(frame))
 

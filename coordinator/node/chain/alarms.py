@@ -1,4 +1,4 @@
-"""The timers of the consensus core. Only the earliest is scheduled on the event loop. Timers cannot be cancelled."""
+"""The timers of the consensus core. Only the earliest is scheduled on the event loop."""
 
 from __future__ import annotations
 
@@ -12,9 +12,18 @@ from coordinator.consensus.effects import Timer
 class Alarms:
     """Sets `wake` when the earliest timer is due."""
 
-    def __init__(self, wake: asyncio.Event, grace_ns: Callable[[Timer], int] = lambda _: 0) -> None:
-        """`grace_ns` says how much later than its time a timer is due. It is asked again before the timer fires."""
+    def __init__(
+        self,
+        wake: asyncio.Event,
+        grace_ns: Callable[[Timer], int] = lambda _: 0,
+        is_void: Callable[[Timer], bool] = lambda _: False,
+    ) -> None:
+        """`grace_ns` says how much later than its time a timer is due. It is asked again before the timer fires.
+
+        `is_void` says that the core would ignore a timer, now and later. The node does not wake up for such a timer.
+        """
         self._grace_ns = grace_ns
+        self._is_void = is_void
         self._wake = wake
         self._timers: list[tuple[int, int, Timer, int]] = []
         self._number = 0
@@ -30,8 +39,10 @@ class Alarms:
 
     def due(self, now_ns: int) -> Iterator[Timer]:
         """Yield the timers that are due, in order, and schedule the wake-up for the next one."""
-        while self._timers and self._timers[0][0] <= now_ns:
+        while self._timers and (self._timers[0][0] <= now_ns or self._is_void(self._timers[0][2])):
             _, number, timer, at_ns = heapq.heappop(self._timers)
+            if self._is_void(timer):
+                continue
             due_ns = at_ns + self._grace_ns(timer)
             if due_ns <= now_ns:
                 yield timer

@@ -118,6 +118,7 @@ class ChainHost:
         metrics: ChainMetrics,
         log: Log,
         scheme: Scheme | None = None,
+        syncs_votes: bool = True,
     ) -> None:
         """`spread` sends a transaction to all peers. The chains of a node can share a `scheme` that remembers."""
         self.genesis = genesis
@@ -129,7 +130,7 @@ class ChainHost:
         self._log = log.bind(chain=genesis.name)
         self.scheme = RememberedSignatures(scheme or Ed25519Scheme())
         self.machine = machine_of(genesis, MODULES, self.scheme)
-        self.writer = Writer(folder, genesis, self.machine, signer.public_key)
+        self.writer = Writer(folder, genesis, self.machine, signer.public_key, syncs_votes=syncs_votes)
         self.mempool = Mempool(genesis.chain_id, self.scheme, self.machine.kinds, self._report_waiting)
         self.final_at = time.monotonic()
         self.new_block: asyncio.Event = Notice()
@@ -138,7 +139,7 @@ class ChainHost:
         self._payloads_stored: dict[bytes, None] = {}
         self._wake = asyncio.Event()
         self._intake = Intake(self._wake)
-        self._alarms = Alarms(self._wake, self._grace_ns)
+        self._alarms = Alarms(self._wake, self._grace_ns, self._is_of_past_view)
         self.outcomes = Outcomes()
         self.accusations = Accusations(metrics, self._log, pace.delay_ms / 1000)
         self._commits = Commits(self.writer, metrics, post, self._finalized, self._spawn)
@@ -441,6 +442,11 @@ class ChainHost:
 
     def _grace_ns(self, timer: Timer) -> int:
         return self._application.grace_ns(timer.kind) if timer.view == self.core.state.view else 0
+
+    def _is_of_past_view(self, timer: Timer) -> bool:
+        """Return whether a timer belongs to a view that is over. Timers with view 0 belong to no view."""
+        state = self.core.state
+        return timer.epoch == state.epoch and 0 < timer.view < state.view
 
     def _fire_timers(self) -> None:
         self._now_ns = max(self._now_ns, time.time_ns())

@@ -16,6 +16,9 @@ the second write, the next start copies the votes from the journal to the guard.
 
 The guard must come last. A restarted node counts the guard's votes again, and those of a lone validator decide a block.
 If that block were not on the disk, nobody would have it, and the chain could never go on.
+
+The nodes of a run on its own Ray cluster sync only their ledgers. A short write to the journal then never waits for the
+disk, and needs no thread.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.transactions.transaction_index import TransactionIndex
 
 _T = TypeVar("_T")
+_SHORT_BYTES = 2**16
 
 
 @dataclass(slots=True)
@@ -65,6 +69,11 @@ class Batch:
     def has_writes(self) -> bool:
         """True if the batch writes anything."""
         return bool(self.records or self.payloads or self.finalized or self.checkpoint or self.drop_payloads)
+
+    @property
+    def is_short(self) -> bool:
+        """True if the batch only adds a little to the journal and the guard."""
+        return not (self.finalized or self.checkpoint) and sum(map(len, self.payloads.values())) <= _SHORT_BYTES
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +99,12 @@ class Writer:
     deadlock, because the disk thread never waits for the journal thread.
     """
 
-    def __init__(self, folder: Path, genesis: Genesis, machine: Machine, public_key: bytes) -> None:
+    def __init__(
+        self, folder: Path, genesis: Genesis, machine: Machine, public_key: bytes, *, syncs_votes: bool = True
+    ) -> None:
+        """Without `syncs_votes`, votes survive a killed process, but not a power failure."""
         self.folder = folder
+        self._syncs_votes = syncs_votes
         self._genesis = genesis
         self._machine = machine
         self._public_key = public_key
@@ -112,8 +125,15 @@ class Writer:
         return self._journaling.submit(self._open, force_rejoin)
 
     def write(self, batch: Batch) -> Future[float]:
-        """Make a batch durable. Return how long that took, in seconds. Raises StoreError, SigningRefused."""
-        return self._journaling.submit(self._write, batch)
+        """Make a batch durable. Return how long that took, in seconds. Raises StoreError, SigningRefused.
+
+        The previous write must have ended.
+        """
+        if self._syncs_votes or not batch.is_short:
+            return self._journaling.submit(self._write, batch)
+        written = Future[float]()
+        written.set_result(self._write(batch))
+        return written
 
     def payload(self, digest: bytes) -> Future[bytes | None]:
         """Return a stored payload, whether or not its block is final."""
@@ -142,6 +162,7 @@ class Writer:
         self.guard = SignGuard(guard, *owner)
         had_journal = journal.exists()
         self.journal = (JournalFile if had_journal else JournalFile.create)(journal, *owner)
+        self.journal.syncs_appends = self._syncs_votes
         self.submit(self._open_ledger, ledger).result()
         finding = self.journal.found.message if had_journal else "there was no journal"
         return self._recover(is_new, force_rejoin or (is_incomplete and not is_new), finding)
@@ -219,7 +240,8 @@ class Writer:
         for entry in finalized:
             self.index.add(entry.block.header.height, entry.applied.receipts)
         self.store.commit(finalized)
-        self.guard.sync()
+        if self._syncs_votes:
+            self.guard.sync()
 
     def _close_ledger(self) -> None:
         for name in ("store", "index"):

@@ -32,3 +32,20 @@ def test_a_timer_fires_once_after_its_grace():
         return [[*alarms.due(now_ns)] for now_ns in (10, 109, 110, 500)]
 
     assert asyncio.run(fired()) == [[], [], [timer], []]
+
+
+def test_the_node_wakes_up_only_for_a_timer_that_still_counts():
+    past, current = (Timer(kind=TimerKind.LEADER, epoch=0, view=view) for view in (1, 2))
+    hour_ns = 3600 * 10**9
+
+    async def observed():
+        wake = asyncio.Event()
+        alarms = Alarms(wake, is_void=lambda timer: timer == past)
+        alarms.set(1, past)
+        alarms.set(hour_ns, current)
+        wake.clear()
+        early = [*alarms.due(0)]
+        await asyncio.sleep(0.001)
+        return early, wake.is_set(), [*alarms.due(hour_ns)]
+
+    assert asyncio.run(observed()) == ([], False, [current])

@@ -40,8 +40,8 @@ class Files:
         )
         self.writer: Writer
 
-    def open(self, *, force_rejoin: bool = False) -> Recovered:
-        self.writer = Writer(self.folder, self.chain.genesis, self.chain.machine, KEY)
+    def open(self, *, force_rejoin: bool = False, syncs_votes: bool = True) -> Recovered:
+        self.writer = Writer(self.folder, self.chain.genesis, self.chain.machine, KEY, syncs_votes=syncs_votes)
         try:
             return self.writer.open(force_rejoin).result()
         except BaseException:
@@ -90,6 +90,24 @@ def test_a_validator_continues_from_its_files(files: Files) -> None:
     assert found.certificate is not None
     assert files.height == 1
     assert files.writer.payload(b"d" * 32).result() is None
+    files.writer.close()
+
+
+@pytest.mark.parametrize(("syncs_votes", "syncs"), [(True, 3), (False, 0)])
+def test_a_node_that_syncs_no_votes_still_keeps_and_guards_them(files: Files, monkeypatch, syncs_votes, syncs) -> None:
+    """Each write syncs the journal, and one with a block also the guard. SQLite syncs the ledger by itself."""
+    files.writer.close()
+    files.open(syncs_votes=syncs_votes)
+    synced = []
+    with monkeypatch.context() as patched:
+        for module in ("journal_file", "sign_guard"):
+            patched.setattr(f"coordinator.ledger.storage.{module}.sync_file", synced.append)
+        files.write(vote(4), blocks=1)
+        files.write(vote(6))
+    assert len(synced) == syncs
+    with pytest.raises(SigningRefused):
+        files.write(replace(vote(6), digest=b"x" * 32))
+    assert (files.reopen().records, files.height) == ((vote(4), vote(6)), 1)
     files.writer.close()
 
 
