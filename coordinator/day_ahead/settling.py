@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 
 from coordinator.commitment.pricing.availability import missing_reserve_w
 from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments, reserve_refunds_micro
-from coordinator.day_ahead.books import DUE_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
+from coordinator.day_ahead.books import DUE_KEY, PLAN_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.interval.chain.region import RegionIntervals, pay
 from coordinator.interval.chain.region.books import REFUNDS_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note
@@ -24,7 +24,7 @@ from coordinator.interval.statements.positions import REFUND_MAX_MICRO, Refunds
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
-from coordinator.ledger.machine.view import Context
+from coordinator.ledger.machine.view import Context, View
 
 _LINES_PER_EVENT = 100
 _DUE = b"\x01"
@@ -81,13 +81,29 @@ def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval, ref
     return {name: payment for name, payment in found.items() if name in scheduled}
 
 
+def have_lapsed(view: View, interval: Interval) -> bool:
+    """Return whether the interval that was scheduled last lacks the transfer for a result with other regions."""
+    books = DayAhead.of(view)
+    day = next((day for day in books.days() if day.start_s <= interval.start_s < day.end_s), None)
+    stored = None if day is None else books.records.get(PLAN_KEY + day.encode())
+    digest = None if stored is None else _shared_digest(stored)
+    transferred = RegionIntervals.of(view).for_positions
+    return digest is not None and (transferred is None or transferred.digest != digest)
+
+
+@lru_cache(maxsize=16)
+def _shared_digest(stored_plan: bytes) -> bytes | None:
+    """Return the digest of a plan's result, if other regions share it. Nodes ask each second, and plans are long."""
+    priced = DayPlan.decode(stored_plan).priced
+    return priced.terms.digest if priced is not None and len(priced.terms.regions) > 1 else None
+
+
 def due_micro(context: Context, interval: Interval) -> int | None:
     """Return what the positions of the interval that was scheduled last cost the region, or None if none count."""
     region, planned = RegionIntervals(context), DayAhead.of(context.view).plan_at(interval.start_s)
     if planned is None or planned.priced is None or planned.expects_trade:
         return None
-    terms, transferred = planned.priced.terms, region.for_positions
-    if len(terms.regions) > 1 and (transferred is None or transferred.digest != terms.digest):
+    if have_lapsed(context.view, interval):
         return None
     return sum(payment.total for payment in _payments(region, planned, interval, _last_refund_micro(region)).values())
 

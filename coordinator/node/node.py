@@ -21,6 +21,7 @@ from grpc_reflection.v1alpha import reflection
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
@@ -36,6 +37,7 @@ from coordinator.node.api.alerts import (
     money_alerts,
 )
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.gateway_alerts import gateway_alerts
 from coordinator.node.api.member_alerts import (
     AbsentPeers,
@@ -199,6 +201,11 @@ class Node:
             commitments = OwnTransactions(host, self._signer, participant, _READINGS_VALID_BLOCKS)
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
             self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
+        self._fallbacks: list[ExchangeFallbacks] = []
+        known: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+        for hub in (one for one in known if one.genesis.has_module(INTERVAL_HUB.name)):
+            self._fallbacks.append(ExchangeFallbacks())
+            hub.followers.append(self._fallbacks[-1].follow)
         self._interregional = Interregional(
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent, scheme
         )
@@ -451,6 +458,8 @@ class Node:
         organizations = {self._settings.organization, *(link.peer.organization for link in links)}
         own_chains = {host.genesis.name for host in self._hosts.values()}
         chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+        for fallbacks in self._fallbacks:
+            yield from fallbacks.alerts(own_chains, now)
         for chain in chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
             yield from uncoupled_alerts(chain.durable_state.view, own_chains, {link.key for link in absent})

@@ -11,6 +11,7 @@ from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_shipments import remitted
+from coordinator.interval.chain.region import INTERVAL_REGION
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Store
@@ -63,6 +64,12 @@ def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple
             "not restored: the transfers, bank payments, contracts, invoices and readings in dropped blocks;"
             " record again each payment that the bank shows for that time"
         )
+        if store.genesis.has_module(INTERVAL_REGION.name):
+            lines.append(
+                "not restored: the prices and positions of the lost intervals; they are billed at the suspension price,"
+                " and the owners get the rest of the hub's settlements as `(adjustment)` in `gridaccord bills`,"
+                " so the congestion rent of that time does not reach the surplus"
+            )
         lines += _balances(store.state)
     return (*lines, *_settlements(home, store, reports))
 

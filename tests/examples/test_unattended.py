@@ -40,13 +40,15 @@ INTERVALS_PER_HOUR = 120
 
 
 async def follow_readme(consortium):
-    """Return the kinds of the alerts in each second after the opening."""
+    """Return the kinds of the alerts in each second after the opening, and who has learnt of lapsed positions."""
     alerts = {}
+    lapsed = set()
 
     async def watch_until(second):
         while time.time() < OPENS_S + second:
             await asyncio.sleep(1)
             alerts[round(time.time()) - OPENS_S] = {alert.kind.value for _, alert in consortium.alerts()}
+            lapsed.update(name for name, alert in consortium.alerts() if "no day-ahead positions" in alert.text)
 
     for organization in ORGANIZATIONS:
         await consortium.start(Program.NODE, organization)
@@ -58,7 +60,7 @@ async def follow_readme(consortium):
     await watch_until(RESTARTED_S)
     await consortium.start(Program.NODE, "upland")
     await watch_until(PAID_S)
-    return alerts
+    return alerts, lapsed
 
 
 @pytest.fixture(scope="module")
@@ -74,13 +76,13 @@ def example(tmp_path_factory):
         consortium = SimulatedConsortium(folder, Grid(now_s, weather_ahead_s=files.weather_ahead_s(folder)), log)
         with consortium.connected():
             try:
-                alerts = loop.run_until_complete(follow_readme(consortium))
+                alerts, lapsed = loop.run_until_complete(follow_readme(consortium))
                 events = [json.loads(line) for line in log_file.read_text(encoding="utf-8").splitlines()]
             finally:
                 for program, organization in sorted(consortium.processes):
                     loop.run_until_complete(consortium.kill(program, organization))
     books = {region: read_books(folder, region) for region in REGIONS}
-    return SimpleNamespace(folder=folder, alerts=alerts, events=events, books=books)
+    return SimpleNamespace(folder=folder, alerts=alerts, lapsed=lapsed, events=events, books=books)
 
 
 def line_of(example, region, resource, second):
@@ -143,6 +145,10 @@ def test_nothing_is_estimated(example):
     lines = [line for books in example.books.values() for line in books.lines]
     assert len(lines) == 6 * 5, "six resources in five intervals"
     assert not [line for line in lines if line.is_estimated]
+
+
+def test_the_neighbours_learn_that_their_positions_have_lapsed(example):
+    assert example.lapsed >= {"town", "coast"}
 
 
 def test_the_readme_announces_every_alert_and_warning(example):

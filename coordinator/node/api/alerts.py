@@ -12,11 +12,14 @@ from pathlib import Path
 from cryptography import x509
 
 from coordinator.day_ahead.books import DayAhead
+from coordinator.day_ahead.settling import have_lapsed
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.silence import silent_loads_w
 from coordinator.interval.statements.topics import ALONE, Interval
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
+from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MarketRules
 from coordinator.node.api.money import money_of
 from coordinator.node.between.differences import Difference
@@ -80,6 +83,7 @@ class Kind(enum.StrEnum):
     SETTLEMENTS = "settlements"
     UNMATCHED = "unmatched"
     UNBILLED = "unbilled"
+    ADJUSTED = "adjusted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +214,8 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, s
     if host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
         yield from _of_shortage(RegionIntervals.of(state.view))
+        yield from _of_silent_loads(RegionIntervals.of(state.view))
+        yield from _of_positions(state.view)
         yield from _of_plans(DayAhead.of(state.view).days(), RegionIntervals.of(state.view).gate)
 
 
@@ -222,6 +228,26 @@ def _of_shortage(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
         if last.attempt == ALONE:
             remedy += "; to stay coupled, free collateral must cover the imports at the value of lost load"
         yield Kind.SHORTAGE, f"sheds {shed_w / 1000:,.1f} kW of demand in its last schedule: {remedy}"
+
+
+def _of_silent_loads(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
+    """Yield an alert if the last schedule lacks loads whose power probably flows on."""
+    if loads_w := silent_loads_w(region):
+        names = sorted(loads_w, key=loads_w.__getitem__, reverse=True)
+        more = f" and {len(names) - _METERS_NAMED:,} more" if names[_METERS_NAMED:] else ""
+        problem = (
+            f"has no offer for {', '.join(names[:_METERS_NAMED])}{more}, so its last schedule lacks about"
+            f" {sum(loads_w.values()) / 1000:,.1f} kW of demand; prices may be too low, and lines overloaded"
+        )
+        yield Kind.OFFERS, f"{problem}: ask the owners to check their gateways; a load that is off should offer 0 W"
+
+
+def _of_positions(view: View) -> Iterator[tuple[Kind, str]]:
+    """Yield an alert if the day-ahead positions of the last schedule have lapsed."""
+    last = RegionIntervals.of(view).scheduled_topic
+    if last is not None and have_lapsed(view, last.interval):
+        problem = "pays no day-ahead positions or reserves in its last interval, so all energy has the real-time price"
+        yield Kind.UNCOUPLED, f"{problem}: check that every region of the plan has signed it, and is coupled"
 
 
 def _of_plans(days: Collection[Interval], gate: Interval | None) -> Iterator[tuple[Kind, str]]:

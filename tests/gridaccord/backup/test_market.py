@@ -95,6 +95,7 @@ def test_recover_names_the_payments_of_a_contract_across_regions(tmp_path):
     gridaccord("recover", pilot.home("rival"), tmp_path / "reports")
     warned = gridaccord("recover", pilot.home("grid"), tmp_path / "reports").out
     assert "east: not restored: since then, contracts have sent 6.00 EUR to other regions, and received 0.00" in warned
+    assert "the congestion rent of that time does not reach the surplus" in warned
 
 
 @simulated()

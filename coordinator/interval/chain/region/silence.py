@@ -34,6 +34,12 @@ def silent_power(books: RegionIntervals, gate: Interval) -> SilentPower:
     return SilentPower(sum(power.supply_w for power in powers), sum(power.demand_w for power in powers))
 
 
+def silent_loads_w(books: RegionIntervals) -> dict[str, int]:
+    """Return the last scheduled withdrawal of each resource that has no offer in the last schedule."""
+    offers = {key[len(_SILENT) :].decode(): LastOffer.decode(value) for key, value in books.records.items(_SILENT)}
+    return {name: offer.power.demand_w for name, offer in offers.items() if offer.power.demand_w}
+
+
 def note_silent(books: RegionIntervals, gate: Interval) -> None:
     """Update the entries. Call this just before the gate's schedule is stored."""
     due = {_SILENT + name.encode(): offer.encode() for name, offer in _last_offers(books, gate).items()}

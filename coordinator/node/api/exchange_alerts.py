@@ -1,0 +1,121 @@
+"""Alerts about energy between regions that the hub has settled by a fallback, so that a region may lack money."""
+
+from __future__ import annotations
+
+import datetime
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from coordinator.escrow.protocol.netting import MeterRule
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import Exchanges
+from coordinator.interval.chain.suspension.accounts import find_account
+from coordinator.interval.chain.suspension.matching import Stakes
+from coordinator.interval.statements.schedules import TieMeters
+from coordinator.interval.statements.shipments import Batch, Cargo
+from coordinator.interval.statements.signed import statements_in
+from coordinator.interval.statements.topics import Interval, Step
+from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.storage.store import Finalized
+from coordinator.market.offers import MICRO
+from coordinator.node.api.alerts import Alert, Kind
+
+_SHOWN_MS = 86_400_000
+_WAITING_READINGS_MAX = 4_096
+_NOTICED_MICRO = MICRO
+
+
+class _Disagreement(NamedTuple):
+    regions: tuple[str, str]
+    text: str
+    time_ms: int
+
+
+class ExchangeFallbacks:
+    """Follows a hub for disagreeing tie-line meters and adjustments after gaps. Each counts for a day."""
+
+    _state: LedgerState
+    """The state after the last followed block."""
+
+    def __init__(self) -> None:
+        self._first_readings_wh: dict[tuple[Interval, str], int] = {}
+        self._disagreements: dict[str, _Disagreement] = {}
+        self._gaps_ms: dict[Interval, int] = {}
+
+    def follow(self, blocks: Sequence[Finalized]) -> None:
+        """Note the readings and bills in the hub's final blocks."""
+        for final in blocks:
+            self._state = final.applied.state
+            for statement, _ in statements_in(final.block, final.applied.receipts):
+                if statement.topic.step is Step.TIES:
+                    self._compare(statement.topic.interval, TieMeters.decode(statement.message))
+                elif statement.topic.step is Step.SHIPMENTS:
+                    self._note_gaps(Batch.decode(statement.message))
+
+    def _compare(self, interval: Interval, readings: TieMeters) -> None:
+        rules = Exchanges.of(self._state.view).rules_in(interval)
+        if rules is None or rules.meters.disagreement is MeterRule.MEAN:
+            return
+        ends = {line.name: (line.from_region, line.to_region) for line in rules.lines}
+        for row in readings.rows:
+            other_wh = self._first_readings_wh.pop((interval, row.resource), None)
+            if other_wh is None:
+                self._first_readings_wh[interval, row.resource] = row.energy_wh
+            # Each end counts its net import, so equal readings have opposite signs.
+            elif (apart_wh := abs(row.energy_wh + other_wh)) > rules.meters.tolerance_wh and row.resource in ends:
+                text = (
+                    f"the meters of {row.resource} differ by {apart_wh:,} Wh at {_time(interval)}, so the rule"
+                    f" `{rules.meters.disagreement.name.lower()}` replaces their mean, and a deviation may stay unpaid:"
+                    f" check both meters, or raise `tie_meters.tolerance_wh` from {rules.meters.tolerance_wh:,}"
+                    " by new terms"
+                )
+                self._disagreements[row.resource] = _Disagreement(ends[row.resource], text, self._state.header.time_ms)
+        while len(self._first_readings_wh) > _WAITING_READINGS_MAX:
+            del self._first_readings_wh[next(iter(self._first_readings_wh))]
+
+    def _note_gaps(self, batch: Batch) -> None:
+        for shipment in batch.shipments:
+            if shipment.cargo is Cargo.SHIFTED:
+                self._gaps_ms[shipment.interval] = self._state.header.time_ms
+
+    def _coupled_stakes(self, interval: Interval) -> Stakes:
+        """Return the stakes of an interval, or none if a region was not coupled or has lost its schedule."""
+        account = find_account(HubIntervals.of(self._state.view), interval)
+        stakes = () if account is None else account.stakes
+        is_coupled = all((stake.was_coupled or stake.is_outside) and stake.stated is None for stake in stakes)
+        return stakes if is_coupled else ()
+
+    def alerts(self, own_chains: Collection[str], now: datetime.datetime) -> Iterator[Alert]:
+        """Yield the alerts that concern these regions."""
+        since_ms = now.timestamp() * 1000 - _SHOWN_MS
+        for line, disagreement in self._disagreements.items():
+            if disagreement.time_ms > since_ms and any(region in own_chains for region in disagreement.regions):
+                yield Alert(Kind.METER, disagreement.text, line)
+        self._gaps_ms = {interval: time_ms for interval, time_ms in self._gaps_ms.items() if time_ms > since_ms}
+        if self._gaps_ms:
+            yield from self._adjustment_alerts(own_chains)
+
+    def _adjustment_alerts(self, own_chains: Collection[str]) -> Iterator[Alert]:
+        parameters = HubIntervals.of(self._state.view).parameters
+        adjustments_micro: defaultdict[str, dict[Interval, int]] = defaultdict(dict)
+        parties: defaultdict[str, set[str]] = defaultdict(set)
+        for interval in self._gaps_ms:
+            stakes = dict(zip(parameters.regions, self._coupled_stakes(interval), strict=False))
+            for region in (region for region, stake in stakes.items() if stake.adjustment):
+                adjustments_micro[region][interval] = stakes[region].adjustment
+                parties[region].update(name for name, stake in stakes.items() if stake.received or stake.adjustment)
+        for region, by_interval in adjustments_micro.items():
+            amount_micro = sum(by_interval.values())
+            if abs(amount_micro) >= _NOTICED_MICRO and not parties[region].isdisjoint(own_chains):
+                amount = f"{'got' if amount_micro > 0 else 'paid'} {abs(amount_micro) / MICRO:,.2f} {parameters.asset}"
+                problem = (
+                    f"after a gap in its readings, the owners of region {region} have {amount} as"
+                    f" `(adjustment)` from {_time(min(by_interval))} on, which would otherwise count in the surplus of"
+                    f" {' and '.join(sorted(parties[region]))}"
+                )
+                yield Alert(Kind.ADJUSTED, f"{problem}: if the sum matters, settle it outside the chains", region)
+
+
+def _time(interval: Interval) -> str:
+    return f"{datetime.datetime.fromtimestamp(interval.start_s, datetime.UTC):%Y-%m-%d %H:%M} UTC"
