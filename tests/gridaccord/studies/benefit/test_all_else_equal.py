@@ -123,7 +123,7 @@ def test_a_reservoir_is_worth_its_inflow_and_not_its_first_water(change, pump_mw
 
 def test_free_first_energy_is_named_where_it_counts():
     south_needs(80, 80, 80, 80)
-    write("grid/stores.csv", STORES + "lake,s,200,0,30,10,5,0\nstock,s,20,0,30,10,0,0")
+    write("grid/stores.csv", STORES + "lake,s,200,0,30,10,5,0\nstock,s,20,0,15,10,0,0")
     larger = [{"change": "store", "id": name, "max_mwh": 400} for name in ("lake", "stock")]
     ordinary = ga.Study("grid", changes=larger).case.warnings
     assert [f"first energy of store {name}" in " ".join(ordinary) for name in ("lake", "stock")] == [True, True]
