@@ -120,6 +120,13 @@ def test_a_store_that_must_end_full_does_not_sell_in_a_shortage(part_days):
     assert result.benefit == pytest.approx(0, abs=1)
 
 
+def test_a_shortage_of_energy_has_the_price_of_lost_load_in_all_its_hours():
+    """The dam covers six of eight hours. In each of them, one more MWh of demand means one more MWh shed."""
+    result = ga.Study(with_dam(town(periods=8), 30)).simulate()
+    assert result.totals["shed_mwh"] == pytest.approx(80, abs=1e-4)
+    assert result.prices["town"].tolist() == pytest.approx([10_000] * 8)
+
+
 def test_a_benefit_chooses_cyclic_levels_without_the_coarse_pass(monkeypatch):
     monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
     costs = []
