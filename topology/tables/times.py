@@ -39,7 +39,7 @@ _ZONE_HOURS = {"Z": 0, "UTC": 0, "GMT": 0, "CET": 1, "CEST": 2, "MEZ": 1, "MESZ"
 _ZONE_HOURS |= {"WET": 0, "WEST": 1, "EET": 2, "EEST": 3}
 _AMERICAN_HOURS = {"EDT": -4, "EST": -5, "CDT": -5, "CST": -6, "MDT": -6, "MST": -7, "PDT": -7, "PST": -8}
 """Other countries use these names too, so they count only after `a.m.` or `p.m.`."""
-_HAS_TWO_ORDERS = re.compile(r"\s*\d\d?[-/]\d")
+HAS_TWO_ORDERS = re.compile(r"\s*\d\d?[-/]\d")
 REMEMBERED_TIMES = 40_000
 """A year of quarter-hours. Starts recur as ends, and the files of many meters have the same times."""
 END_OF_DAY = re.compile("[ T]24:00")
@@ -75,13 +75,13 @@ class TimeReader:
 
     def __call__(self, cell: str) -> datetime:
         """Return the time in a cell. It has a zone only if the cell gives one. Raises CellError."""
-        if self._notation.date_order or not _HAS_TWO_ORDERS.match(cell):
+        if self._notation.date_order or not HAS_TWO_ORDERS.match(cell):
             moment = _moment(cell, self._notation.date_order or "dmy")
         elif (moment := _moment(cell, "dmy")) != _moment(cell, "mdy"):
-            if len(self._orders) != 1:
+            if len(self.orders) != 1:
                 remedy = self._notation.remedy("write dates as 2020-07-06", "date_order", "dmy or mdy")
                 raise CellError("is ambiguous: the column does not show whether the day or the month is first", remedy)
-            moment = _moment(cell, next(iter(self._orders)))
+            moment = _moment(cell, next(iter(self.orders)))
         if moment is not None:
             return moment
         if re.fullmatch(r"[3-6]\d{4}([.,]\d+)?", cell):
@@ -89,7 +89,8 @@ class TimeReader:
         raise CellError("is not a date with a time", _EXAMPLE)
 
     @cached_property
-    def _orders(self) -> set[str]:
+    def orders(self) -> set[str]:
+        """The orders of day and month that some cell needs."""
         possible = ([order for order in ("dmy", "mdy") if _moment(cell, order)] for cell in self._cells)
         return {orders[0] for orders in possible if len(orders) == 1}
 

@@ -51,6 +51,9 @@ class Lack(Enum):
 
 
 _NAMED_METERS = 5
+_JUMP_WH = 500_000
+_JUMP_FACTOR = 10
+"""A day with more energy than `_JUMP_WH`, and this many times that of the third highest day, gets a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +114,8 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
         members[one.supply.community].append(one)
         if one.supply.supplier == run.supplier and run.covers(one.supply.customer):
             by_customer.setdefault(one.supply.customer, []).append(one)
+            _check_jumps(one, calendar, measuring)
+            _check_shared_parts(books, one, month.from_s, measuring)
     for name in sorted(members.keys() - {""}):
         _share(books, name, members[name], calendar, measuring)
     usages = [_usage(customer, own, measuring, calendar) for customer, own in sorted(by_customer.items())]
@@ -185,6 +190,31 @@ def _gaps(flows: _Flows, calendar: Calendar) -> Iterator[Gap]:
     for lack, is_lacking in lacks.items():
         if starts_s := calendar.edges_s[flows.steps][is_lacking].tolist():
             yield Gap(flows.meter, starts_s[0], starts_s[-1] + STEP_S, len(starts_s), lack)
+
+
+def _check_jumps(flows: _Flows, calendar: Calendar, measuring: Measuring) -> None:
+    """Warn of a register that leaps, as when a used meter replaces another. The leap may be spread over two days."""
+    day_starts = np.flatnonzero(np.diff(calendar.days[flows.steps], prepend=-1))
+    for direction, profile in (("import", flows.imports), ("export", flows.exports)):
+        daily_wh = np.add.reduceat(profile.energy_wh, day_starts)
+        if len(daily_wh) > 2 and daily_wh.max() > max(_JUMP_WH, _JUMP_FACTOR * int(np.sort(daily_wh)[-3])):
+            day = calendar.text(flows.steps.start + int(day_starts[daily_wh.argmax()]))[:10]
+            problem = f"the {direction} of {int(daily_wh.max()) // 1000:,} kWh on {day} is far above that of other days"
+            measuring.warn(flows.meter, f"{problem}; if it is wrong, correct the files or record the meter's exchange")
+
+
+def _check_shared_parts(books: SupplyBooks, flows: _Flows, from_s: int, measuring: Measuring) -> None:
+    """Warn if the operator states shared energy for a contract whose invoice does not use it."""
+    parts = (flows.parts.get(part_device(flows.meter, SHARED, is_export=is_export)) for is_export in (False, True))
+    if not any(part and part.energy_wh[~part.is_unknown].any() for part in parts):
+        return
+    name = flows.supply.community
+    community = books.community(name, from_s) if name else None
+    if community is None:
+        remedy = "correct its `community` or its dates, or split the file's row on the day of the change"
+        measuring.warn(flows.meter, f"shared energy is not used while the contract has no community; {remedy}")
+    elif community.key is not SharingKey.BY_OPERATOR:
+        measuring.warn(flows.meter, f"the shared energy in the files is not used, as {name} lacks the key by_operator")
 
 
 def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: Calendar, measuring: Measuring) -> None:

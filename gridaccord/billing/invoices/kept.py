@@ -55,14 +55,28 @@ def by_name(components: Sequence[Component]) -> dict[tuple[Item, str], list[Comp
 
 
 def merged_components(
-    kept: Sequence[Component], today: Sequence[Component], settings: Terms, month: Month, zone: str
+    kept: Sequence[Component],
+    today: Sequence[Component],
+    settings: Terms,
+    month: Month,
+    zone: str,
+    later: Sequence[Component] = (),
 ) -> Sequence[Component]:
-    """Return the components of an invoiced period. Item and name say which of today's stands for a kept one."""
-    before, now, listed = map(by_name, (kept, today, settings.records(zone)))
+    """Return the components of an invoiced period. `later` are those of the invoiced periods after it.
+
+    Item and name say which of today's components stands for a kept one.
+    """
+    before, now, listed, after = map(by_name, (kept, today, settings.records(zone), later))
     groups = {}
     for name in before | now:
         ends_s = {seconds_of(day, zone, FOREVER_S) for item, text, day in settings.ends() if (item, text) == name}
-        groups[name] = _Group(month, ends_s).merged(before.get(name, []), now.get(name, []), listed.get(name, []))
+        starts_s = (entry.from_s for entry in _entries(after.get(name, [])) if entry.from_s >= month.until_s)
+        group = _Group(month, ends_s, min(starts_s, default=FOREVER_S))
+        groups[name] = group.merged(before.get(name, []), now.get(name, []), listed.get(name, []))
+    # A new sheet of prices gives its date also to those that have not changed.
+    first_s = {name: min(entry.from_s for entry in _entries(listed[name])) for name in before.keys() & listed.keys()}
+    sheets_s = {start_s for name, start_s in first_s.items() if groups[name] and start_s >= month.until_s}
+    groups |= {name: before[name] for name, start_s in first_s.items() if start_s in sheets_s}
     # After a change of names, following only the dated half would charge twice, or not at all.
     is_renamed = any(
         bool(groups[gone]) == bool(groups[come]) and _basis(gone[0]) == _basis(come[0])
@@ -75,13 +89,18 @@ def merged_components(
 
 
 class _Group(NamedTuple):
-    """Merges the components of one name. `ends_s` are the times that the file gives them as `until`."""
+    """Merges the components of one name. `ends_s` are the times that the file gives them as `until`.
+
+    `succeeded_s` is the date of the next invoiced price. A price with a later date has come back, and has not moved.
+    """
 
     month: Month
     ends_s: Collection[int]
+    succeeded_s: int
 
     def merged(self, old: list[Component], new: list[Component], listed: list[Component]) -> list[Component]:
-        dated_prices = {entry.value for entry in _entries(listed) if self._is_dated(entry)}
+        dated = filter(self._is_dated, _entries(listed))
+        dated_prices = {entry.value for entry in dated if entry.from_s <= self.succeeded_s}
         if not new:
             is_withdrawn = not listed or any(entry.value in dated_prices for entry in _entries(old))
             return [] if is_withdrawn and any(component.is_dated for component in old) else old

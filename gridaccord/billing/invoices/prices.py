@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -125,6 +126,8 @@ class _Changes:
         self._add(SET_PRICES, replace(wanted, tariffs=tuple(tariffs[name] for name in sorted(tariffs))), known)
         if self.tariffs.holidays and not any("holiday" in rate.days for rate in self.tariffs.rates()):
             self.warnings.append(f"{TARIFFS}: holidays is not used; add `holiday` to the `days` of a rate")
+        elif self.tariffs.holidays and not kept and not self.tariffs.holidays_of(year := int(self.month.name[:4])):
+            self.warnings.append(f"{TARIFFS}: holidays has no date in {year}; add that year's, or a code such as AT")
         if not kept and str(today.rounding).strip("0") != "1":
             self.warnings.append(f"{TARIFFS}: round_to also rounds each line and the VAT; round_total_to does not")
 
@@ -179,7 +182,10 @@ class _Changes:
         # Terms that lacked a price for the whole period cannot have been invoiced.
         if kept is not None and all(component.rates for component in kept.components):
             listed = self.tariffs.in_period(settings, self.month)
-            components = merged_components(kept.components, components, listed, self.month, self.tariffs.time_zone)
+            merge = partial(merged_components, kept.components, components, listed, self.month, self.tariffs.time_zone)
+            components = merge()
+            if {*components} != {*kept.components}:
+                components = merge(later=list(self._invoiced_later(kept)))
             self.files_differ |= {*components} != {*today.components}
         for component in components:
             self.used_series.update(rate.series for rate in component.rates)
@@ -187,6 +193,19 @@ class _Changes:
                 self._check_units(place, component)
         self._check_ends(place, settings)
         return components
+
+    def _invoiced_later(self, terms: Tariff | Community) -> Iterator[Component]:
+        """Yield the components that a tariff or community has in the invoiced periods after this one."""
+        for period in map(self.tariffs.month, self.books.periods(self.supplier)):
+            if period.from_s < self.month.until_s:
+                continue
+            if isinstance(terms, Community):
+                community = self.books.community(terms.name, period.from_s)
+                yield from community.components if community else ()
+            elif prices := self.books.price_list(self.supplier, period.from_s):
+                yield from (
+                    part for tariff in prices.tariffs if tariff.name == terms.name for part in tariff.components
+                )
 
     def _check_ends(self, place: str, settings: Terms) -> None:
         """Warn of components that stop within the period, and of each `until` that looks like a last day."""

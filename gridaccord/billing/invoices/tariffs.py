@@ -243,8 +243,11 @@ class TariffFile(Strict):
             components.append(replace(component, rates=rates, holidays=holidays))
         return components
 
+    def holidays_of(self, year: int) -> set[date]:
+        return {day for entry in self.holidays for day in _holidays(entry, year) if day.year == year}
+
     def _holidays_in(self, month: Month) -> tuple[int, ...]:
-        days = {day for entry in self.holidays for day in _holidays(entry, int(month.name[:4]))}
+        days = self.holidays_of(int(month.name[:4]))
         return tuple((day - date(1970, 1, 1)).days for day in sorted(days) if f"{day:%Y-%m}" in months_of(month.name))
 
 

@@ -42,7 +42,10 @@ _ADVICE: Mapping[str, str] = {
     UNPLACED: "interval values do not fit between the meter's readings and events; import the values in between too",
     ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
     SUMMED: "the meter has interval values for that time, which count instead of these registers",
-    BREAKS_OFF: "the first register differs from the meter's last one, of the same time; correct one of the two files",
+    BREAKS_OFF: (
+        "the first register differs from the meter's last one, of the same time; correct one of the two files, or"
+        " record a new meter with `gridaccord readings exchange`"
+    ),
     Flaw.BACKWARDS: f"the register falls; if that is true, record the exchange, rollover or correction {_AGAIN}",
     Flaw.BEYOND_CAPACITY: "the connection cannot carry that much; check the unit, the connection's limits and the log",
     Flaw.OUT_OF_SERVICE: f"the meter is not in service; record its installation {_AGAIN}",

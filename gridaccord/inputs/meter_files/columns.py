@@ -39,7 +39,7 @@ from gridaccord.inputs.meter_files.words import (
 from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Cells, Header, Table, is_notes, is_row_of_units
 from topology.tables.text import keyword
-from topology.tables.times import is_time, time_zone
+from topology.tables.times import HAS_TWO_ORDERS, TimeReader, is_time, time_zone
 
 _NAMED_ZONE = re.compile(r"(?i)(?<![^\W_])(?:UTC|GMT)(?: ?([-+]\d\d?(?::?\d\d)?))?(?![^\W_])")
 _MOST_LABELS = 16
@@ -215,6 +215,17 @@ def in_stated_zone(table: Table, columns: Columns) -> Table:
         time_zone(zone := zones.pop())
         return replace(table, notation=table.notation._replace(time_zone=zone))
     return table
+
+
+def in_shown_date_order(table: Table, columns: Columns) -> Table:
+    """Return the table with the order of day and month that its ends show, since each start may be a first day."""
+    if table.notation.date_order or not (columns.time and columns.end):
+        return table
+    texts = table.cells(columns.time[0], columns.end[0]).texts
+    orders = TimeReader(filter(HAS_TWO_ORDERS.match, texts), table.notation).orders
+    if len(orders) != 1:
+        return table
+    return replace(table, notation=table.notation._replace(date_order="dmy" if "dmy" in orders else "mdy"))
 
 
 def end_cells(table: Table, columns: Columns | TimeColumns) -> Cells:

@@ -19,6 +19,7 @@ from gridaccord.inputs.meter_files.columns import (
     columns_of,
     direction_in,
     end_cells,
+    in_shown_date_order,
     in_stated_zone,
     is_quantity,
     is_start,
@@ -72,7 +73,7 @@ _UNITS = WH_PER_UNIT | W_PER_UNIT
 _FORMULA = re.compile(r'^="(.*)"$')
 """Portals write long numbers like this, so that spreadsheets keep all digits."""
 _FRACTION = re.compile(r":\d\d:\d\d[.,](\d+)")
-_DATE = re.compile(r"(?!9999)\d{1,4}[-./ ]\w{1,9}[-./ ](?!9999)\d{1,4}|\d{8}")
+_DATE = re.compile(r"(?!9999)\w{1,9}[-./ ]{1,2}\w{1,9}[-./, ]{1,2}(?!9999)\d{1,4}|\d{8}")
 _NEW_METER_WH = 100_000
 """A higher value that never changes is taken for the register of an idle meter."""
 
@@ -109,7 +110,7 @@ class _Reader:
     def __init__(self, table: Table, form: MeterFormat) -> None:
         self._form = form
         self._columns = columns_of(table, form)
-        self._table = in_stated_zone(table, self._columns)
+        self._table = in_shown_date_order(in_stated_zone(table, self._columns), self._columns)
         self._ignored: list[int] = []
         self.warnings: list[str] = []
 
@@ -157,7 +158,7 @@ class _Reader:
                 yield self._plausible(series_of(channel, given, table.error), is_certain=bool(is_power.any()))
 
     def _totals_of_shares(self, places: list[int]) -> dict[int, int]:
-        """Return, for each column with a community's part of the energy, the column of the whole in the same unit."""
+        """Return, for each column with a community's part of the energy, a column of the whole in the same unit."""
         names = self._table.names
         shares = [place for place in places if words_of(names[place]) & (SHARED_PART | UNSHARED_PART)]
         totals = {}
@@ -170,7 +171,8 @@ class _Reader:
                 and direction_in(names[share]) in (None, direction_in(names[place]))
                 and unit_in(names[share]) == unit_in(names[place])
             ]
-            if len(wholes) == 1:
+            is_plain_share = words_of(names[share]) & SHARED_PART and not rate_in(names[share])
+            if len(wholes) == 1 or (is_plain_share and len({without_rate(names[place]) for place in wholes}) == 1):
                 totals[share] = wholes[0]
         return totals
 
@@ -393,13 +395,21 @@ class _Reader:
         """Return the ends of the days in the column of ends, if these are last days, as in 1 to 31 January."""
         if self._days is None or (end_s < start_s).any() or np.isin(end_s[end_s > start_s], start_s).any():
             return None
-        following_s, is_whole_months = (column[rows] for column in self._days)
-        are_last_days = (end_s == start_s) | np.isin(following_s, start_s) | is_whole_months
-        return following_s if are_last_days.any() else None
+        following_s, shows_last_day = (column[rows] for column in self._days)
+        return following_s if shows_last_day.any() or self._has_only_last_days else None
+
+    @cached_property
+    def _has_only_last_days(self) -> bool:
+        """Whether some rows show that they end with their last day, and none ends on a first or another's start."""
+        assert self._days is not None
+        start_s, end_s = self._starts.earliest_s, self._times.earliest_s
+        is_continued = (np.isin(end_s[rows], start_s[rows]) & (end_s[rows] > start_s[rows]) for rows in self._groups())
+        ends = map(TimeReader(self._times.cells.texts, self._table.notation), self._times.cells.texts)
+        return bool(self._days[1].any()) and not any(map(np.any, is_continued)) and all(day.day > 1 for day in ends)
 
     @cached_property
     def _days(self) -> tuple[Seconds, NDArray[np.bool_]] | None:
-        """If the rows have dates without times: the day after each end, and whether a row then has whole months."""
+        """If the rows have dates without times: the day after each end, and whether a row shows it is a last day."""
         columns = self._starts.cells, self._times.cells
         if not all(_DATE.fullmatch(text) for cells in columns for text in cells.texts):
             return None
@@ -408,7 +418,12 @@ class _Reader:
         begins_month = np.array([day.day == 1 for day in starts])[columns[0].codes[:, 0]]
         ends_month = np.array([day.day == 1 for day in following])[columns[1].codes[:, 0]]
         cells = columns[1]._replace(texts=[day.isoformat() for day in following])
-        return read_instants(self._table, cells, closing=True).earliest_s, begins_month & ends_month
+        following_s = read_instants(self._table, cells, closing=True).earliest_s
+        start_s = self._starts.earliest_s
+        shows_last_day = (begins_month & ends_month) | (self._times.earliest_s == start_s)
+        for rows in self._groups():
+            shows_last_day[rows] |= np.isin(following_s[rows], start_s[rows])
+        return following_s, shows_last_day
 
     def _lengths_s(self, rows: _Rows, times_s: Seconds, stamp: Stamp, is_power: bool) -> Seconds:
         if self._columns.step is not None:

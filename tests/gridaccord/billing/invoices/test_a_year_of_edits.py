@@ -220,8 +220,11 @@ def test_a_night_rate_without_dates_is_kept_beside_a_dated_day_rate(house):
         "".join(f"{day},{day},10\n" for day in DAYS),
         "2025-01-01,2025-01-31,300\n2025-01-31,2025-02-01,10\n",
         "2025-01-01,2025-02-01,310\n",
+        "01/01/2025,31/01/2025,310\n01/02/2025,28/02/2025,280\n",
+        '"Jan 1, 2025","Jan 31, 2025",310\n',
+        "2024-12-22,2025-01-31 24:00,410\n",
     ],
-    ids=["a month", "two parts", "single days", "ends that are starts", "first days"],
+    ids=["a month", "two parts", "single days", "ends that are starts", "first days", "slashes", "names", "24:00"],
 )
 def test_rows_with_first_and_last_days_have_no_gaps(house, rows):
     (house / "meters/M1.csv").write_text(f"from,to,usage kWh\n{rows}")
@@ -273,3 +276,57 @@ def test_two_accounts_of_one_customer_are_named(house, until, count):
     (house / "customers.csv").write_text(CUSTOMERS.replace("\n", ",iban\n") + rows)
     write_tariff(house, "{per_kwh: 0.2}")
     assert " ".join(read_customers(house, read_tariffs(house), "me").warnings).count("differ in `iban`") == count
+
+
+@slow
+@pytest.mark.parametrize(("leaver", "other"), [("01-15", "01-31"), ("01-16", "02-01")])
+def test_a_leavers_row_ends_like_those_of_the_others(house, leaver, other):
+    (house / "customers.csv").write_text(f"{CUSTOMERS}A,M1,home,,2025-01-01,2025-01-16\nB,M2,home,,2025-01-01,\n")
+    rows = f"M1,2025-01-01,2025-{leaver},150\nM2,2025-01-01,2025-{other},310\n"
+    (house / "meters/M1.csv").write_text(f"meter,from,to,usage kWh\n{rows}")
+    assert invoiced(house, "{per_kwh: 0.2}")[0] == 30
+
+
+@slow
+def test_a_new_sheet_leaves_its_unchanged_prices_in_the_past(house):
+    sheet = "[{{name: E, per_kwh: {0}, from: {1}}}, {{name: Base, per_month: 5, from: {1}}}]".format
+    assert invoiced(house, sheet(0.2, "2025-01-01"), preview=False) == (67, "")
+    assert invoiced(house, sheet(0.25, "2025-02-01"), "2025-02", preview=False) == (75, "")
+    assert invoiced(house, sheet(0.25, "2025-02-01"))[0] == 67
+
+
+@slow
+def test_a_price_that_comes_back_has_not_moved(house):
+    home = "[{{name: E, per_kwh: {}, from: 2025-0{}-01}}, {{name: Grid, per_kwh: 0.1}}]".format
+    for number, price, total in ((1, 0.2, 93), (2, 0.25, 98), (3, 0.2, 93)):
+        assert invoiced(house, home(price, number), f"2025-0{number}", preview=False) == (total, "")
+    assert invoiced(house, home(0.2, 3))[0] == 93
+
+
+@slow
+def test_holidays_of_another_year_are_named(house):
+    home = "{per_kwh: [{days: [holiday], price: 0.1}, {price: 0.2}]}"
+    warnings = [invoiced(house, home, more=f"holidays: [{year}-12-25]")[1] for year in (2024, 2025)]
+    assert ["holidays has no date in 2025" in text for text in warnings] == [True, False]
+
+
+@slow
+def test_a_register_that_leaps_is_named(house):
+    rows = (f"{day} 00:00,{10 * number + 4000 * (number > 14)}\n" for number, day in enumerate(DAYS))
+    (house / "meters/M1.csv").write_text("time,import register kWh\n" + "".join(rows))
+    assert "M1: the import of 4,010 kWh on 2025-01-15 is far above" in invoiced(house, "{per_kwh: 0.2}")[1]
+    assert "far above" not in invoiced(house, "{per_kwh: 0.2}", "2025-02")[1]
+
+
+@slow
+@pytest.mark.parametrize(
+    ("community", "key", "total", "warning"),
+    [("c", "by_operator", 51, False), ("c", "by_use", 60, True), ("", "by_operator", 60, True)],
+)
+def test_shared_energy_beside_two_rates_is_used_or_named(house, community, key, total, warning):
+    edit(house / "customers.csv", "home,", f"home,{community}")
+    header = "from,to,import day kWh,import night kWh,import shared kWh"
+    (house / "meters/M1.csv").write_text(f"{header}\n2025-01-01,2025-01-31,200,100,90\n")
+    more = f"communities: {{c: {{key: {key}, buy_per_kwh: 0.1, sell_per_kwh: 0.1}}}}"
+    found, warnings = invoiced(house, "{per_kwh: 0.2}", more=more)
+    assert (found, "is not used" in warnings) == (total, warning)
