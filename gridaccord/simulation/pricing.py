@@ -143,7 +143,7 @@ def pay_as_bid(auction: Auction) -> Settlement:
     """Pay sellers what they have asked. Buyers share this cost at one price, but none pays more than its bid."""
     has_carriers = len(auction.venue.network.markets) > 1
     check_combination(ConfigurationError, {Option.PAY_AS_BID: True, Option.CARRIERS: has_carriers})
-    book, power_w, asked = auction.book, np.rint(auction.power_mw * W_PER_MW), auction.offered_cost
+    book, power_w, asked = auction.book, np.rint(auction.power_mw * W_PER_MW), _paid_as_bid_per_h(auction)
     bid = book.price_micro_per_mwh / MICRO
     bought_mw = (book.accepted_w(np.zeros_like(power_w)) - book.accepted_w(np.minimum(power_w, 0))) / W_PER_MW
     # Try each number of the lowest bids as those that pay only their bid. The right number needs the highest price.
@@ -155,6 +155,20 @@ def pay_as_bid(auction: Auction) -> Settlement:
     refund = book.by_resource(bought_mw * np.maximum(price - bid, 0))
     prices = np.full(len(auction.buses), price)
     return Settlement(prices, asked + refund - auction.at_resources(prices) * np.maximum(auction.power_mw, 0))
+
+
+def _paid_as_bid_per_h(auction: Auction) -> FloatArray:
+    """Return the money for each injection. A load names no price for its surplus, so it gets the sellers' mean price.
+
+    The LMP caps that mean, because a dear unit at its minimum can raise it above the worth of energy.
+    """
+    asked = auction.offered_cost
+    injected_mw = np.maximum(auction.power_mw, 0)
+    surplus_mw = injected_mw * auction.venue.is_load
+    is_seller = injected_mw - surplus_mw > 0.5 / W_PER_MW
+    mean_price = asked[is_seller].sum() / (injected_mw[is_seller].sum() or 1)
+    price = np.minimum(mean_price, auction.at_resources(auction.lmp))
+    return np.asarray(np.where(surplus_mw > 0, np.maximum(asked, price * surplus_mw), asked))
 
 
 @dataclass(frozen=True, eq=False)
