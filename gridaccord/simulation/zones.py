@@ -21,6 +21,8 @@ from topology.units import W_PER_MW
 
 _LESS_DEMAND_W = 50.0
 """Prices are those of slightly less demand. If several prices clear a zone, its last accepted offer then decides."""
+_LESS_BESIDE_NARROW_STEPS_W = 1.0
+"""A store sets its planned price with steps of a few watts. All zones together then lose only this much demand."""
 _PREFERENCE_PER_MWH = 1e-5
 """Among equal offers, the market prefers those that need no redispatch, by this amount."""
 _AMPLE_MW, _SHORT_PU = 1e6, 1e-3
@@ -186,7 +188,9 @@ class ZonalMarket:
         fixed_w = np.asarray(np.bincount(self._site, columns.lowest_w, self._sites), dtype=np.float64)
         demand_w = np.bincount(self._zone, -fixed_w[: len(self._zone)])[self._zone]
         lowered_w = fixed_w.copy()
-        lowered_w[: len(self._zone)] *= 1 - _LESS_DEMAND_W / np.maximum(demand_w, _LESS_DEMAND_W)
+        has_narrow_steps = ((book.width_w > 0) & (book.width_w < _LESS_DEMAND_W)).any()
+        less_w = _LESS_BESIDE_NARROW_STEPS_W / len(self._zero) if has_narrow_steps else _LESS_DEMAND_W
+        lowered_w[: len(self._zone)] *= 1 - less_w / np.maximum(demand_w, less_w)
         prices = self._solve(self._pricing, site, width_w, price, lowered_w).duals[self._zone]
         kept_w = np.minimum(accepted_columns_w(book, final_w), width_w)
         preferred = np.concatenate([price - _PREFERENCE_PER_MWH, price + _PREFERENCE_PER_MWH])

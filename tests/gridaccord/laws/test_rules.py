@@ -44,6 +44,46 @@ def test_pay_as_bid_leaves_no_region_a_rent_or_a_deficit(seed, mode):
     assert figures["operator_deficit", ""] == pytest.approx(0, abs=0.01)
 
 
+def paid_as_bid(series, **keys):
+    units = {"coal": ("a", "coal", 0, 100, 0, 20), "gas": ("a", "gas", 0, 100, 0, 50)}
+    market = market_of({"a": "Z", "b": "Z"}, units, series, {"ab": ("a", "b", 0.1, 500)})
+    return market.with_keys(pricing="pay-as-bid", **keys).study().simulate()
+
+
+def test_pay_as_bid_nets_a_surplus_at_another_bus_as_at_the_same_bus():
+    """The sellers ask 4,500 for 150 MW, which is 30 per MWh."""
+    apart = paid_as_bid({"demand:a": [170] * 2, "demand:b": [-20] * 2})
+    netted = paid_as_bid({"demand:a": [150] * 2})
+    assert apart.payments.iloc[0].to_dict() == pytest.approx(
+        {"coal": 2000, "gas": 2500, "load-a": -5100, "load-b": 600}, abs=0.01
+    )
+    assert apart.prices.to_numpy() == pytest.approx(netted.prices.to_numpy())
+
+
+def test_pay_as_bid_pays_a_surplus_at_most_its_lmp():
+    """Gas must give 50 MW, and coal adds 10. Their mean price of 45 exceeds the LMP of 20."""
+    result = paid_as_bid({"demand:a": [80] * 2, "demand:b": [-20] * 2, "must_take:gas": [50] * 2})
+    assert result.payments["load-b"].tolist() == pytest.approx([20 * 20] * 2, abs=0.01)
+
+
+def test_pay_as_bid_pays_a_household_for_its_solar_energy():
+    """Coal is the only seller, so all energy is worth 20."""
+    roof = {"name": "roof", "count": 1, "buses": ["b"], "solar_kw": 5, "flexible_share": 0}
+    result = paid_as_bid({"demand:a": [50] * 24}, households=[roof])
+    power_mw = result.dispatch["load-roof-001"]
+    assert power_mw.min() < 0 < power_mw.max()
+    assert result.payments["load-roof-001"].tolist() == pytest.approx((20 * power_mw).tolist(), abs=1e-6)
+
+
+def test_the_region_whose_dear_unit_is_called_pays_for_redispatch():
+    """Both zones have a price of 20. After an outage, only 60 of the 100 MW could cross, so gas at 60 gives 40 MW."""
+    units = {"coal": ("n", "coal", 0, 200, 0, 20), "gas": ("s", "gas", 0, 200, 0, 60)}
+    lines = dict.fromkeys(("one", "two"), ("n", "s", 0.1, 60))
+    market = market_of({"n": "N", "s": "S"}, units, {"demand:s": [100] * 2}, lines)
+    result = market.with_keys(pricing="zonal", security="n-1").study().simulate()
+    assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx({"N": 0, "S": -1600}, abs=0.01)
+
+
 @pytest.mark.parametrize("mode", ONE_STAGE)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_redispatch_changes_no_surplus_of_one_zone_and_costs_what_the_grid_costs(seed, mode):
@@ -58,6 +98,33 @@ def test_redispatch_changes_no_surplus_of_one_zone_and_costs_what_the_grid_costs
     assert zonal["redispatch_cost", ""] > 100
     added_cost = zonal["total_cost", ""] - expected["total_cost", ""]
     assert -zonal["operator_surplus", ""] == pytest.approx(added_cost, abs=0.05)
+
+
+@pytest.mark.parametrize("commitment", [False, True])
+@pytest.mark.parametrize("pricing", ["zonal", "flow-based"])
+@pytest.mark.parametrize("zones", [1, 12])
+def test_a_marginal_store_sets_the_zonal_price(zones, pricing, commitment):
+    """The battery gives the last 5 MW. It has bought them at 20, and loses a tenth. The lines are never full."""
+    buses = [f"b{number}" for number in range(12)]
+    areas = {bus: f"z{number % zones}" for number, bus in enumerate(buses)}
+    units = {"coal": ("b0", "coal", 0, 115, 0, 20), "gas": ("b0", "gas", 0, 100, 0, 45)}
+    lines = {bus: ("b0", bus, 0.1, 500) for bus in buses[1:]}
+    market = market_of(areas, units, {f"demand:{bus}": [8, 10] for bus in buses}, lines)
+    stores = [ga.Battery(name="b", bus="b0", power_mw=10, energy_mwh=10, initial=0)]
+    result = market.with_keys(pricing=pricing, commitment=commitment, stores=stores).study().simulate()
+    assert result.prices["b11"].tolist() == pytest.approx([20, 20 / 0.9], abs=1e-3)
+    assert result.profits.sum().to_dict() == pytest.approx({"coal": 115 * 20 / 9, "gas": 0, "battery-b": 0}, abs=0.05)
+
+
+@pytest.mark.parametrize("mode", ONE_STAGE)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_without_congestion_a_store_sells_at_the_same_zonal_and_nodal_price(seed, mode):
+    market = drawn_market(seed, mode)
+    market = market.with_tables(branches=market.tables["branches"].assign(rating_a_mw=1e4))
+    nodal, zonal = (market.study().simulate(pricing=rule) for rule in ("nodal", "zonal"))
+    sells = nodal.dispatch["storage-lake"] > 0.01
+    assert sells.any()
+    assert zonal.prices[sells].to_numpy() == pytest.approx(nodal.prices[sells].to_numpy(), abs=0.01)
 
 
 def behind_a_line(units, demand_mw, starts):
