@@ -127,6 +127,13 @@ def test_without_congestion_a_store_sells_at_the_same_zonal_and_nodal_price(seed
     assert zonal.prices[sells].to_numpy() == pytest.approx(nodal.prices[sells].to_numpy(), abs=0.01)
 
 
+@pytest.mark.parametrize(("demand_mw", "price"), [(100.0003, 20), (100.01, 90)])
+def test_a_remainder_of_rounding_sets_no_zonal_price(demand_mw, price):
+    units = {"coal": ("a", "coal", 0, 100, 0, 20), "oil": ("a", "oil", 0, 100, 0, 90)}
+    result = market_of({"a": "Z"}, units, {"demand:a": [demand_mw] * 2}).study().simulate(pricing="zonal")
+    assert result.prices["a"].tolist() == pytest.approx([price] * 2)
+
+
 def behind_a_line(units, demand_mw, starts):
     lines = {"ns": ("n", "s", 0.1, 100)}
     market = market_of({"n": "Z", "s": "Z"}, units, {"demand:s": [demand_mw] * 4}, lines, starts)
