@@ -17,6 +17,7 @@ SOURCES = {
 }
 """The label of each source of error."""
 _NOTABLE_SHARE = 0.01
+_NOTABLE_SHARE_OF_ERROR = 0.1
 
 
 class CostErrors(TypedDict):
@@ -68,8 +69,8 @@ def first_energy_warnings(saving: float, error: float, stored_value: float) -> l
 
 
 def store_plan_warnings(errors: Mapping[str, float], settings: Mapping[str, Any]) -> list[str]:
-    """Return a warning if most of a saving's error is from the stores. Their plans move prices more than costs."""
-    if max(errors, key=errors.__getitem__) != "stores":
+    """Return a warning if much of a saving's error is from the stores. Their plans move prices more than costs."""
+    if errors["stores"] <= max(_NOTABLE_SHARE_OF_ERROR * sum(errors.values()), errors["rounding"]):
         return []
     problem = "the plans of the stores are only near the optimum, so a gain can err by many times the saving's error"
     return [f"{problem}; {remedy_for('stores', settings)}"]

@@ -9,6 +9,7 @@ from actors.look_ahead import outlook
 from benchmarks.benefit import drawn, study_of, trial
 from benchmarks.plain_optimum import Storage, lowest_cost
 from gridaccord.api.examples import example_folder
+from gridaccord.studies.study_folder.cost_errors import store_plan_warnings
 from gridaccord.studies.study_folder.folder import StudyFolder
 from tests.gridaccord.studies.parts.support import TIMES, towns
 from topology.grid import UnitRules
@@ -54,6 +55,14 @@ def test_gains_from_windows_get_a_warning(monkeypatch, tmp_path):
         monkeypatch.setattr(outlook, name, columns)
     result = study_of(*drawn(4)).benefit(workers=1, output=tmp_path / "result")
     assert sum("a gain can err by many times" in text for text in result.warnings["both"]) == 1
+
+
+@pytest.mark.parametrize(("plans", "stores", "is_warned"), [(1091, 198, True), (1091, 50, False), (0, 0.4, False)])
+def test_the_error_of_commitment_does_not_hide_that_of_the_stores(plans, stores, is_warned):
+    """With the first errors, parts gave the consumers 11,682 of a higher dam, and the undivided study gave them 0."""
+    errors = {"plans": plans, "horizon": 0, "stores": stores, "seams": 0, "rounding": 0.5}
+    warnings = store_plan_warnings(errors, {"commitment": True, "part_days": 1})
+    assert [text.endswith("raise `part_days`, or leave it out") for text in warnings] == [True] * is_warned
 
 
 @pytest.mark.parametrize("part_days", [None, 14])
