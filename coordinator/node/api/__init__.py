@@ -4,7 +4,7 @@ money           debts and free money, for status, metrics and alerts
 alerts          conditions that an operator must act on
 gateway_alerts  the file through which a gateway passes its alerts to its node
 member_alerts   absent nodes, uncoupled regions, refused offers and convicted validators
-exchange_alerts disagreeing tie-line meters, and adjustments after gaps in the readings
+exchange_alerts disagreeing tie-line meters, and rent that becomes an adjustment
 batch_intake    receives meter readings from gateways
 recent_results  the results of the latest blocks, for followers
 queries         answers queries about a chain

@@ -13,6 +13,8 @@ from cryptography import x509
 
 from coordinator.day_ahead.books import DayAhead
 from coordinator.day_ahead.settling import have_lapsed
+from coordinator.interval.chain.hub import INTERVAL_HUB
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.silence import silent_loads_w
@@ -161,7 +163,8 @@ def alerts(
         yield Alert(Kind.CLOCK, f"the clock is {offset} the other validators' clocks: synchronise it by NTP")
     if market_fault:
         yield Alert(Kind.STATEMENTS, f"the node cannot sign statements about market intervals: {market_fault}")
-    by_chain = {host.genesis.name: _of_chain(host, now) for host in hosts}
+    departed = _departed_regions([*hosts, *followed], now)
+    by_chain = {host.genesis.name: _of_chain(host, now, departed) for host in hosts}
     by_chain |= {chain.genesis.name: _of_version(chain) for chain in followed}
     for name, problems in by_chain.items():
         yield from (Alert(kind, f"chain {name} {text}", name) for kind, text in problems)
@@ -201,7 +204,13 @@ def _of_version(chain: ChainHost | FollowedChain) -> Iterator[tuple[Kind, str]]:
         yield Kind.VERSION, f"will soon switch to protocol version {coming}: {remedy}"
 
 
-def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, str]]:
+def _departed_regions(chains: Collection[ChainHost | FollowedChain], now: datetime.datetime) -> set[str]:
+    """Return the regions that the hub's present terms leave out."""
+    hubs = (HubIntervals.of(one.durable_state.view) for one in chains if one.genesis.has_module(INTERVAL_HUB.name))
+    return {region for hub in hubs if (terms := hub.terms(int(now.timestamp()))) for region in terms.departed}
+
+
+def _of_chain(host: ChainHost, now: datetime.datetime, departed: Collection[str]) -> Iterator[tuple[Kind, str]]:
     yield from _of_version(host)
     if host.fault:
         remedy = "keep a copy of its ledger, and agree with the other validators on the history that counts"
@@ -211,7 +220,10 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, s
     if state.header.height - since > BLOCKED_BLOCKS:
         remedy = f"ask {signer} to check for a skipped sequence number, invalid readings or a used-up byte allowance"
         yield Kind.BLOCKED, f"has not included a transaction that arrived at height {since:,}: {remedy}"
-    if host.genesis.has_module(INTERVALS):
+    if host.genesis.name in departed:
+        remedy = "stop its gateways after their last readings, and its nodes once its bills and debts are settled"
+        yield Kind.NO_SCHEDULE, f"gets no more schedules, because the market's terms leave it out: {remedy}"
+    elif host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
         yield from _of_shortage(RegionIntervals.of(state.view))
         yield from _of_silent_loads(RegionIntervals.of(state.view))

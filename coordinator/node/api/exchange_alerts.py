@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from coordinator.escrow.protocol.netting import MeterRule
@@ -24,6 +24,7 @@ from coordinator.node.api.alerts import Alert, Kind
 _SHOWN_MS = 86_400_000
 _WAITING_READINGS_MAX = 4_096
 _NOTICED_MICRO = MICRO
+_SETTLE_OUTSIDE = "if the sum matters, settle it outside the chains"
 
 
 class _Disagreement(NamedTuple):
@@ -32,8 +33,14 @@ class _Disagreement(NamedTuple):
     time_ms: int
 
 
+class _TransitRent(NamedTuple):
+    amount_micro: int
+    traders: frozenset[str]
+    time_ms: int
+
+
 class ExchangeFallbacks:
-    """Follows a hub for disagreeing tie-line meters and adjustments after gaps. Each counts for a day."""
+    """Follows a hub for disagreeing tie-line meters, and for rent that becomes an adjustment. Each counts for a day."""
 
     _state: LedgerState
     """The state after the last followed block."""
@@ -42,11 +49,13 @@ class ExchangeFallbacks:
         self._first_readings_wh: dict[tuple[Interval, str], int] = {}
         self._disagreements: dict[str, _Disagreement] = {}
         self._gaps_ms: dict[Interval, int] = {}
+        self._transit_rents: defaultdict[str, dict[Interval, _TransitRent]] = defaultdict(dict)
 
     def follow(self, blocks: Sequence[Finalized]) -> None:
-        """Note the readings and bills in the hub's final blocks."""
+        """Note the readings, bills and couplings in the hub's final blocks."""
         for final in blocks:
             self._state = final.applied.state
+            self._note_transit_rents()
             for statement, _ in statements_in(final.block, final.applied.receipts):
                 if statement.topic.step is Step.TIES:
                     self._compare(statement.topic.interval, TieMeters.decode(statement.message))
@@ -79,6 +88,22 @@ class ExchangeFallbacks:
             if shipment.cargo is Cargo.SHIFTED:
                 self._gaps_ms[shipment.interval] = self._state.header.time_ms
 
+    def _note_transit_rents(self) -> None:
+        """If a coupling has just ended, note the transfers of excluded regions. Without an exchange, these are rent."""
+        books = HubIntervals.of(self._state.view)
+        ended = books.ended
+        if ended is None or ended.height != self._state.header.height or not ended.excluded:
+            return
+        account = find_account(books, ended.interval)
+        if account is None:
+            return
+        regions = books.parameters.regions
+        traders = frozenset(name for name, stake in zip(regions, account.stakes, strict=True) if stake.prepaid)
+        for number in set(ended.excluded) - books.held_injections().keys():
+            if rent_micro := account.stakes[number].prepaid:
+                rent = _TransitRent(rent_micro, traders, self._state.header.time_ms)
+                self._transit_rents[regions[number]][ended.interval] = rent
+
     def _coupled_stakes(self, interval: Interval) -> Stakes:
         """Return the stakes of an interval, or none if a region was not coupled or has lost its schedule."""
         account = find_account(HubIntervals.of(self._state.view), interval)
@@ -95,6 +120,22 @@ class ExchangeFallbacks:
         self._gaps_ms = {interval: time_ms for interval, time_ms in self._gaps_ms.items() if time_ms > since_ms}
         if self._gaps_ms:
             yield from self._adjustment_alerts(own_chains)
+        for region, rents in self._transit_rents.items():
+            for interval in [interval for interval, rent in rents.items() if rent.time_ms <= since_ms]:
+                del rents[interval]
+            if any(not rent.traders.isdisjoint(own_chains) for rent in rents.values()):
+                yield from self._transit_alerts(region, rents)
+
+    def _transit_alerts(self, region: str, rents: Mapping[Interval, _TransitRent]) -> Iterator[Alert]:
+        amount_micro = sum(rent.amount_micro for rent in rents.values())
+        if abs(amount_micro) >= _NOTICED_MICRO:
+            asset = HubIntervals.of(self._state.view).parameters.asset
+            problem = (
+                f"other regions have traded through region {region} while it was not coupled, from {_time(min(rents))}"
+                f" on; its rent of {amount_micro / MICRO:,.2f} {asset} goes into the owners' `(adjustment)`, and"
+                " not into its surplus"
+            )
+            yield Alert(Kind.ADJUSTED, f"{problem}: {_SETTLE_OUTSIDE}", f"{region}/transit")
 
     def _adjustment_alerts(self, own_chains: Collection[str]) -> Iterator[Alert]:
         parameters = HubIntervals.of(self._state.view).parameters
@@ -114,7 +155,7 @@ class ExchangeFallbacks:
                     f" `(adjustment)` from {_time(min(by_interval))} on, which would otherwise count in the surplus of"
                     f" {' and '.join(sorted(parties[region]))}"
                 )
-                yield Alert(Kind.ADJUSTED, f"{problem}: if the sum matters, settle it outside the chains", region)
+                yield Alert(Kind.ADJUSTED, f"{problem}: {_SETTLE_OUTSIDE}", region)
 
 
 def _time(interval: Interval) -> str:

@@ -1,14 +1,16 @@
 """A region learns when a fallback has changed its money, and a calm market has no such alert."""
 
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import FILLS_GAP
+from coordinator.node.api import alerts as node_alerts
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from tests.coordinator.interval.suspension import valley as valley_module
-from tests.coordinator.interval.suspension.valley import Valley, hour, sells, takes
+from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 from tests.coordinator.node.api.test_alerts import alerts
 from tests.gridaccord.runs.results.run_folders import TIE_METERS
 
@@ -61,6 +63,40 @@ def test_the_neighbour_learns_of_the_rent_that_a_gap_has_given_to_owners(tmp_pat
     (text,) = fallbacks(valley, "upland")
     assert "the owners of region town have got 8.00 EUR as `(adjustment)`" in text
     assert (fallbacks(valley, "town"), fallbacks(valley, "town", 1)) == ([text], [])
+
+
+def test_the_regions_learn_of_the_rent_that_a_suspended_transit_region_loses(tmp_path):
+    """The village sends 300 kWh through the upland, from a price of 20 to 90. Half of the rent is 10.50."""
+    valley = Valley(tmp_path, has_village=True)
+    valley.amend(0, town=300, village=LINE_KW)
+    offers = {"green": sells(900, 20), "engine": sells(900, 90)}
+    valley.trade(0, **offers)
+    valley.trade(1, off=["village"], **offers)
+    assert fallbacks(valley, "upland") == [], "nobody trades through the village"
+    valley.trade(2, 3, off=["upland"], **offers)
+    (text,) = fallbacks(valley, "upland")
+    assert "through region upland while it was not coupled" in text
+    assert "its rent of 21.00 EUR" in text
+    assert fallbacks(valley, "town") == fallbacks(valley, "village") == [text]
+    assert fallbacks(valley, "upland", 1) == []
+
+
+def test_a_region_that_has_left_learns_why_it_has_no_schedule(tmp_path):
+    def remedies(region, number):
+        hub, host = (
+            SimpleNamespace(genesis=chain.genesis, machine=chain.machine, durable_state=chain.state)
+            for chain in (valley.net.hub, valley.chain(region))
+        )
+        vars(host).update(fault="", clock_ahead_s=0.0, mempool=SimpleNamespace(oldest=None))
+        found = node_alerts.alerts([host], [hub], datetime.fromtimestamp(hour(number).start_s + 90, UTC), tmp_path, "")
+        return [alert.text.rpartition(": ")[2][:17] for alert in found if alert.kind == "no_schedule"]
+
+    valley = Valley(tmp_path, has_village=True)
+    valley.amend(1, ("village",), town=LINE_KW)
+    valley.trade(0, 1)
+    assert remedies("village", 0) == remedies("town", 1) == []
+    assert remedies("village", 1) == ["stop its gateways"]
+    assert remedies("town", 2) == ["check that owners"]
 
 
 def test_a_region_names_a_load_without_an_offer_until_it_offers_again(tmp_path):
