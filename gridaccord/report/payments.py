@@ -6,17 +6,21 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from functools import cached_property
 
+import numpy as np
 import pyarrow.parquet as pq
 
 from coordinator.commitment.pricing.result import Priced
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.collect import RunRecord
+from gridaccord.runs.results.interval_outcome import RULES, IntervalOutcome
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.settlement_rows import credits
 from gridaccord.runs.results.tables import FIGURE_VALUES, FOLDER
 from gridaccord.simulation.commitment import Uplift
+from gridaccord.simulation.incidents.causes import ALONE
 from gridaccord.simulation.incidents.facts import ClearedInterval
+from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.payments import (
     deficits,
@@ -26,6 +30,10 @@ from gridaccord.simulation.incidents.payments import (
     note_uplift,
     surplus_of_positions,
 )
+from topology.units import W_PER_MW
+
+_LOSS_TOLERANCE = 0.02
+"""Any market may miss this share of its losses."""
 
 
 class RunPayments:
@@ -44,12 +52,31 @@ class RunPayments:
             sold = [day for region in regions for day in _sold_days(region, interval)]
             of_positions = surplus_of_positions(cleared, outcome.losses, names, sold) if sold else 0.0
             note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund, of_positions)
+            if outcome.alone:
+                causes = {f"{ALONE}, so no market saw all flows": [regions[number].name for number in outcome.alone]}
+                unbought_mwh = self._unbought_mwh(outcome, cleared.interval.hours)
+                monitor.log.add(Kind.UNBOUGHT_LOSSES, cleared.interval, unbought_mwh, causes)
         note_uplift(monitor, cleared, [uplift for region in regions for uplift in _uplift(region, interval)])
         if lines := [line for region in regions for line in region.day_ahead.settled.get(interval, ())]:
             missing_w = {line.resource: line.missing_reserve_w for line in lines}
             note_missing_reserve(monitor, cleared, missing_w)
             lacking = deficits(cleared, self._rents.get(interval.start_s, {}), refund)
             note_deficits(monitor, cleared, lacking, [text for name, text in self._covered.items() if name in lacking])
+
+    def _unbought_mwh(self, outcome: IntervalOutcome, hours: float) -> dict[str, float]:
+        """Return what each region has lost beyond the losses that it bought."""
+        coupled = outcome.losses
+        assert coupled is not None, "the market buys losses"
+        zone_w = coupled.true_w(np.rint(outcome.flow_w).astype(np.int64))
+        unbought_mwh = {}
+        for number, region in enumerate(self._record.regions):
+            zones = np.unique(coupled.zone[self._record.study.grid.region_of_bus == number])
+            alone = outcome.losses_alone.get(number)
+            true_w = int(zone_w[zones].sum())
+            missing_w = true_w - int((coupled.loss_w[zones] if alone is None else alone.loss_w).sum())
+            if missing_w > _LOSS_TOLERANCE * true_w + RULES.tolerance_w:
+                unbought_mwh[region.name] = missing_w / W_PER_MW * hours
+        return unbought_mwh
 
     @cached_property
     def _covered(self) -> dict[str, str]:

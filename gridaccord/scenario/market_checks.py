@@ -29,7 +29,7 @@ from gridaccord.scenario.units import dearest_per_mwh, rules_for
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
-from topology.ac.feeders import feeder_warnings
+from topology.ac.feeders import feeder_warnings, loss_warnings
 from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
 from topology.grid import Case, load_name
@@ -97,6 +97,7 @@ def warnings_about(
     yield from warnings_with_stores(case, added_w / MILLION)
     yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
     yield from feeder_warnings(case.grid, network)
+    yield from loss_warnings(case.grid, case.reactive, network)
     yield from voltage_warnings(case)
     if case.series and (tied := tied_inverters(case)):
         yield counted("units that may be curtailed without need, because all cost the same (give costs)", tied)

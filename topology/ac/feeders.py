@@ -34,6 +34,7 @@ from topology.validation import counted
 
 _SMALL_MVAR = 10.0
 """A generator with at most this much reactive power cannot hold the voltage against the grid that it hangs on."""
+_DISTRIBUTION_KV = 50.0
 
 
 def market_network(grid: Grid, convention: Convention | None = None, outside: Collection[str] = ()) -> DcNetwork:
@@ -98,6 +99,20 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
     }.items():
         if buses:
             yield counted(problem, buses)
+
+
+def loss_warnings(grid: Grid, data: ReactiveData, network: DcNetwork) -> Iterator[str]:
+    """Yield a warning if feeders are most of a grid with `losses`. With `voltage`, each interval is checked instead."""
+    if grid.voltage is not None or network.resistance is None or not network.resistance.any():
+        return
+    grid = without_terminals(grid)
+    # Without a nominal voltage, only reactive data tells a feeder from a sketch of a transmission grid.
+    low = {bus.id for bus in grid.buses if bus.base_kv <= _DISTRIBUTION_KV and (bus.base_kv or bus.id in data.buses)}
+    feeders = _real_feeders(grid, data, controls(grid, data))
+    inside = [bus.id for buses, _ in feeders for bus in buses[1:] if bus.id in low]
+    if 2 * len(inside) > sum(bus.carrier == ELECTRICITY for bus in grid.buses):
+        problem = "buses in feeders, where `losses` may miss half of the true losses, as it counts only active flows"
+        yield counted(f"{problem} at 1 pu (the AC check has all losses)", inside)
 
 
 def _weak_heads(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder]) -> list[str]:

@@ -37,6 +37,7 @@ class Kind(Enum):
     LOSS_SURPLUS = "congestion_rent includes {total} that prices collect beyond the cost of losses (near bus {names})"
     LOSS_DEFICIT = "congestion_rent lacks {total} that is paid out for losses, but not collected (near bus {names})"
     FEEDER_LOSSES = "feeders lose {total} MWh more than the market buys ({names})"
+    UNBOUGHT_LOSSES = "nobody buys {total} MWh of losses, which real meters would show as a deficit (region {names})"
     REACTIVE_PRICE = "units get {total} for reactive power that they do not supply (bus {names})"
     DEFICIT = "the operators have a deficit of {total} ({names})"
     REDISPATCH = "stores earn about {total} more with redispatch than their plans would ({names})"

@@ -119,6 +119,16 @@ def test_a_feeder_that_loses_more_than_the_market_buys_gets_a_warning(tmp_path, 
         assert float(text.split()[2]) == pytest.approx(0.030, abs=0.001)
 
 
+@pytest.mark.parametrize(("base_kv", "losses", "count"), [(20, True, 1), (0, True, 1), (220, True, 0), (20, False, 0)])
+def test_losses_in_a_feeder_get_a_warning_without_voltage_too(tmp_path, base_kv, losses, count):
+    lane(tmp_path, 1, 0.9)
+    buses = f"id,demand_mw,base_kv\nhead,0,{base_kv}\nend,2,{base_kv}\nnext,0,{base_kv}\n"
+    (tmp_path / "lane/buses.csv").write_text(buses)
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        Market(tmp_path / "lane").with_keys(losses=losses).study().simulate()
+    assert sum("`losses` may miss half of the true losses" in str(one.message) for one in caught) == count
+
+
 @pytest.mark.parametrize(("start_cost", "is_warned"), [(2500, True), (250, True), (25, False)])
 def test_a_store_that_loses_a_part_of_its_gain_to_uplift_gets_a_warning(tmp_path, start_cost, is_warned):
     """The store buys 10 MWh at 30, and sells them at 35. That is a 25th of all withdrawals, so it pays that share."""

@@ -11,6 +11,7 @@ import pytest
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
+from gridaccord.report.incidents import read_warnings, write_warnings
 from gridaccord.runs.results.checks import market_days
 from gridaccord.runs.results.checks.market import MarketChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
@@ -19,6 +20,7 @@ from gridaccord.runs.results.collect import RunRecord, read_run, table_rows
 from tests.coordinator.interval.test_changing_grids import MW, announce, during, out, rated
 from tests.gridaccord.runs.results.own_regions import check_region_alone
 from tests.gridaccord.runs.results.run_folders import LOAD, RunMaker
+from topology.dc import RESISTANCE_BITS
 
 pytestmark = pytest.mark.slow
 
@@ -121,6 +123,20 @@ def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
     for checks in (MarketChecks(record), MoneyChecks(record)):
         checks.run()
         assert [failure for check in checks.checks for failure in check.failures] == []
+
+
+def test_a_warning_states_the_losses_that_an_excluded_region_does_not_buy(tmp_path: Path) -> None:
+    """The grid loses 112 MW, and the schedules leave 96 MW for that. The neighbours miss some losses too."""
+    made = RunMaker.of(2, secure=True)
+    made.couple(0)
+    made.couple(1, without=1)
+    record = read_run(made.write(tmp_path))
+    write_warnings(record, verify(tmp_path))
+    (text,) = (text for text in read_warnings(tmp_path) if text.startswith("nobody buys"))
+    outcome = record.outcomes[made.day[1][0]]
+    lost_w = record.study.grid.network.resistance / 2.0**RESISTANCE_BITS @ outcome.flow_w**2
+    assert float(text.split()[2]) * MW == pytest.approx(lost_w - outcome.injection_w.sum(), abs=0.01 * lost_w)
+    assert " at 2020-01-27T08:00:00+00:00. Cause: region 2 cleared its own market" in text
 
 
 def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
