@@ -18,7 +18,7 @@ contracts:
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Annotated
 
 from pydantic import AwareDatetime, Field, model_validator
@@ -38,6 +38,7 @@ _COLLATERALS = ("payer_collateral", "payee_collateral")
 _OF_GROUP = ("group_injected_wh", "group_withdrawn_wh")
 _OF_METER = ("injected_wh", "withdrawn_wh", "scheduled_wh", "available_wh", "billed", "price", "bus_price")
 _OF_ELECTRICITY = ("mean_price", "mark_price", "earlier_mark_price")
+_OF_CALENDAR = ("hour", "weekday", "day", "month", "year", "month_injected_wh", "month_withdrawn_wh")
 _NAME_OF_PRICE = re.compile("price|strike|fee|premium|penalty|per_mwh")
 _PER_MILLION = re.compile(r"/\s*(1000000|3600000000)\b")
 """A formula with such a divisor expects its prices in micro-units per MWh."""
@@ -128,6 +129,22 @@ class ContractTerms(Strict):
             problems.append(f"{problem}; make {owner} the payer or the payee")
         return [f"contract {self.name}: {problem}" for problem in problems]
 
+    def overlap_warnings(self, of_meter: Iterable[ContractTerms]) -> list[str]:
+        """Return a warning if this contract refunds a whole bill whose price another one of its meter also replaces.
+
+        The chain refuses shares that exceed 100 percent, but cannot see this without `covers_percent`.
+        """
+        others = [one for one in of_meter if one is not self and one.begins < self.ends and self.begins < one.ends]
+        if self.covers_percent or not others or not self.terms().uses("billed"):
+            return []
+        remedy = "give each its share in `covers_percent`, or leave one out"
+        return [
+            f"contract {self.name}: it uses the market's whole bill for {self.resources[0]}, but contract {one.name}"
+            f" also replaces that price; {remedy}"
+            for one in others
+            if one.covers_percent or one.terms().uses("billed")
+        ][:1]
+
     def home_warnings(self, is_registered: Callable[[str, str], bool]) -> list[str]:
         """Return a warning for each party that is not known to be registered in the region that keeps its money."""
         return [
@@ -156,8 +173,8 @@ class ContractTerms(Strict):
                 currency = self.currency or "EUR"
                 remedy = f"write {value * MICRO}, or `{value} {currency}/MWh` with `currency: {currency}`"
                 yield f"values.{name}: {value} counts in millionths, so it is below a cent; {remedy}"
-        if self.zone == "UTC" and self.begins.utcoffset() and terms.uses("hour"):
-            yield "`begins` is a local time, but `hour` counts in UTC; give a `zone`, or write `begins` in UTC"
+        if self.zone == "UTC" and self.begins.utcoffset() and (fact := next(filter(terms.uses, _OF_CALENDAR), None)):
+            yield f"`begins` is a local time, but `{fact}` counts in UTC; give a `zone`, or write `begins` in UTC"
 
     def terms(self) -> Terms:
         """Return the terms as the chain stores them. Raises ConfigurationError."""

@@ -113,7 +113,7 @@ class _Progress(running.RunListener):
             f"{checking} every step, {meters:,} meters sign their readings"
         )
         for warning in prepared.warnings:
-            self.say(f"warning: {warning}")
+            echo(f"warning: {warning}", err=True)
         self.say(_commitment_note(prepared.scenario, prepared.folder))
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
@@ -144,7 +144,7 @@ class _Progress(running.RunListener):
             self.say(show())
         if kind == "day_planned" and fields["number"] != self._done:
             for text in cast("list[str]", fields["warnings"]):
-                self.say(f"warning: {text}")
+                echo(f"warning: {text}", err=True)
         if kind == "chains_ready":
             self._pace = Progress(self._count, "intervals", lambda line: self.say(f"  {line}"), self._done)
         if kind == "interval_ended" and self._pace is not None:

@@ -103,8 +103,10 @@ def sweep(
     if plan.chains:
         del summary["worst_coupled_gap"], summary["commitment"]
         summary["unverified"] = progress.unverified
+    shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
+    for text in shown if quiet else ():  # Otherwise they were the last lines of the progress.
+        echo(f"warning: {text}", err=True)
     if as_json:
-        shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
         echo(json.dumps(summary | {"warnings": shown}, indent=2, allow_nan=False))
     else:
         _show(summary)

@@ -50,7 +50,9 @@ def test_figures_are_those_of_the_tables(runs, tmp_path):
     base, dearer = found["runs"]["base"], found["runs"][NAME]
     regions = pq.read_table(runs[0] / "tables" / "regions.parquet").to_pandas()
     paid = (regions.lmp_weighted_eur_per_mwh * regions.demand_mw).sum()
-    assert (base["verified"], base["hours"], base["uncoupled_hours"], found["warnings"]) == (True, 3, 1, [])
+    assert (base["verified"], base["hours"], base["uncoupled_hours"]) == (True, 3, 1)
+    (of_both_runs,) = found["warnings"]
+    assert of_both_runs.startswith(f"base, {NAME}: limits are overloaded")
     assert base["lmp_weighted"] == pytest.approx(paid / regions.demand_mw.sum())
     for key in ("demand_mwh", "curtailed_mwh", "congested_hours"):
         assert dearer[key] == pytest.approx(base[key])
@@ -113,7 +115,7 @@ OLD = {"gridaccord": "0.1.0", "solver": "highspy 1.15.1"}
 )
 def test_runs_of_different_code_are_named(runs, tmp_path, first, second, warned):
     for name, manifest in (("a", first), ("b", second)):
-        shutil.copytree(runs[0] / "tables", tmp_path / name / "tables")
+        shutil.copytree(runs[0] / "tables", tmp_path / name / "tables", ignore=shutil.ignore_patterns("warnings.*"))
         (tmp_path / name / "manifest.json").write_text(json.dumps(manifest))
     found = gridaccord("compare", tmp_path / "a", tmp_path / "b", "-o", tmp_path / "page.html", "--json").json
     assert [line[: len(warned)] for line in found["warnings"]] == [warned] * bool(warned)

@@ -336,11 +336,15 @@ def contract_warnings(
         return []
     entries = {entry["name"]: entry for own in resources.values() for entry in own}
     sites = sites_of_network(network)
+    by_meter: dict[str, list[ContractTerms]] = {}
+    for one in agreed:
+        by_meter.setdefault(one.resources[0], []).append(one)
     by_name: dict[str, list[str]] = {}
     for one in agreed:
         owner = entries[one.resources[0]]["owner"]
         if not by_name.get(one.name):
             by_name[one.name] = one.warnings(lambda name: sites.get(entries[name]["bus"], Site()), owner)
+            by_name[one.name] += one.overlap_warnings(by_meter[one.resources[0]])
     return [warning for warnings in by_name.values() for warning in warnings]
 
 

@@ -20,6 +20,7 @@ from gridaccord.ledgers.errors import RunError
 from gridaccord.report.compare.adequacy import adequacy_changes, adequacy_values, indices
 from gridaccord.report.compare.gains import has_surpluses, regions_with_other_loads
 from gridaccord.report.compare.inputs import Difference, differences
+from gridaccord.report.incidents import read_warnings
 from gridaccord.runs.results.overview import notes_on_defaults, read_table, run_overview
 from gridaccord.runs.results.tables import FOLDER
 from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder, releases_of
@@ -396,6 +397,7 @@ def _figures(folder: Path, name: str) -> RunFigures:
         releases=tuple(releases_of(manifest)),
         solver=str(manifest.get("solver", "")),
         case_times=tuple(intervals["case_time"].dropna()),
+        warnings=tuple(read_warnings(folder)),
         inputs=_inputs_of_run(folder, manifest),
         notes=tuple(notes_on_defaults(folder)),
     )

@@ -12,6 +12,7 @@ import pyarrow as pa
 from gridaccord.ledgers.errors import RunError
 from gridaccord.studies.study_folder.overview import table_of_sweep
 from gridaccord.studies.sweep.combinations import shown_value
+from gridaccord.studies.sweep.sweeping import shown_warnings
 
 _MAIN_OF_RUNS = {
     "finality_median_s": "Finality, median",
@@ -70,7 +71,9 @@ class SweepFigures:
 
     @property
     def warnings(self) -> list[str]:
-        return list(_warnings(self.table.to_pylist()))
+        """The counts of doubtful combinations, and then the warnings that the sweep has printed."""
+        rows = self.table.to_pylist()
+        return [*_warnings(rows), *shown_warnings([row.get("warnings") for row in rows])]
 
     @property
     def document(self) -> dict[str, object] | None:

@@ -2,11 +2,12 @@
 
 import pandas as pd
 import pytest
+import yaml
 
 import gridaccord as ga
 from gridaccord.api.running import RunListener
 from tests.gridaccord.runs.runner.support import scenario_file
-from tests.gridaccord.support import ROOT
+from tests.gridaccord.support import ROOT, gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
@@ -89,11 +90,11 @@ class Heading(RunListener):
 
 def test_terms_that_hardly_mean_what_they_say_get_a_warning_before_the_run(tmp_path):
     tariff = "billed + withdrawn_wh * (hour > 9 ? day_price : 0) / 1000000"
-    sound = {"formula": tariff, "values": {"day_price": 40_000_000}}
+    sound = {"formula": tariff, "values": {"day_price": 40_000_000}, "covers_percent": 25}
     contracts = [
         contract("sound", **sound, zone="Europe/Rome", begins="2035-01-01T00:00:00+01:00", payee_region="coast"),
         contract("no zone", **sound, begins="2035-01-01T00:00:00+01:00"),
-        contract("no unit", tariff, values={"day_price": 40}),
+        contract("no unit", tariff, values={"day_price": 40}, covers_percent=25),
         contract("pump", **sound, payer="alpha", payee="shade", resources=["converter-heat-pump"]),
         contract("not the owner", **sound, payer="shade", payee="warm-001", resources=["load-town"]),
         contract("heat", "mean_price", payer="warm", resources=["warm"]),
@@ -122,6 +123,42 @@ def test_terms_that_hardly_mean_what_they_say_get_a_warning_before_the_run(tmp_p
         "contract stranger: shade-001 is not known as a participant of coast",
     ]
     assert [text[: len(start)] for text, start in zip(listener.warnings, beginnings, strict=True)] == beginnings
+
+
+def test_a_price_that_is_replaced_twice_and_a_month_in_utc_get_a_warning_even_with_quiet(tmp_path):
+    tariff = "billed + withdrawn_wh * 100"
+    of_town = {"payer": "alpha", "payee": "sun", "resources": ["load-b"]}
+    contracts = [
+        contract("beside the club", tariff),
+        contract("fee", "withdrawn_wh"),
+        contract("before", tariff, **of_town, ends="2035-05-01T13:00:00Z"),
+        contract("after", tariff, **of_town, begins="2035-05-01T13:00:00Z"),
+        contract("block", "month_withdrawn_wh", begins="2035-01-01T00:00:00+01:00"),
+    ]
+    club = {"name": "club", "households": ["shade"], "price_per_mwh": 50}
+    file = congested(tmp_path, contracts=contracts, communities=[club])
+    ran = gridaccord("run", file, "-o", tmp_path / "run", "--in-process", "--quiet")
+    assert [line.partition(";")[0] for line in ran.err.splitlines() if "contract" in line] == [
+        "warning: contract beside the club: it uses the market's whole bill for load-shade-001, but contract club"
+        " also replaces that price",
+        "warning: contract block: `begins` is a local time, but `month_withdrawn_wh` counts in UTC",
+    ]
+
+
+def test_the_warnings_of_runs_reach_the_user_of_a_quiet_sweep_and_of_compare(tmp_path):
+    """The community pays 10 at one bus and 40 at the other, and only one strike has its unit."""
+    purchase = contract("purchase", "withdrawn_wh * strike / 1000000", values={"strike": 0}, currency="EUR")
+    club = {"name": "club", "households": ["sun", "shade"], "price_per_mwh": 50}
+    keys = {"contracts": [purchase], "communities": [club], "cluster": {"folder": str(tmp_path / "work")}}
+    parameters = {"contracts.purchase.values.strike": ["45 EUR/MWh", 45]}
+    plan = {"name": "strikes", "scenario": congested(tmp_path, **keys).name, "chains": True, "parameters": parameters}
+    (tmp_path / "sweep.yaml").write_text(yaml.safe_dump(plan))
+    out, page = tmp_path / "out", tmp_path / "page.html"
+    swept = gridaccord("sweep", tmp_path / "sweep.yaml", "-o", out, "--in-process", "--workers", "1", "--quiet")
+    of_community = "the account of community club lacks"
+    for text in (swept.err, gridaccord("compare", out, "-o", page).err, page.read_text()):
+        assert text.count(of_community) == text.count("45 counts in millionths") == text.count("(row 1)") == 1
+    assert gridaccord("compare", *(out / "runs").iterdir(), "-o", page).err.count(of_community) == 1
 
 
 def test_a_fixed_price_names_the_day_ahead_positions_that_it_leaves_out(tmp_path):
