@@ -64,6 +64,7 @@ def sweep(
     from gridaccord.api.sweeping import runs_of
     from gridaccord.studies.clearing.study import commitment_notes
     from gridaccord.studies.sweep import sweeping
+    from gridaccord.studies.sweep.columns import shown_warnings
     from gridaccord.studies.sweep.combinations import read_sweep
 
     plan = read_sweep(file)
@@ -103,7 +104,7 @@ def sweep(
     if plan.chains:
         del summary["worst_coupled_gap"], summary["commitment"]
         summary["unverified"] = progress.unverified
-    shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
+    shown = shown_warnings(table.column("warnings").to_pylist())
     for text in shown if quiet else ():  # Otherwise they were the last lines of the progress.
         echo(f"warning: {text}", err=True)
     if as_json:

@@ -11,8 +11,8 @@ import pyarrow as pa
 
 from gridaccord.ledgers.errors import RunError
 from gridaccord.studies.study_folder.overview import table_of_sweep
+from gridaccord.studies.sweep.columns import shown_warnings
 from gridaccord.studies.sweep.combinations import shown_value
-from gridaccord.studies.sweep.sweeping import shown_warnings
 
 _MAIN_OF_RUNS = {
     "finality_median_s": "Finality, median",

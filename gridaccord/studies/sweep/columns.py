@@ -19,6 +19,7 @@ _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
 LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
 _MEAN_PREFIX = "lmp_mean_"
+_WARNINGS_SHOWN = 10
 _RENAMED = {"unit_profits": "profit", "gross_demand_mwh": "demand_mwh", "demand_mwh": "served_mwh"}
 """The figures whose columns have other names."""
 
@@ -160,3 +161,20 @@ def _cell(column: Column, value: JsonValue) -> JsonValue:
 
 def _mean(values: Sequence[float]) -> float:
     return sum(values) / len(values)
+
+
+def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
+    """Return each warning once. Of those that only some rows have, return the first few, with their rows."""
+    rows_of: dict[str, list[int]] = {}
+    for number, lines in enumerate(by_row):
+        for text in (lines or "").splitlines():
+            rows_of.setdefault(text, []).append(number)
+    common = [text for text, rows in rows_of.items() if len(rows) == len(by_row)]
+    others = [
+        f"{text} (row {rows[0]}{f' and {len(rows) - 1:,} more' if rows[1:] else ''})"
+        for text, rows in rows_of.items()
+        if len(rows) < len(by_row)
+    ]
+    if len(others) > _WARNINGS_SHOWN:
+        others[_WARNINGS_SHOWN:] = [f"and {len(others) - _WARNINGS_SHOWN:,} more, in the column `warnings`"]
+    return [*common, *others]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,7 +23,7 @@ from gridaccord.studies.parts.inputs import SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
 from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
 from gridaccord.studies.sweep.chains import Runs, pool_for, run_rows
-from gridaccord.studies.sweep.columns import FIGURES, FOLDER, row_of, table_of
+from gridaccord.studies.sweep.columns import FIGURES, FOLDER, row_of, shown_warnings, table_of
 from gridaccord.studies.sweep.combinations import Combination, Sweep
 from gridaccord.studies.sweep.hourly import job_of, row_of_job
 from gridaccord.studies.sweep.market_day import run_day
@@ -46,7 +46,6 @@ _FAILURES = (
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
 _OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "day_ahead")
-_WARNINGS_SHOWN = 10
 Row = dict[str, JsonValue]
 
 
@@ -131,23 +130,6 @@ def sweep(
         failed = f"{len(errors)} of {len(table)} combinations failed; see the column `error`"
         warnings.warn(f"sweep {plan.name}: {failed}. The first error is: {errors[0]}", SweepWarning, stacklevel=2)
     return table
-
-
-def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
-    """Return each warning once. Of those that only some rows have, return the first few, with their rows."""
-    rows_of: dict[str, list[int]] = {}
-    for number, lines in enumerate(by_row):
-        for text in (lines or "").splitlines():
-            rows_of.setdefault(text, []).append(number)
-    common = [text for text, rows in rows_of.items() if len(rows) == len(by_row)]
-    others = [
-        f"{text} (row {rows[0]}{f' and {len(rows) - 1:,} more' if rows[1:] else ''})"
-        for text, rows in rows_of.items()
-        if len(rows) < len(by_row)
-    ]
-    if len(others) > _WARNINGS_SHOWN:
-        others[_WARNINGS_SHOWN:] = [f"and {len(others) - _WARNINGS_SHOWN:,} more, in the column `warnings`"]
-    return [*common, *others]
 
 
 def _sweep(

@@ -21,7 +21,8 @@ from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, Monitor
 from gridaccord.simulation.incidents.shortfall import Shortfall
-from gridaccord.studies.sweep.sweeping import run_combination, shown_warnings
+from gridaccord.studies.sweep.columns import shown_warnings
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.support import gridaccord
