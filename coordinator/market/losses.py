@@ -112,15 +112,20 @@ class Losses(Limits):
     def search(cls, _network: DcNetwork, rules: MarketRules) -> Callable[[Losses, FloatArray], Losses | None]:
         return lambda known, flow_w: known.following(np.rint(flow_w).astype(np.int64), rules)
 
-    def following(self, flow_w: IntArray, rules: MarketRules, *, moves_slopes: bool = True) -> Losses | None:
-        """Return the rows of the next pass, or None if the losses and slopes of every zone fit these flows."""
+    def following(
+        self, flow_w: IntArray, rules: MarketRules, *, moves_slopes: bool = True, is_priced: BoolArray | bool = True
+    ) -> Losses | None:
+        """Return the rows of the next pass, or None if the losses and slopes of every zone fit these flows.
+
+        The slopes of a zone change no price unless its row `is_priced`, so they need not fit then.
+        """
         # The certificate has slightly different flows, which must not push the losses out of their tolerance.
         rules = replace(rules, tolerance_w=rules.tolerance_w // 2)
         zones = self.missed(flow_w, rules)
         is_stale = None
         if rules.renews_slopes:
             is_stale = self._is_stale(flow_w, rules) & moves_slopes
-            zones = zones | is_stale
+            zones = zones | (is_stale & is_priced)
         return self.refined(flow_w, zones, moves_slopes=moves_slopes, is_stale=is_stale) if zones.any() else None
 
     @property

@@ -15,6 +15,7 @@ from coordinator.market.coupling.session import split_book
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import NO_OUTAGE_LIMITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -155,6 +156,15 @@ def test_marginal_losses_forget_the_flows_from_before_a_limit(renews_slopes, sur
     market = operated(replace(market, rules=replace(market.rules, renews_slopes=renews_slopes)), losses=True)
     losses = couple(open_session(market), market).clearing.losses
     assert losses.surplus_exact() / (MICRO**2 << PRICE_BITS) == pytest.approx(surplus, 0.01)
+
+
+def test_outdated_slopes_cost_no_round_if_losses_are_free():
+    """A line loses 1 MW at 100 MW. At 110 MW, it loses 1.21 MW, and the tangent gives 1.2 MW, which is near enough."""
+    market = operated(two_lines("AA"), losses=True, resistance_pu=0.01)
+    rows = Losses.first(market.network).following(np.full(2, 100 * MW), market.rules)
+    moved_w = np.full(2, 110 * MW)
+    assert rows.following(moved_w, market.rules).around_w == pytest.approx(110 * MW, 0.001)
+    assert rows.following(moved_w, market.rules, is_priced=False) is None
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ import numpy as np
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.rows.own_rows import OwnRows
 from coordinator.market.coupling.wire import HUB, expect
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, to_fixed
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -22,6 +22,9 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.kron import KronReduction
 from topology.regions import Interconnection, RegionGrid
+
+_NOISE_PRICE = 100 << PRICE_BITS
+"""A hundredth of a cent per MWh counts as no price."""
 
 
 def first_losses(region: RegionGrid, ties: Interconnection) -> Losses:
@@ -91,7 +94,8 @@ class ZoneLosses(OwnRows[Losses]):
 
     def following(self, flow_w: IntArray, rules: MarketRules) -> Losses | None:
         """Return new rows if a zone misses its true losses at these flows."""
-        return self.limits.following(flow_w, rules, moves_slopes=self._is_typical)
+        is_priced = np.abs(self.limits.shadow_price) > _NOISE_PRICE
+        return self.limits.following(flow_w, rules, moves_slopes=self._is_typical, is_priced=is_priced)
 
     def messages(self, losses: Losses, is_sent: BoolArray, numbers: IntArray, ties: IntArray) -> list[pb.LossRow]:
         """Return the rows of some zones. The receiver knows the zones by `numbers`, and lists these `ties`."""
