@@ -329,6 +329,7 @@ function showSupply(regions) {
   const line = { name: "demand", values: demand };
   fit("mix", (width) => stackedBars({ title: "supply by kind of unit, and demand", ...POWER, layers, line, shade: alone, width, height: 300, format: powerText }));
   put("mix-key", legend([...layers.map((layer) => [layer.name, layer.color]), ["demand", "var(--ink)", null], ...shaded]),
+    layers.some((layer) => layer.values.some((mw) => mw < 0)) ? note("Withdrawals are drawn below zero. Demand includes those of units, such as an export to the grid above, but not those of stores.") : [],
     values(["interval", ...layers.map((layer) => `${layer.name} ${POWER.unit}`), `demand ${POWER.unit}`], () => labels.map((label, at) => [label, ...[...layers, line].map((one) => scaled(one.values[at]))])));
   const curve = STUDY ? (regions.length > 1 ? DATA.durations.all_demand : DATA.durations.demand[regions[0]]) : demand;
   const series = [{ name: "demand", color: "var(--accent)", values: falling(curve) }];
