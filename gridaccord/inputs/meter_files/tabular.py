@@ -395,8 +395,8 @@ class _Reader:
         """Return the ends of the days in the column of ends, if these are last days, as in 1 to 31 January."""
         if self._days is None or (end_s < start_s).any() or np.isin(end_s[end_s > start_s], start_s).any():
             return None
-        following_s, shows_last_day = (column[rows] for column in self._days)
-        return following_s if shows_last_day.any() or self._has_only_last_days else None
+        following_s, shows_last_day = self._days
+        return following_s[rows] if shows_last_day[rows].any() or self._has_only_last_days else None
 
     @cached_property
     def _has_only_last_days(self) -> bool:
