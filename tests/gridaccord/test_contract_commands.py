@@ -16,10 +16,12 @@ from coordinator.economy.contracts import id_of
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Contracts, Terms
 from coordinator.interval.chain.region.sites import sites_section
+from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
 from coordinator.settings.contract_file import ContractFile
 from gridaccord.cli.accounts import contract
+from protos.gridaccord.v1.ledger_pb2 import NewDevice
 from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
 from tests.coordinator.economy.test_contracts import TARIFF
 from tests.coordinator.ledger.support import MILLION, TIME_MS
@@ -103,6 +105,18 @@ def test_a_sale_names_the_contracts_that_keep_the_meter(
     assert not any(region.agree(replace(TARIFF, resources=("load", "unit"))))
     shown = proposed(region, monkeypatch, "connect", "home", resource, "--bus", "1", "--owner", owner)
     assert shown.count("warning") == shown.count("tariff of bob will still count the energy of unit") == count
+
+
+@pytest.mark.parametrize(("meter_owner", "count"), [("bob", 1), ("carol", 0)])
+def test_a_sale_warns_unless_the_meter_is_the_operators(monkeypatch, meter_owner, count):
+    region, device = Region(), "load.withdrawn"
+    chain = region.chain
+    claim = KeyClaim(Holder.DEVICE, device, meter_owner, meter_owner)
+    possession = prove_possession(chain.signer(device), chain.chain_id, claim)
+    content = NewDevice(device=device, public_key=chain.key(device), possession=possession).SerializeToString()
+    assert chain.block(("register_device", content), signer=meter_owner) == [""]
+    shown = proposed(region, monkeypatch, "connect", "home", "load", "--bus", "1", "--owner", "alice")
+    assert shown.count("warning") == shown.count("of bob no longer count for load") == count
 
 
 @pytest.mark.parametrize(

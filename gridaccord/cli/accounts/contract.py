@@ -30,6 +30,7 @@ from coordinator.interval.chain.region import CONNECTION, RegionIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
 from coordinator.interval.chain.region.sites import site_of_resource
 from coordinator.interval.chain.region_records import NamedResource, Resource
+from coordinator.interval.metering.energy import meters_by_owner, meters_of_owners
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
@@ -266,6 +267,7 @@ def connect(
     wanted = NamedResource(resource, Resource(bus, who, kind or old.kind, lowest_w, highest_w, agent))
     if who != old.owner:
         _warn(_outlasting(books, resource))
+        _warn(_lost_meters(books, resource, old.owner, who))
     _propose(home, address, name, CONNECTION, parties, wanted)
 
 
@@ -275,6 +277,17 @@ def _outlasting(books: RegionIntervals, resource: str) -> Iterator[str]:
         if resource in found.terms.resources[1:] and found.until_s > books.first_open_s:
             remedy = f"a party can end it with `gridaccord contract end HOME {number.hex()[:12]}`"
             yield f"contract {found.terms.name} will still count the energy of {resource} after its sale; {remedy}"
+
+
+def _lost_meters(books: RegionIntervals, resource: str, seller: str, buyer: str) -> Iterator[str]:
+    """Yield a warning if a sale leaves a metered resource without a meter that counts."""
+    found = meters_by_owner(books.context.view)
+    if meters_of_owners(books, found, {resource: seller}) and not meters_of_owners(books, found, {resource: buyer}):
+        yield (
+            f"after the sale, the meters and offers of {seller} no longer count for {resource}, so its energy goes"
+            f" unbilled; as soon as all have accepted, {buyer} must start its gateway with an offer and a new metering"
+            " point, such as `withdrawn.new` or `injected.new`"
+        )
 
 
 @commands.command()
