@@ -90,7 +90,7 @@ def _bids(
         aimed_w = max(aimed_w, planned_w)
     expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
     sliver_w = beyond_w = 0
-    if abs(aimed_w - planned_w) <= ROUNDING_W:
+    if abs(aimed_w - planned_w) <= _tolerance_w(limits.discharge_w):
         if planned_w:
             sliver_w = _SLIVER_W
             most_beyond_w = _SLIVER_W * MILLION // max(physics.charge_ppm, MILLION)
@@ -144,9 +144,14 @@ def _held_in_shortage_w(store: PlannedStore, number: int, target: Target, aimed_
     """
     discharge_w = store.limits_in(number).discharge_w
     planned_w = int(charging_w(store, number, target.power_w))
-    if planned_w - aimed_w > max(ROUNDING_W, discharge_w // _PLANNED_PER_BEYOND):
+    if planned_w - aimed_w > _tolerance_w(discharge_w):
         return aimed_w
     return planned_w + _LEAST_BEYOND_W if -discharge_w < planned_w < 0 else planned_w
+
+
+def _tolerance_w(discharge_w: int) -> int:
+    """Return `ROUNDING_W`, or more for a large store, whose watts of rounding add up over many intervals."""
+    return max(ROUNDING_W, discharge_w // MILLION)
 
 
 def _is_indifferent(physics: Physics, value_micro: int, price_micro: int) -> bool:
