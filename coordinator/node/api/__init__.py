@@ -1,16 +1,16 @@
 """The public API of a node over gRPC.
 
-money           debts and free money, for status, metrics and alerts
-alerts          conditions that an operator must act on
-gateway_alerts  the file through which a gateway passes its alerts to its node
-member_alerts   absent nodes, uncoupled regions, refused offers and convicted validators
-exchange_alerts disagreeing tie-line meters, and rent that becomes an adjustment
-batch_intake    receives meter readings from gateways
-recent_results  the results of the latest blocks, for followers
-queries         answers queries about a chain
-quorum_guard    refuses a change of seats or keys that would stop the chain
-submitting      queues the transactions of a call, and waits for their outcomes
-server          the methods of the API
-own_nodes       submits transactions for the organization's other nodes
-proving         lets a client verify a node's replies against a genesis document that it trusts
+money            debts and free money, for status, metrics and alerts
+alerts           conditions that an operator must act on
+gateway_alerts   the file through which a gateway passes its alerts to its node
+member_alerts    absent nodes, uncoupled regions, refused offers and convicted validators
+exchange_alerts  disagreeing tie-line meters, and rent that becomes an adjustment
+batch_intake     receives meter readings from gateways
+recent_results   the results of the latest blocks, for followers
+queries          answers queries about a chain
+quorum_guard     refuses a change of seats or keys that would stop the chain
+submitting       queues the transactions of a call, and waits for their outcomes
+server           the methods of the API
+own_nodes        submits transactions for the organization's other nodes
+proving          lets a client verify a node's replies against a genesis document that it trusts
 """
