@@ -24,7 +24,7 @@ ROUNDING_W = 24
 """A store is on its plan if it reaches the planned level with this much more or less than the planned power."""
 _LEAST_BEYOND_W = 2
 _PLANNED_PER_BEYOND = 10_000
-"""A store may pass a limit of its level by this fraction of its planned power, but by no more than a sliver."""
+"""A store may pass a limit of its level by this fraction of its planned power, up to a sliver and its drift."""
 _SLIVER_W = 8
 _SLIVER_MICRO_PER_MWH = 2
 """A few watts on both sides of the planned power are this near to the planned price. They set that price, and absorb
@@ -66,6 +66,11 @@ def daily_energy(store: PlannedStore, number: int) -> int:
     return min(moved_wh or store.capacity_wh, store.capacity_wh) * UNITS_PER_WH
 
 
+def drift_w(discharge_w: int) -> int:
+    """Return the power that may correct a large store's rounding, whose watts add up over many intervals."""
+    return discharge_w // MILLION
+
+
 def sloped_value(value_micro: int, surplus: int, scale: int) -> int:
     """Return the value at `surplus` above the planned level. It is zero at `scale` above, and double as far below."""
     return value_micro - abs(value_micro) * min(surplus, scale) // scale
@@ -90,11 +95,13 @@ def _bids(
         aimed_w = max(aimed_w, planned_w)
     expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
     sliver_w = beyond_w = 0
+    uncorrected_w = planned_w
     if abs(aimed_w - planned_w) <= _tolerance_w(limits.discharge_w):
         if planned_w:
             sliver_w = _SLIVER_W
             most_beyond_w = _SLIVER_W * MILLION // max(physics.charge_ppm, MILLION)
             beyond_w = max(min(abs(planned_w) // _PLANNED_PER_BEYOND, most_beyond_w), _LEAST_BEYOND_W)
+            beyond_w += min(abs(aimed_w - planned_w), drift_w(limits.discharge_w))
             planned_w = min(max(aimed_w, -limits.discharge_w), limits.charge_w)
         elif _is_indifferent(physics, target.value_micro_per_mwh, expected):
             sliver_w = _SLIVER_W
@@ -112,13 +119,16 @@ def _bids(
     if aimed_w == planned_w:
         reserved_w = min(reserved_w, planned_w)
     scale = daily_energy(store, number)
-    cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, planned_w - sliver_w, planned_w + sliver_w}
+    # If the store is marginal, the market needs the power of the plan, without the correction of its rounding.
+    sliver_from_w = min(planned_w, uncorrected_w) - sliver_w
+    sliver_to_w = max(planned_w, uncorrected_w) + sliver_w
+    cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, sliver_from_w, sliver_to_w}
     cuts_w.update(reaching(target.level + side * scale // part) for part in _LADDER for side in (-1, 1))
 
     def bid_for(low_w: int, high_w: int) -> int:
         if high_w <= reserved_w:
             return rules.price_cap_micro_per_mwh
-        if planned_w - sliver_w <= low_w and high_w <= planned_w + sliver_w:
+        if sliver_from_w <= low_w and high_w <= sliver_to_w:
             return expected + (_SLIVER_MICRO_PER_MWH if low_w < planned_w else -_SLIVER_MICRO_PER_MWH)
         if high_w <= min(planned_w, aimed_w):
             return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + HELD_MICRO_PER_MWH)
@@ -150,8 +160,7 @@ def _held_in_shortage_w(store: PlannedStore, number: int, target: Target, aimed_
 
 
 def _tolerance_w(discharge_w: int) -> int:
-    """Return `ROUNDING_W`, or more for a large store, whose watts of rounding add up over many intervals."""
-    return max(ROUNDING_W, discharge_w // MILLION)
+    return max(ROUNDING_W, drift_w(discharge_w))
 
 
 def _is_indifferent(physics: Physics, value_micro: int, price_micro: int) -> bool:

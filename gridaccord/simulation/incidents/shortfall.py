@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from actors.fleet.plan import MILLION, PlannedStore
+from actors.fleet.store_offers import drift_w
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.simulation.incidents.facts import ROUNDING_W
 
 
 def rounding_wh(store: PlannedStore, number: int, duration_s: int) -> float:
     """Return the energy by which rounding may take a store beyond a limit."""
-    return ROUNDING_W * duration_s / SECONDS_PER_HOUR * MILLION / store.physics_in(number).discharge_ppm
+    rounding_w = ROUNDING_W + drift_w(store.limits_in(number).discharge_w)
+    return rounding_w * duration_s / SECONDS_PER_HOUR * MILLION / store.physics_in(number).discharge_ppm
 
 
 @dataclass(slots=True)

@@ -35,6 +35,16 @@ def test_in_a_planned_shortage_a_store_sells_no_more_than_planned():
     assert sold_mw(offer_from_target(lake(), 0, target, 100 * MWH, 3600), 10_000) == pytest.approx(10, abs=1e-5)
 
 
+@pytest.mark.parametrize("drift_wh", [-60, 60])
+@pytest.mark.parametrize("planned_mwh", [0, 90])
+def test_rounding_does_not_keep_a_store_from_setting_its_planned_price(drift_wh, planned_mwh):
+    """The market needs exactly the planned 10 MW, also if they empty the store. No other price may clear that."""
+    target = Target(10 * MILLION, 50 * MILLION, planned_mwh * MWH, 0, 0, 50 * MILLION, 20 * MILLION, 80 * MILLION)
+    level = (planned_mwh + 10) * MWH + drift_wh * UNITS_PER_WH
+    curve = offer_from_target(lake(), 0, target, level, 3600)
+    assert sold_mw(curve, 49.9999) < 10 < sold_mw(curve, 50.0001)
+
+
 def test_energy_that_would_spill_is_free():
     target = Target(0, 20 * MILLION, 500 * MWH, 0, 0, *[50 * MILLION] * 3)
     assert sold_mw(offer_from_target(lake(30), 0, target, 990 * MWH, 3600), 0.001) == 20
