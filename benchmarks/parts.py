@@ -7,6 +7,7 @@ RTS-GMLC is a copy of its repository. Neither side counts reading it, and both w
 The sides run one after the other, and need an idle machine with a core for each worker. Processes that share cores
 slow each other, which raises their CPU seconds too. The speed-up divides the CPU seconds of the undivided study by the
 critical path of the parts: the start of Ray, dividing and joining, plus the busiest worker.
+With one worker, the parts follow each other in this process, and only their CPU seconds and their cost count.
 `--figures` keeps the CPU seconds of every day.
 """
 
@@ -153,6 +154,11 @@ def print_parts(whole: Figures, divided: Figures, part_days: int) -> None:
         print(f"{number:4} {clock['worker']:8} {seconds} {costs}")
 
 
+def is_cheap(parts_cpu_s: float, undivided_cpu_s: float) -> bool:
+    ratio = parts_cpu_s / undivided_cpu_s
+    return is_met(f"all parts together take {ratio:.2f} times the {undivided_cpu_s:.0f} CPU s", ratio <= MOST_CPU_RATIO)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("repository", type=Path, metavar="RTS-GMLC")
@@ -161,14 +167,18 @@ def main() -> None:
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--figures", type=Path, metavar="FILE.json")
     arguments = parser.parse_args()
-    if arguments.workers < 2:
-        parser.error("--workers: give 2 or more")
+    if arguments.workers < 1:
+        parser.error("--workers: give 1 or more")
     days = 7 * arguments.weeks
     part_days = -(-days // arguments.parts)
     whole = measured(arguments.repository, days)
     divided = measured(arguments.repository, days, part_days, arguments.workers)
     if arguments.figures:
         arguments.figures.write_text(json.dumps({"undivided": whole, "in parts": divided}), encoding="utf-8")
+    difference = divided["totals"]["net_cost"] / whole["totals"]["net_cost"] - 1
+    has_same_cost = is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE)
+    if arguments.workers == 1:
+        sys.exit(not (is_cheap(divided["own_cpu_s"], whole["own_cpu_s"]) and has_same_cost))
     print_parts(whole, divided, part_days)
     steps_s = {
         "wall seconds to start Ray": divided["ray_start_s"],
@@ -184,14 +194,12 @@ def main() -> None:
         times = f"{seconds:19.0f} {side['wall_s']:7.0f} {loop_ms:17.1f}"
         print(f"{name:10}{totals['net_cost']:14,.0f} {totals['shed_mwh']:9,.1f} {times}")
     print("Wall seconds include the waiting for a core. The fixed loop shows how fast the cores were for each side.")
-    difference = divided["totals"]["net_cost"] / whole["totals"]["net_cost"] - 1
     speed_up = whole["own_cpu_s"] / path_s
     is_fast = speed_up >= LEAST_SPEED_UP_PER_WORKER * arguments.workers
     of_workers_s = {clock["worker"]: clock["cpu_s"][-1] for clocks in divided["rounds"] for _, clock in clocks}
-    cpu_ratio = (divided["own_cpu_s"] + sum(of_workers_s.values())) / whole["own_cpu_s"]
     met = [
-        is_met(f"all parts together take {cpu_ratio:.2f} times the CPU", cpu_ratio <= MOST_CPU_RATIO),
-        is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE),
+        has_same_cost,
+        is_cheap(divided["own_cpu_s"] + sum(of_workers_s.values()), whole["own_cpu_s"]),
         is_met(f"by their critical path, parts are {speed_up:.2f} times as fast", is_fast),
     ]
     sys.exit(not all(met))
