@@ -94,6 +94,7 @@ def _bids(
     if target.level >= capacity:
         aimed_w = max(aimed_w, planned_w)
     expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
+    full_w = reaching(capacity + 1) - 1
     sliver_w = beyond_w = 0
     uncorrected_w = planned_w
     if abs(aimed_w - planned_w) <= _tolerance_w(limits.discharge_w):
@@ -101,12 +102,12 @@ def _bids(
             sliver_w = _SLIVER_W
             most_beyond_w = _SLIVER_W * MILLION // max(physics.charge_ppm, MILLION)
             beyond_w = max(min(abs(planned_w) // _PLANNED_PER_BEYOND, most_beyond_w), _LEAST_BEYOND_W)
-            beyond_w += min(abs(aimed_w - planned_w), drift_w(limits.discharge_w))
+            overshoot_w = max(planned_w - full_w, reaching(target.lowest_level) - planned_w)
+            beyond_w += min(max(overshoot_w - _LEAST_BEYOND_W, 0), drift_w(limits.discharge_w))
             planned_w = min(max(aimed_w, -limits.discharge_w), limits.charge_w)
         elif _is_indifferent(physics, target.value_micro_per_mwh, expected):
             sliver_w = _SLIVER_W
         aimed_w = planned_w
-    full_w = reaching(capacity + 1) - 1
     room_w = max(full_w + beyond_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
     needed_w = reaching(target.lowest_level) - beyond_w
     if 0 < needed_w <= _SLIVER_W and not aimed_w:

@@ -1,5 +1,6 @@
 """The offer of a store that follows the look-ahead, for any level and any plan."""
 
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -43,6 +44,13 @@ def test_rounding_does_not_keep_a_store_from_setting_its_planned_price(drift_wh,
     level = (planned_mwh + 10) * MWH + drift_wh * UNITS_PER_WH
     curve = offer_from_target(lake(), 0, target, level, 3600)
     assert sold_mw(curve, 49.9999) < 10 < sold_mw(curve, 50.0001)
+
+
+def test_rounding_does_not_keep_a_store_that_gets_full_from_setting_its_planned_price():
+    store = replace(lake(), limits=(Limits(100 * MILLION, 100 * MILLION),))
+    target = Target(-10 * MILLION, 50 * MILLION, 1000 * MWH, 0, 0, 50 * MILLION, 20 * MILLION, 80 * MILLION)
+    curve = offer_from_target(store, 0, target, 990 * MWH + 60 * UNITS_PER_WH, 3600)
+    assert sold_mw(curve, 49.9999) < -10 < sold_mw(curve, 50.0001)
 
 
 def test_energy_that_would_spill_is_free():
