@@ -116,4 +116,4 @@ def test_a_line_that_is_no_outcome_is_named(tmp_path: Path) -> None:
         stream.write('{"seed": 7}\n')
     ran = gridaccord("simulate-faults", "--seeds", "2", "--faults", "none", "--resume", str(file))
     assert ran.code == 2
-    assert "line 3" in ran.err
+    assert "line 3" in " ".join(ran.err.replace("│", " ").split())
