@@ -77,7 +77,7 @@ RUNS = (
     Run("connection_limits {feeders}/tiny/grid.json --every 4", r"\| grid \| 1 \| 6 \| 6 \| 0 \| 0 \| [1-9]"),
     Run("day --cases 118_ieee", r"118_ieee .*e-1\d"),
     Run("large_clearing --only 'N-1, 2000_goc'", r"N-1, 2000_goc .* 44,584,6\d\d\.\d\d"),
-    Run("parts {rts_gmlc} --weeks 1 --parts 2", r"the cost differs by .0\.00%: met", "times"),
+    Run("parts {rts_gmlc} --weeks 1 --parts 2 --workers 2", r"the cost differs by .0\.00%: met", "times"),
     Run("security --cases 14_ieee --losses", "PASS  losses are produced within 2 %"),
     Run("web --quick", r"with visitors .* [1-9]", "keeps up|finality"),
     Run("week --seed 0 --days 1 --no-report", "PASS .*0 of 1 fail"),
