@@ -67,7 +67,7 @@ def plan(
     case = read_priced_case(forecast, co2_price, allow_unread=allow_unread)
     expected = Forecast(case, str(forecast), day_ahead, look_ahead, effort=Effort(plan_gap, plan_nodes))
     day = expected.day_from(start, hours)
-    values: dict[str, object] = {"region": planner.region, "from": expected.time_at(day.start_s).isoformat()}
+    values: dict[str, object] = {"region": planner.region, "from": expected.written_time(day.start_s)}
     result = asyncio.run(_run(planner, Request(expected, day, without or (), alone, again)))
     values |= _values(result, case.grid, is_priced=day_ahead)
     echo(json.dumps(values, indent=2) if as_json else "\n".join(_lines(values)))

@@ -337,6 +337,7 @@ class HeldCase:
             return _case_hashes(Path(folder), with_commitment=True)
 
 
+PACE_KEYS = ("pace", "hub_pace")
 _PACE = Pace(delay_ms=200, heartbeat_ms=1000)
 
 
@@ -489,7 +490,7 @@ class Scenario(Strict):
         names = _ALPHABET.split()
         return [*names[:given], *(f"organization-{number}" for number in range(len(names) + 1, given + 1))]
 
-    @field_validator("pace", "hub_pace")
+    @field_validator(*PACE_KEYS)
     @classmethod
     def _with_default_delay(cls, given: Pace) -> Pace:
         """Fill the keys that a pace leaves out from the scenario's default. They still do not count as stated."""

@@ -121,8 +121,19 @@ def test_a_doubtful_content_is_refused(kind, content, message):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("amount", ["0.25", "5USD", "0EUR"])
-def test_pay_refuses_a_doubtful_amount(amount):
-    ran = gridaccord("pay", "home", "--from", "a", "--to", "b:c", "--asset", "EUR", "--amount", amount)
-    assert ran.code == 2
+@pytest.mark.parametrize(
+    ("command", "amount", "code"),
+    [
+        ("pay", "0.25", 2),
+        ("pay", "5USD", 2),
+        ("pay", "0EUR", 1),
+        ("pay", "0", 1),
+        ("pay", "-5", 1),
+        ("bank record --reference r", "12,50", 1),
+        ("bank record --reference r", "0.00", 1),
+    ],
+)
+def test_a_doubtful_amount_is_refused_with_the_exit_code_of_earlier_releases(command, amount, code):
+    ran = gridaccord(*command.split(), "home", "--from", "a", "--to", "b:c", "--asset", "EUR", f"--amount={amount}")
+    assert ran.code == code
     assert "no amount of EUR" in ran.err

@@ -1,5 +1,6 @@
 """The studies of the releases open with their figures, and resume without mixing the results of two releases."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,18 @@ def test_an_interrupted_study_resumes_and_keeps_its_old_parts(since_0_5):
     assert read_json("study/manifest.json")["versions"]["gridaccord"] == release()
     assert "0 of 3 parts to run" in gridaccord(*STUDY, "study").err
     assert gridaccord("compare", "finished/study", "study", "-o", "compared.html").code == 0
+
+
+@pytest.mark.parametrize("key", ["pace", "hub_pace"])
+def test_a_study_with_a_partial_pace_resumes(since_0_5, key):
+    """Release 0.5.0 completed such a pace with another delay."""
+    manifest = read_json("study/manifest.json")
+    manifest["made_from"][key] |= {"delay_ms": 250, "heartbeat_ms": 900}
+    Path("study/manifest.json").write_text(json.dumps(manifest))
+    with Path("inputs/study.yaml").open("a") as scenario:
+        scenario.write(f"{key}: {{heartbeat_ms: 900}}\n")
+    assert "study/earlier/1 has their results" in gridaccord(*STUDY, "study").err
+    assert_right("study")
 
 
 def test_an_interrupted_move_of_old_parts_is_completed(since_0_5):

@@ -86,6 +86,10 @@ class Forecast:
         row = next((timed for timed in self.rows if time_s < timed.end_s), self.rows[-1])
         return datetime.fromtimestamp(time_s, datetime.fromisoformat(row.time).tzinfo)
 
+    def written_time(self, time_s: int) -> str:
+        """Return a time as the forecast writes it, or in ISO 8601 if no row begins then."""
+        return next((row.time for row in self.rows if row.start_s == time_s), self.time_at(time_s).isoformat())
+
     def _start_s(self, start: str) -> int:
         """Return an ISO 8601 time, which may lie within a row. Raises GridError unless the series have it."""
         with suppress(ValueError):

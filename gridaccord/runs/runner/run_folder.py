@@ -35,7 +35,7 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.consortium import unfinished
 from coordinator.settings.chains import Pace
 from gridaccord.locking import now_iso
-from gridaccord.scenario.scenario import Scenario, identity_hash
+from gridaccord.scenario.scenario import PACE_KEYS, Scenario, identity_hash
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.release import release
 from gridaccord_base.stamps import Format, FormatError
@@ -147,7 +147,7 @@ class RunFolder:
 
     def as_begun(self, scenario: Scenario) -> Scenario:
         """Return the scenario as this run has read it. Up to 0.5.0, a pace without `delay_ms` had a consortium's."""
-        paces: dict[str, Pace] = {"pace": scenario.pace, "hub_pace": scenario.hub_pace}
+        paces: dict[str, Pace] = {key: getattr(scenario, key) for key in PACE_KEYS}
         changes = {
             key: pace.model_copy(update={"delay_ms": Pace().delay_ms})
             for key, pace in paces.items()

@@ -27,6 +27,7 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import checksum, replace_file
 from gridaccord.figures.totals import joined_totals
 from gridaccord.locking import now_iso
+from gridaccord.scenario.scenario import PACE_KEYS
 from gridaccord.simulation.result import StudyResult
 from gridaccord.studies.study_folder.cost_errors import CostErrors
 from gridaccord.studies.study_folder.parquet import FrameWriter, frames_of
@@ -286,6 +287,6 @@ def _text(content: Mapping[str, Any]) -> bytes:
 
 
 def _differences(*manifests: Mapping[str, Any]) -> list[str]:
-    """Return the settings in which two studies differ."""
+    """Return the settings in which two studies differ. A study has no chains, so their pace does not count."""
     before, now = ({**study["made_from"], "parts": study["parts"]} for study in manifests)
-    return [key for key in before | now if before.get(key) != now.get(key)]
+    return [key for key in before | now if key not in PACE_KEYS and before.get(key) != now.get(key)]

@@ -8,7 +8,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-import typer
 
 from coordinator.escrow.ledger.handlers import NewRegion, RegionChange
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -28,6 +27,7 @@ from gridaccord.cli.accounts.statement import Statement, read_statement
 from gridaccord.ledgers.errors import RunError
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.hub_history import HubHistory
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_claims import net_without, neutral, repay
 from tests.coordinator.interval.test_interval_hub import NAMES, ROOT, Net
@@ -222,7 +222,7 @@ def test_the_verification_wants_a_record_for_each_lower_debt(net: Net, is_record
     "text", ["1,250.40", "12,50", "1.250", "-5", "0.00", "1e3", "nan", "", "9" * 13, "5USD", "1.250EUR"]
 )
 def test_a_doubtful_amount_is_refused(text: str) -> None:
-    with pytest.raises(typer.BadParameter, match="such as 1250"):
+    with pytest.raises(ConfigurationError, match="such as 1250"):
         amount_micro(text, "EUR", is_at_bank=True)
 
 

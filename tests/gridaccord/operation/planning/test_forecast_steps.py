@@ -51,5 +51,11 @@ def test_too_many_intervals_are_refused_with_the_remedy(tmp_path):
         hourly(tmp_path, is_priced=False).fitted(day, 30).numbers(day)
 
 
+def test_a_day_begins_at_the_time_that_its_forecast_writes(tmp_path):
+    forecast = hourly(tmp_path, {"series.csv": series([1, 2])["series.csv"].replace(":00:00+", ":00+")})
+    assert forecast.written_time(at(1)) == "2030-03-30T01:00+01:00"
+    assert forecast.written_time(at(0.5)) == "2030-03-30T00:30:00+01:00"
+
+
 def test_the_command_takes_a_start_within_a_row(tmp_path):
     assert hourly(tmp_path).day_from("2030-03-30T05:00+05:30", 2) == Interval(at(0.5), 7200)
