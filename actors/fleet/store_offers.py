@@ -113,7 +113,7 @@ def _bids(
     if 0 < needed_w <= _SLIVER_W and not aimed_w:
         needed_w = 0
     if expected > rules.price_cap_micro_per_mwh and store.fuel_micro_per_mwh is None:
-        needed_w = max(needed_w, _held_in_shortage_w(store, number, target, aimed_w))
+        needed_w = max(needed_w, _held_in_shortage_w(uncorrected_w, aimed_w, limits.discharge_w))
     least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
     most_w = max(min(room_w, limits.charge_w), least_w)
     reserved_w = reaching(target.reserved_level) - (beyond_w or _LEAST_BEYOND_W)
@@ -148,13 +148,11 @@ def _bids(
     return least_w, [(high_w - low_w, bid_for(low_w, high_w)) for low_w, high_w in spans]
 
 
-def _held_in_shortage_w(store: PlannedStore, number: int, target: Target, aimed_w: int) -> int:
+def _held_in_shortage_w(planned_w: int, aimed_w: int, discharge_w: int) -> int:
     """Return the least charging power if the plan keeps energy although demand is shed. No price could say that.
 
     A marginal store keeps a little more, so that rounding does not decide between the cap and the planned price.
     """
-    discharge_w = store.limits_in(number).discharge_w
-    planned_w = int(charging_w(store, number, target.power_w))
     if planned_w - aimed_w > _tolerance_w(discharge_w):
         return aimed_w
     return planned_w + _LEAST_BEYOND_W if -discharge_w < planned_w < 0 else planned_w

@@ -23,6 +23,7 @@ from coordinator.market.quadratic import QuadraticCost
 from topology.arrays import BoolArray, IntArray
 
 MICRO = 1_000_000
+CENT_MICRO = MICRO // 100
 POWER_LIMIT_W = 1 << 50
 """Every quantity must be below this value. As a line limit, the value means "no limit"."""
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40

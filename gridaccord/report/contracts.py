@@ -12,7 +12,7 @@ from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import PPM
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import CENT_MICRO, MICRO
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.simulation.incidents.log import Notice
 from gridaccord_base.text import printable
@@ -21,7 +21,6 @@ _CAUSES = {
     "formula": "its formula failed, as by a division by zero; check it with `gridaccord contract try`",
     "price": "one of its buses had no price; choose a bus with a resource that always makes offers",
 }
-_CENT_MICRO = MICRO // 100
 
 
 def contract_notices(region: RegionHistory) -> Iterator[Notice]:
@@ -40,7 +39,7 @@ def contract_notices(region: RegionHistory) -> Iterator[Notice]:
         if unpaid := _after_last_payment(region, contracts):
             yield _notice("contract", unpaid, f"contract {name} has ended early, and pays nothing", _CAUSES[problem])
     for name, amount in sorted(owed_micro.items()):
-        if amount >= _CENT_MICRO and region.schedules:
+        if amount >= CENT_MICRO and region.schedules:
             problem = f"{amount / MICRO:,.2f} of the payments of contract {name} are still owed"
             yield _notice("contract", [max(region.schedules)], problem, "a party's account and collateral are used up")
     for name, members in sorted(communities.items()):
@@ -59,7 +58,7 @@ def _positions(region: RegionHistory) -> Iterator[Notice]:
             if amount := gain_micro.get(terms.resources[0]):
                 gains_micro[terms.name][interval] += amount * (terms.covers_ppm or PPM) // PPM
     for name, amounts in sorted(gains_micro.items()):
-        if abs(amounts.total()) >= _CENT_MICRO:
+        if abs(amounts.total()) >= CENT_MICRO:
             result = f"{'gain' if amounts.total() > 0 else 'lose'} {abs(amounts.total()) / MICRO:,.2f}"
             cause = "a contract replaces only the real-time price, and day-ahead positions are paid apart"
             yield _notice("contract", amounts, f"beside the price of contract {name}, its meters {result}", cause)
@@ -88,7 +87,7 @@ def _remainder(region: RegionHistory, name: str, members: dict[bytes, Contract])
         if has_several_prices and (amount := sum(books.payment(interval, number) for number in members)):
             kept_micro[interval] = amount
     total_micro = sum(kept_micro.values())
-    if abs(total_micro) >= _CENT_MICRO:
+    if abs(total_micro) >= CENT_MICRO:
         result = f"{'keeps' if total_micro > 0 else 'lacks'} {abs(total_micro) / MICRO:,.2f}"
         cause = "the market's price differs between the members' buses, and no member bears the difference"
         yield _notice("community", kept_micro, f"the account of community {name} {result}", cause)

@@ -13,9 +13,10 @@ from holidays import financial_holidays
 
 from coordinator.economy.supply.open_items import NO_PERIOD, OpenItems, fits, references_in
 from coordinator.economy.supply.records import BankOrder, Payment
+from coordinator.market.offers import CENT_MICRO
 from gridaccord.billing.documents.outbox import Order
 
-CENT = 10_000
+CENT = CENT_MICRO
 
 
 def reference_of(batch_number: int, place: int) -> str:

@@ -19,7 +19,7 @@ from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.accounts import QUORUM, asset_of
 from coordinator.ledger.machine.registry import CURRENT, committee
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import CENT_MICRO, MICRO
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -35,7 +35,7 @@ from coordinator.treasury.bank import (
 )
 from gridaccord.cli.accounts.amount import amount_micro
 from gridaccord.cli.accounts.party import OwnFolder, remote_region
-from gridaccord.cli.accounts.statement import CENT_MICRO, Statement, read_statement
+from gridaccord.cli.accounts.statement import Statement, read_statement
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, submit_once
 from gridaccord.ledgers.run_ledgers import ChainFile, chain_files, open_view
 from gridaccord.terminal import echo, table_console

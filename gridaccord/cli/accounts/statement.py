@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from coordinator.consensus.header import decode_header
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import present_name
+from coordinator.market.offers import CENT_MICRO
 from coordinator.treasury.balances import (
     CLOSING_EVENT,
     HUB_ACCOUNT,
@@ -26,7 +27,6 @@ from coordinator.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Record
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import ChainFile, stored_view
 
-CENT_MICRO = 10_000
 _Key = TypeVar("_Key", str, tuple[str, str])
 Balances = Counter[tuple[str, str]]
 """Micro-units by party and asset."""

@@ -26,7 +26,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.machine import accounts
 from coordinator.market.errors import OfferError
-from coordinator.market.offers import MarketRules
+from coordinator.market.offers import CENT_MICRO, MarketRules
 from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import ServiceError
@@ -41,7 +41,6 @@ from gridaccord_base.errors import ConfigurationError
 
 _RETRY_S = 60
 _STOP_S = 30
-_MICRO_PER_CENT = 10_000
 _STANDING_BYTES = 64 << 10
 """The most that a stopping gateway leaves in open offers, so that it does not use up its owner's allowance."""
 
@@ -110,7 +109,7 @@ class Offering:
             return max(0, cover_micro(region, owner) - accounts.after_bills(view, owner, region.parameters.asset))
 
     def _cover_remedy(self) -> str:
-        cents = math.ceil(self._missing_cover_micro() / _MICRO_PER_CENT)
+        cents = math.ceil(self._missing_cover_micro() / CENT_MICRO)
         return (
             f"pay the region {cents / 100:,.2f} {self._ledger.parameters.asset} plus enough for the coming bills, "
             "and let its issuer run `gridaccord bank record --deposit`"
