@@ -3,6 +3,7 @@
 formula      integer formulas, in a subset of the Common Expression Language
 prices       the prices and the congestion rent of an interval
 terms        the terms of a contract, and the facts that its formula can use
+price_units  finds the prices of a formula that lack their unit
 flows        import and export apart, and the energy of intervals without a market
 templates    formulas for common contracts
 baseline     the energy that a customer would have used without a demand response event

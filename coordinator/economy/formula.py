@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from operator import add, eq, ge, gt, itemgetter, le, lt, mul, ne, neg, not_, sub
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
@@ -70,7 +70,7 @@ def check_formula(formula: str, names: Collection[str]) -> None:
 def _compiled(formula: str, names: frozenset[str], version: int) -> _Compute:
     if len(formula) > LENGTH_MAX:
         raise FormulaError(f"the formula has {len(formula):,} characters; use at most {LENGTH_MAX:,}")
-    return _Parser(formula, names, version).whole()
+    return _Parser(formula, names, version).whole().compute
 
 
 def _divide(left: int, right: int) -> int:
@@ -92,27 +92,50 @@ _OPERATIONS: Mapping[str, Callable[[int, int], int]] = {
 }
 
 
+class Term(NamedTuple):
+    """A name, a number, or an operator with its operands. The operator of a choice is `?`."""
+
+    token: str
+    operands: tuple[Term, ...] = ()
+
+
+def parse(formula: str, names: Collection[str]) -> Term:
+    """Return the structure of a formula that uses these names. Raises FormulaError."""
+    return _Parser(formula, frozenset(names), NEWEST_VERSION).whole().term
+
+
 @dataclass(frozen=True, slots=True)
 class _Part:
     """A part of a formula: a condition or a number, with `depth` levels of operations."""
 
     compute: _Compute
+    term: Term
     is_condition: bool = False
     depth: int = 0
 
 
 def _constant(value: int) -> _Part:
-    return _Part(lambda _: value, isinstance(value, bool))
+    return _Part(lambda _: value, Term(str(value)), isinstance(value, bool))
 
 
-def _unary(operation: Callable[[int], int], part: _Part) -> _Part:
-    return _Part(lambda values: operation(part.compute(values)), part.is_condition, part.depth + 1)
+def _operation(token: str, compute: _Compute, *operands: _Part, is_condition: bool) -> _Part:
+    term = Term(token, tuple(operand.term for operand in operands))
+    return _Part(compute, term, is_condition, 1 + max(operand.depth for operand in operands))
+
+
+def _unary(sign: str, part: _Part) -> _Part:
+    operation: Callable[[int], int] = neg if sign == "-" else not_
+    inner = part.compute
+    return _operation(sign, lambda values: operation(inner(values)), part, is_condition=part.is_condition)
 
 
 def _binary(operator: str, left: _Part, right: _Part) -> _Part:
     operation, first, second = _OPERATIONS[operator], left.compute, right.compute
-    depth = 1 + max(left.depth, right.depth)
-    return _Part(lambda values: operation(first(values), second(values)), operator in _COMPARED, depth)
+
+    def compute(values: Mapping[str, int]) -> int:
+        return operation(first(values), second(values))
+
+    return _operation(operator, compute, left, right, is_condition=operator in _COMPARED)
 
 
 def _logical(operator: str, left: _Part, right: _Part, version: int) -> _Part:
@@ -127,12 +150,14 @@ def _logical(operator: str, left: _Part, right: _Part, version: int) -> _Part:
             raise
         return decisive if first == decisive else right.compute(values)
 
-    return _Part(compute, is_condition=True, depth=1 + max(left.depth, right.depth))
+    return _operation(operator, compute, left, right, is_condition=True)
 
 
 def _chosen(condition: _Part, yes: _Part, no: _Part) -> _Part:
-    depth = 1 + max(condition.depth, yes.depth, no.depth)
-    return _Part(lambda values: (yes if condition.compute(values) else no).compute(values), yes.is_condition, depth)
+    def compute(values: Mapping[str, int]) -> int:
+        return (yes if condition.compute(values) else no).compute(values)
+
+    return _operation("?", compute, condition, yes, no, is_condition=yes.is_condition)
 
 
 class _Parser:
@@ -145,14 +170,14 @@ class _Parser:
         self._place = 0
         self._depth = 0
 
-    def whole(self) -> _Compute:
-        """Return the function. Raises FormulaError."""
+    def whole(self) -> _Part:
+        """Return the whole formula. Raises FormulaError."""
         whole = self._number(self._choice())
         if self._next:
             self._fail(f"{self._next!r} is not expected here")
         if whole.depth > _OPERATIONS_MAX:
             self._fail(f"more than {_OPERATIONS_MAX} levels of operations; simplify the formula")
-        return whole.compute
+        return whole
 
     def _read(self, formula: str) -> list[str]:
         tokens, place = [], 0
@@ -249,7 +274,7 @@ class _Parser:
             signs.append(sign)
         part = self._value()
         for sign in reversed(signs):
-            part = _unary(neg, self._number(part)) if sign == "-" else _unary(not_, self._condition(part))
+            part = _unary(sign, self._number(part) if sign == "-" else self._condition(part))
         return part
 
     def _value(self) -> _Part:
@@ -268,4 +293,4 @@ class _Parser:
         if token not in self._names:
             self._place -= 1
             self._fail(f"there is no value {token!r}" if token else "the formula ends too early")
-        return _Part(itemgetter(token))
+        return _Part(itemgetter(token), Term(token))

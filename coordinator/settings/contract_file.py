@@ -25,6 +25,7 @@ from pydantic import AwareDatetime, Field, model_validator
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
+from coordinator.economy.price_units import prices_below_a_cent
 from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
 from coordinator.interval.statements.sites import Site
 from coordinator.market.offers import MICRO
@@ -39,10 +40,6 @@ _OF_GROUP = ("group_injected_wh", "group_withdrawn_wh")
 _OF_METER = ("injected_wh", "withdrawn_wh", "scheduled_wh", "available_wh", "billed", "price", "bus_price")
 _OF_ELECTRICITY = ("mean_price", "mark_price", "earlier_mark_price")
 _OF_CALENDAR = ("hour", "weekday", "day", "month", "year", "month_injected_wh", "month_withdrawn_wh")
-_NAME_OF_PRICE = re.compile("price|strike|fee|premium|penalty|per_mwh")
-_PER_MILLION = re.compile(r"/\s*(1000000|3600000000)\b")
-"""A formula with such a divisor expects its prices in micro-units per MWh."""
-_CENT_MICRO = MICRO // 100
 
 
 def _in_currency(given: object, currency: object, per: str = "") -> object:
@@ -168,11 +165,13 @@ class ContractTerms(Strict):
             yield f"{problem}; use `price` for that of {carrier}"
 
     def _value_problems(self, terms: Terms) -> Iterator[str]:
-        for name, value in self.values.items() if _PER_MILLION.search(self.formula) else ():
-            if _NAME_OF_PRICE.search(name) and 0 < abs(value) < _CENT_MICRO:
-                currency = self.currency or "EUR"
-                remedy = f"write {value * MICRO}, or `{value} {currency}/MWh` with `currency: {currency}`"
-                yield f"values.{name}: {value} counts in millionths, so it is below a cent; {remedy}"
+        currency = self.currency or "EUR"
+        for name, value in prices_below_a_cent(terms.formula, self.values).items():
+            problem = f"{value} counts in millionths, so it is below a cent; write {value * MICRO}"
+            if name in self.values:
+                yield f"values.{name}: {problem}, or `{value} {currency}/MWh` with `currency: {currency}`"
+            else:
+                yield f"formula: {problem}"
         if self.zone == "UTC" and self.begins.utcoffset() and (fact := next(filter(terms.uses, _OF_CALENDAR), None)):
             yield f"`begins` is a local time, but `{fact}` counts in UTC; give a `zone`, or write `begins` in UTC"
 
