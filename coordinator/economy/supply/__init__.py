@@ -10,6 +10,7 @@ books       their keys in the state
 courses     a register's readings and log, with its operator's amendments
 profiles    the energy of a connection in each quarter-hour, with estimates for gaps
 registers   first and last readings, and the registers that divide a meter's total
+leaps       finds registers that leap
 sharing     divides a community's exports among its members
 rates       chooses the rate of each quarter-hour, by the clock or by register
 series      prices from a supplier's files, and from the chain's market

@@ -11,6 +11,7 @@ import numpy as np
 
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.courses import Registers, read_courses
+from coordinator.economy.supply.leaps import day_warnings, span_warnings, steepest_span
 from coordinator.economy.supply.pricing import Basis, Pricing, Quantity, Usage
 from coordinator.economy.supply.profiles import Calendar, Profile, register_profile, total_profile
 from coordinator.economy.supply.quantities import Measuring, Metered
@@ -51,9 +52,6 @@ class Lack(Enum):
 
 
 _NAMED_METERS = 5
-_JUMP_WH = 500_000
-_JUMP_FACTOR = 10
-"""A day with more energy than `_JUMP_WH`, and this many times that of the third highest day, gets a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +77,8 @@ class _Flows:
     parts: dict[str, Profile]
     """The registers that divide the totals, by `part_device`."""
     registers: list[Register]
+    leaps: list[str]
+    """The warnings about totals that leap between rare readings."""
     bought_wh: IntArray | int = 0
     sold_wh: IntArray | int = 0
 
@@ -114,7 +114,7 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
         members[one.supply.community].append(one)
         if one.supply.supplier == run.supplier and run.covers(one.supply.customer):
             by_customer.setdefault(one.supply.customer, []).append(one)
-            _check_jumps(one, calendar, measuring)
+            _check_leaps(one, calendar, measuring)
             _check_shared_parts(books, one, month.from_s, measuring)
     for name in sorted(members.keys() - {""}):
         _share(books, name, members[name], calendar, measuring)
@@ -140,13 +140,17 @@ def _flows(
             contracts[device].append((meter, supply))
     devices = sorted(contracts)
     profiles = {}
+    steepest = {}
     readings = defaultdict[tuple[str, Supply], list[Register]](list)
     for name, life, course in read_courses(view, devices, run.month.from_s, run.month.until_s, run.height, registers):
         if profile := register_profile(life, course, calendar):
             profiles[name] = profile
+        if span := steepest_span(course, run.month.from_s, run.month.until_s):
+            steepest[name] = span
         for meter, supply in contracts[name] if run.has_components else ():
             from_s = max(supply.from_s, run.month.from_s)
             readings[meter, supply] += first_and_last(name, course, from_s, min(supply.until_s, run.month.until_s))
+    leaps = dict(span_warnings(view, run, steepest, registers))
     for (meter, supply), found in zip(supplies, own, strict=True):
         taken, given = (
             [profiles[one.device] for one in found if one.sign == sign and one.device in profiles] for sign in (-1, 1)
@@ -161,8 +165,16 @@ def _flows(
             for device in parts.get((meter, supply.operator), ())
             if device in profiles
         }
+        own_leaps = [leaps[one.device] for one in found if one.device in leaps]
         yield _Flows(
-            meter, supply, steps, _part(imports, steps), _part(exports, steps), dividing, readings[meter, supply]
+            meter,
+            supply,
+            steps,
+            _part(imports, steps),
+            _part(exports, steps),
+            dividing,
+            readings[meter, supply],
+            own_leaps,
         )
 
 
@@ -192,15 +204,11 @@ def _gaps(flows: _Flows, calendar: Calendar) -> Iterator[Gap]:
             yield Gap(flows.meter, starts_s[0], starts_s[-1] + STEP_S, len(starts_s), lack)
 
 
-def _check_jumps(flows: _Flows, calendar: Calendar, measuring: Measuring) -> None:
-    """Warn of a register that leaps, as when a used meter replaces another. The leap may be spread over two days."""
-    day_starts = np.flatnonzero(np.diff(calendar.days[flows.steps], prepend=-1))
-    for direction, profile in (("import", flows.imports), ("export", flows.exports)):
-        daily_wh = np.add.reduceat(profile.energy_wh, day_starts)
-        if len(daily_wh) > 2 and daily_wh.max() > max(_JUMP_WH, _JUMP_FACTOR * int(np.sort(daily_wh)[-3])):
-            day = calendar.text(flows.steps.start + int(day_starts[daily_wh.argmax()]))[:10]
-            problem = f"the {direction} of {int(daily_wh.max()) // 1000:,} kWh on {day} is far above that of other days"
-            measuring.warn(flows.meter, f"{problem}; if it is wrong, correct the files or record the meter's exchange")
+def _check_leaps(flows: _Flows, calendar: Calendar, measuring: Measuring) -> None:
+    of_import = day_warnings("import", flows.imports, flows.steps, calendar)
+    of_export = day_warnings("export", flows.exports, flows.steps, calendar)
+    for warning in (*of_import, *of_export, *flows.leaps):
+        measuring.warn(flows.meter, warning)
 
 
 def _check_shared_parts(books: SupplyBooks, flows: _Flows, from_s: int, measuring: Measuring) -> None:

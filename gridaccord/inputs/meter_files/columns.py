@@ -129,6 +129,8 @@ class Columns(NamedTuple):
     rival_times: tuple[int, ...]
     """Further columns that may be the time of the values."""
     step: int | None = None
+    serials: tuple[int, ...] = ()
+    """Further names of the meter, such as its serial number."""
 
 
 def columns_of(table: Table, form: MeterFormat) -> Columns:
@@ -176,7 +178,8 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
     if meter is None:
         meter = next(iter(meters or filter(is_text, called({"id", "name"}))), None)
     # Further names of the meter, such as its serial number, are no values. But `meter` alone may be a register.
-    free = [place for place in free if place != meter and (place not in meters or table.keys[place] in VALUE)]
+    serials = tuple(place for place in meters if place != meter and table.keys[place] not in VALUE)
+    free = [place for place in free if place != meter and place not in serials]
     unit = next(iter(called(UNIT)), None)
     qualities = [place for place in free if words[place] & QUALITY and words[place] <= QUALITY | BESIDE_QUALITY]
     if quality is None:
@@ -191,7 +194,7 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
     others = [place for place in free if place not in channels]
     others = [place for place in others if not is_notes(table.names[place]) and not words[place] & NO_ENERGY]
     rivals = *dates[1:], *clocks[1:], *end_dates[1:]
-    return Columns(time, end, meter, channels, unit, quality, tuple(others), rivals, step)
+    return Columns(time, end, meter, channels, unit, quality, tuple(others), rivals, step, serials)
 
 
 def _is_direction(label: str) -> bool:

@@ -155,6 +155,7 @@ class _Reader:
                 given = Values(start_s, end_s, energy_wh, self._estimated[rows], rows).only(~np.isnan(values))
                 if kind == "register":
                     given = self._last_of_each_second(given)
+                    self._check_serials(whose, given.places)
                 yield self._plausible(series_of(channel, given, table.error), is_certain=bool(is_power.any()))
 
     def _totals_of_shares(self, places: list[int]) -> dict[int, int]:
@@ -186,6 +187,16 @@ class _Reader:
         latest_s = np.zeros(len(seconds_s))
         np.maximum.at(latest_s, places, fractions_s)
         return registers.only(fractions_s == latest_s[places])
+
+    def _check_serials(self, meter: str, rows: _Rows) -> None:
+        """Warn if the registers of one meter come from several devices."""
+        for place in self._columns.serials:
+            texts, codes, _ = self._table.labels(place)
+            serials = [texts[code] for code in np.unique(codes[rows]).tolist() if texts[code]]
+            problem = f"{meter} has several values of {self._table.names[place]!r} ({', '.join(serials[:3])})"
+            warning = f"{problem}; record the meter's exchange with `gridaccord readings exchange`, if you have not yet"
+            if len(serials) > 1 and warning not in self.warnings:
+                self.warnings.append(warning)
 
     def _check_twins(self, rows: _Rows, times_s: Seconds) -> None:
         """Refuse rows of one time that differ in an ignored column. They may be of several meters."""
@@ -400,7 +411,10 @@ class _Reader:
 
     @cached_property
     def _has_only_last_days(self) -> bool:
-        """Whether some rows show that they end with their last day, and none ends on a first or another's start."""
+        """True if some rows show that they include their last day.
+
+        A row rules this out if it ends on the first of a month, or at the start of another row.
+        """
         assert self._days is not None
         start_s, end_s = self._starts.earliest_s, self._times.earliest_s
         is_continued = (np.isin(end_s[rows], start_s[rows]) & (end_s[rows] > start_s[rows]) for rows in self._groups())

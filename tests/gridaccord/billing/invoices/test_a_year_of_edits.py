@@ -320,6 +320,37 @@ def test_a_register_that_leaps_is_named(house):
 
 @slow
 @pytest.mark.parametrize(
+    ("registers_kwh", "period", "total", "is_warned"),
+    [
+        ((1000, 1280, 1560, 5870), "2025-03", 862, True),
+        ((1000, 1280, 1560, 5870), "2025-Q1", 974, True),
+        ((1000, 1280, 1560, 2500), "2025-03", 188, False),
+        ((1000, 3000, 3100, 5100), "2025-03", 400, False),
+        ((1000, 1010, 1020, 1320), "2025-03", 60, False),
+    ],
+)
+def test_a_leap_between_monthly_readings_is_named(house, registers_kwh, period, total, is_warned):
+    """A used meter adds 4,000 kWh to the 310 of March, which should cost 62. Cold or busy months are no leaps."""
+    rows = (f"2025-0{month}-01 00:00,{kwh}\n" for month, kwh in enumerate(registers_kwh, 1))
+    (house / "meters/M1.csv").write_text("time,import register kWh\n" + "".join(rows))
+    found, warnings = invoiced(house, "{per_kwh: 0.2}", period)
+    assert (found, "the register rises" in warnings) == (total, is_warned)
+    assert ("by 4,310 kWh in 31 days, but its other readings suggest at most 310 kWh" in warnings) == is_warned
+
+
+@slow
+@pytest.mark.parametrize("serial", ["111", "222", ""])
+def test_a_new_serial_number_is_named(house, serial):
+    """Two meters count 150 kWh each. The second one began at 1,050, so January costs 40 instead of 60."""
+    rows = f"M1,111,2025-01-01 00:00,1000\nM1,{serial},2025-02-01 00:00,1200\n"
+    (house / "meters/M1.csv").write_text(f"meter,serial number,time,import register kWh\n{rows}")
+    total, warnings = invoiced(house, "{per_kwh: 0.2}")
+    assert (total, "M1 has several values of 'serial number' (111, 222)" in warnings) == (40, serial == "222")
+    assert bool(warnings) == (serial == "222")
+
+
+@slow
+@pytest.mark.parametrize(
     ("community", "key", "total", "warning"),
     [("c", "by_operator", 51, False), ("c", "by_use", 60, True), ("", "by_operator", 60, True)],
 )
