@@ -68,6 +68,7 @@ from coordinator.node.parties.service import PartyService
 from coordinator.node.setup.errors import PeerRefused, ServiceError
 from coordinator.node.setup.home import Home, NodeSettings, PeerSettings
 from coordinator.node.setup.identity import read_identity
+from coordinator.node.setup.interval_files import read_terms
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics, metrics_page
@@ -204,7 +205,7 @@ class Node:
         self._fallbacks: list[ExchangeFallbacks] = []
         known: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
         for hub in (one for one in known if one.genesis.has_module(INTERVAL_HUB.name)):
-            self._fallbacks.append(ExchangeFallbacks())
+            self._fallbacks.append(ExchangeFallbacks(partial(read_terms, home.chain_folder(hub.genesis.name))))
             hub.followers.append(self._fallbacks[-1].follow)
         self._interregional = Interregional(
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent, scheme

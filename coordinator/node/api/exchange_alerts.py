@@ -4,22 +4,33 @@ from __future__ import annotations
 
 import datetime
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
-from coordinator.escrow.protocol.netting import MeterRule
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, MeterRule
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.suspension.accounts import find_account
 from coordinator.interval.chain.suspension.matching import Stakes
+from coordinator.interval.party.changed_public import changed_public
+from coordinator.interval.party.fallback import fixed_injection_w
+from coordinator.interval.statements.decisions import Computed
 from coordinator.interval.statements.schedules import TieMeters
 from coordinator.interval.statements.shipments import Batch, Cargo
 from coordinator.interval.statements.signed import statements_in
 from coordinator.interval.statements.topics import Interval, Step
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.wire import integers
+from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, dot
 from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.between.differences import shown_time
+from gridaccord_base.errors import GridAccordError
+from protos.gridaccord.v1 import coupling_pb2 as pb
 
 _SHOWN_MS = 86_400_000
 _WAITING_READINGS_MAX = 4_096
@@ -45,7 +56,10 @@ class ExchangeFallbacks:
     _state: LedgerState
     """The state after the last followed block."""
 
-    def __init__(self) -> None:
+    def __init__(self, read_terms: Callable[[View, bytes], PublicNetwork]) -> None:
+        """`read_terms` returns the public grid, given the hub's state and the digest of the grid's files."""
+        self._public_under = lru_cache(1)(lambda files: read_terms(self._state.view, files))
+        self._last_computed: dict[Step, tuple[Interval, bytes]] = {}
         self._first_readings_wh: dict[tuple[Interval, str], int] = {}
         self._disagreements: dict[str, _Disagreement] = {}
         self._gaps_ms: dict[Interval, int] = {}
@@ -55,12 +69,14 @@ class ExchangeFallbacks:
         """Note the readings, bills and couplings in the hub's final blocks."""
         for final in blocks:
             self._state = final.applied.state
-            self._note_transit_rents()
             for statement, _ in statements_in(final.block, final.applied.receipts):
                 if statement.topic.step is Step.TIES:
                     self._compare(statement.topic.interval, TieMeters.decode(statement.message))
                 elif statement.topic.step is Step.SHIPMENTS:
                     self._note_gaps(Batch.decode(statement.message))
+                elif statement.topic.step in (Step.RESULT, Step.STATE):
+                    self._last_computed[statement.topic.step] = statement.topic.interval, statement.message
+            self._note_transit_rents()
 
     def _compare(self, interval: Interval, readings: TieMeters) -> None:
         rules = Exchanges.of(self._state.view).rules_in(interval)
@@ -73,8 +89,9 @@ class ExchangeFallbacks:
                 self._first_readings_wh[interval, row.resource] = row.energy_wh
             # Each end counts its net import, so equal readings have opposite signs.
             elif (apart_wh := abs(row.energy_wh + other_wh)) > rules.meters.tolerance_wh and row.resource in ends:
+                start = shown_time(interval.start_s)
                 text = (
-                    f"the meters of {row.resource} differ by {apart_wh:,} Wh at {_time(interval)}, so the rule"
+                    f"the meters of {row.resource} differ by {apart_wh:,} Wh at {start}, so the rule"
                     f" `{rules.meters.disagreement.name.lower()}` replaces their mean, and a deviation may stay unpaid:"
                     f" check both meters, or raise `tie_meters.tolerance_wh` from {rules.meters.tolerance_wh:,}"
                     " by new terms"
@@ -89,20 +106,43 @@ class ExchangeFallbacks:
                 self._gaps_ms[shipment.interval] = self._state.header.time_ms
 
     def _note_transit_rents(self) -> None:
-        """If a coupling has just ended, note the transfers of excluded regions. Without an exchange, these are rent."""
+        """If a coupling has just ended, note the transfers of excluded regions, less the worth of their exchange."""
         books = HubIntervals.of(self._state.view)
         ended = books.ended
-        if ended is None or ended.height != self._state.header.height or not ended.excluded:
+        if ended is None or ended.height != self._state.header.height or not (ended.coupled and ended.excluded):
             return
         account = find_account(books, ended.interval)
         if account is None:
             return
         regions = books.parameters.regions
         traders = frozenset(name for name, stake in zip(regions, account.stakes, strict=True) if stake.prepaid)
-        for number in set(ended.excluded) - books.held_injections().keys():
-            if rent_micro := account.stakes[number].prepaid:
-                rent = _TransitRent(rent_micro, traders, self._state.header.time_ms)
+        for number in ended.excluded:
+            held_micro = self._held_exchange_micro(books, ended.interval, number)
+            if held_micro is not None and (rent_micro := account.stakes[number].prepaid - held_micro):
+                rent = _TransitRent(rent_micro, traders | {regions[number]}, self._state.header.time_ms)
                 self._transit_rents[regions[number]][ended.interval] = rent
+
+    def _held_exchange_micro(self, books: HubIntervals, interval: Interval, number: int) -> int | None:
+        """Return the worth of a region's held export at its boundary prices, or None if this node cannot know it."""
+        held = books.held_injections().get(number)
+        if held is None:
+            return 0
+        last = self._last_computed.items()
+        computed = {step: Computed.decode(message).message for step, (at, message) in last if at == interval}
+        if computed.keys() != {Step.RESULT, Step.STATE}:
+            return None
+        try:
+            of_terms = self._public_under(books.grid_files(interval.start_s))
+            changed = changed_public(of_terms, books.summaries(interval.start_s))
+            public = changed.network.without_ties(books.ties_out(interval))
+        except GridAccordError:
+            # The node's part in the market reports a missing or unusable grid.
+            return None
+        energy_price = integers(pb.CouplingResult.FromString(computed[Step.RESULT]).intervals[0].energy_price)
+        difference = integers(pb.BoundaryState.FromString(computed[Step.STATE]).intervals[0].price_difference)
+        price = (energy_price[public.impedance.component] + difference)[public.interconnection.boundary_of(number)]
+        export_w = fixed_injection_w(number, public, books.parameters.asset, held)
+        return divide_half_even(dot(price, export_w) * interval.duration_s, WATT_SECONDS_PER_MWH << PRICE_BITS)
 
     def _coupled_stakes(self, interval: Interval) -> Stakes:
         """Return the stakes of an interval, or none if a region was not coupled or has lost its schedule."""
@@ -130,8 +170,9 @@ class ExchangeFallbacks:
         amount_micro = sum(rent.amount_micro for rent in rents.values())
         if abs(amount_micro) >= _NOTICED_MICRO:
             asset = HubIntervals.of(self._state.view).parameters.asset
+            start = shown_time(min(rents).start_s)
             problem = (
-                f"other regions have traded through region {region} while it was not coupled, from {_time(min(rents))}"
+                f"other regions have traded through region {region} while it was not coupled, from {start}"
                 f" on; its rent of {amount_micro / MICRO:,.2f} {asset} goes into the owners' `(adjustment)`, and"
                 " not into its surplus"
             )
@@ -150,13 +191,10 @@ class ExchangeFallbacks:
             amount_micro = sum(by_interval.values())
             if abs(amount_micro) >= _NOTICED_MICRO and not parties[region].isdisjoint(own_chains):
                 amount = f"{'got' if amount_micro > 0 else 'paid'} {abs(amount_micro) / MICRO:,.2f} {parameters.asset}"
+                start = shown_time(min(by_interval).start_s)
                 problem = (
                     f"after a gap in its readings, the owners of region {region} have {amount} as"
-                    f" `(adjustment)` from {_time(min(by_interval))} on, which would otherwise count in the surplus of"
+                    f" `(adjustment)` from {start} on, which would otherwise count in the surplus of"
                     f" {' and '.join(sorted(parties[region]))}"
                 )
                 yield Alert(Kind.ADJUSTED, f"{problem}: {_SETTLE_OUTSIDE}", region)
-
-
-def _time(interval: Interval) -> str:
-    return f"{datetime.datetime.fromtimestamp(interval.start_s, datetime.UTC):%Y-%m-%d %H:%M} UTC"

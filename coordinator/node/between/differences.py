@@ -190,7 +190,7 @@ def _unmatched(on_hub: HubIntervals, here: RegionIntervals, number: int, recent:
     amount = _money(amount_micro, parameters.asset)
     others = ", ".join(parties)
     effect = f"still expects {amount} from {others}" if amount_micro > 0 else f"still holds {amount} for {others}"
-    problem = f"region {name} {effect} for energy that its meters show before {_time(until_s)}"
+    problem = f"region {name} {effect} for energy that its meters show before {shown_time(until_s)}"
     remedy = "ask them to start their nodes and deliver their readings; if they have, compare the meters of both sides"
     yield Difference(Cause.UNMATCHED, name, "", amount_micro, parameters.asset, parties, f"{problem}: {remedy}")
 
@@ -218,7 +218,7 @@ def _beyond_limit(on_hub: HubIntervals, here: RegionIntervals, number: int, rece
     effect = f"have {'paid' if amount_micro < 0 else 'got'} {amount} too little"
     problem = (
         f"by the bills of {', '.join(parties)}, the owners of region {name} {effect}"
-        f" for suspended intervals from {_time(min(shares_micro).start_s)} on"
+        f" for suspended intervals from {shown_time(min(shares_micro).start_s)} on"
     )
     remedy = "the hub's adjustments have reached their limit; compare the meters, and settle this outside the chains"
     yield Difference(Cause.UNMATCHED, name, "limit", amount_micro, asset, parties, f"{problem}: {remedy}")
@@ -262,7 +262,7 @@ def unbilled(region: LedgerState, bill: DueBill) -> Difference:
     name = here.escrow.region
     asset = here.parameters.asset
     effect = f"its owners {'owe' if amount_micro > 0 else 'are owed'} {_money(amount_micro, asset)} more"
-    problem = f"by the readings of region {name} for {_time(bill.interval.start_s)}, {effect} than its bills say"
+    problem = f"by the readings of region {name} for {shown_time(bill.interval.start_s)}, {effect} than its bills say"
     remedy = "a quorum of its validators must sign the bill; check that their nodes run, and have the hub"
     topic = f"{bill.interval.start_s}/{bill.version}"
     return Difference(Cause.UNBILLED, name, topic, amount_micro, asset, ("owners",), f"{problem}: {remedy}")
@@ -272,5 +272,5 @@ def _money(amount_micro: int, asset: str) -> str:
     return f"{abs(amount_micro) / MICRO:,.2f} {asset}"
 
 
-def _time(time_s: int) -> str:
+def shown_time(time_s: int) -> str:
     return f"{datetime.datetime.fromtimestamp(time_s, datetime.UTC):%Y-%m-%d %H:%M} UTC"

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 
 def fallbacks(valley, region, days_later=0):
-    followed = ExchangeFallbacks()
+    followed = ExchangeFallbacks(lambda _, files: valley.net.later_grids[files][1] if files else valley.net.public)
     followed.follow(valley.net.hub.blocks)
     now = datetime.fromtimestamp(valley.net.hub.state.header.time_ms / 1000, UTC) + timedelta(days_later)
     return [alert.text for alert in followed.alerts([region], now)]
@@ -79,6 +79,25 @@ def test_the_regions_learn_of_the_rent_that_a_suspended_transit_region_loses(tmp
     assert "its rent of 21.00 EUR" in text
     assert fallbacks(valley, "town") == fallbacks(valley, "village") == [text]
     assert fallbacks(valley, "upland", 1) == []
+
+
+def test_a_held_exchange_is_no_part_of_the_rent_that_a_transit_region_loses(tmp_path):
+    """The upland keeps its import of 200 kWh at 20. Its transfer is 6.50, of which 10.50 are its half of the rent."""
+    valley = Valley(tmp_path, has_village=True, fallback="held")
+    valley.amend(0, town=300, village=LINE_KW)
+    offers = {"green": sells(900, 20), "engine": sells(900, 90), "mill": takes(200)}
+    valley.trade(0, **offers)
+    valley.trade(1, off=["village"], **offers)
+    valley.trade(2, **offers)
+    assert fallbacks(valley, "upland") == [], "the village keeps its export, but has no rent"
+    valley.trade(3, off=["upland"], **offers)
+    (text,) = fallbacks(valley, "upland")
+    assert "its rent of 10.50 EUR" in text
+    assert fallbacks(valley, "town") == fallbacks(valley, "village") == [text]
+    valley.trade(4, **offers)
+    valley.bill(3, green=500, mill=-200, square=-400, engine=100)
+    valley.settle(5)
+    assert sum(map(valley.adjustment_eur, valley.names)) == pytest.approx(10.5, abs=0.001)
 
 
 def test_a_region_that_has_left_learns_why_it_has_no_schedule(tmp_path):
