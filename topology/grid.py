@@ -806,6 +806,10 @@ class Case:
     """The water value per MWh of each store that was cyclic, by its resource, as the cycle ends and begins."""
     usable_shares: Mapping[str, float] = field(default_factory=dict, compare=False, repr=False)
     """If the file states other sizes: the size of an element such as `unit wind`, as a share of the stated one."""
+    derived_powers: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False, repr=False)
+    """For each store, the powers that the file does not limit. The reader has derived them from the store's size."""
+    free_energy_stores: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    """The stores whose first energy is free, and differs from that in the file."""
 
     @property
     def unit_stores(self) -> tuple[UnitStore, ...]:

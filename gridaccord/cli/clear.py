@@ -18,6 +18,7 @@ from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.offers import USUAL_VIOLATION_PER_MWH
 from coordinator.settings.security import LEAST_PENALTY_PER_MWH, MOST_EMERGENCY_FACTOR
 from gridaccord.inputs.series_files.cases import described
+from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
 from gridaccord.studies.clearing import display
@@ -248,6 +249,7 @@ def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> Case:
         return read_case(path, allow_unread=allow_unread)
     scenario = read_scenario(path)
     case = scenario.model_copy(update={"allow_unread": allow_unread or scenario.allow_unread}).read_case()
+    case = replace(case, warnings=(*case.warnings, *free_energy_warnings(case)))
     for entry in scenario.series:
         _progress(described(entry), quiet)
     keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}

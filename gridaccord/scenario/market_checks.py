@@ -8,6 +8,7 @@ from actors.fleet.plan import MILLION
 from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.settings.security import security_options
+from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.case_plan import (
     FleetParameters,
 )
@@ -95,6 +96,7 @@ def warnings_about(
         for store in added
     )
     yield from warnings_with_stores(case, added_w / MILLION)
+    yield from free_energy_warnings(case)
     yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
     yield from feeder_warnings(case.grid, network)
     yield from loss_warnings(case.grid, case.reactive, network)

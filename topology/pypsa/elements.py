@@ -141,7 +141,7 @@ class Elements:
             self._check(element)
         self.extendable = [one for one in self.of(*_CAPACITY) if one.is_extendable]
         self.is_expanded = bool(network.is_solved) or any(one.optimal_capacity.any() for one in self.extendable)
-        """Whether the `extendable` elements have their optimal capacities. Otherwise they keep the existing ones."""
+        """True if the `extendable` elements have their optimal capacities. Otherwise they keep the existing ones."""
         for element in () if self.is_expanded else self.extendable:
             element.row[f"{_CAPACITY[element.kind]}_extendable"] = False
         if self.extendable and not self.is_expanded and not any(one.capacity.any() for one in self.of("generators")):

@@ -164,7 +164,9 @@ class _Reader:
         grid = grid if is_before_0_5 else _with_first_slacks(grid)
         series = self._snapshots.series()
         case = Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
-        return replace(case, usable_shares=self._usable_shares()).with_account(reader.account.entries)
+        derived = {store_id: self._stores.derived_powers(store) for store_id, store in self._bidding.items()}
+        case = replace(case, usable_shares=self._usable_shares(), derived_powers=derived)
+        return case.with_account(reader.account.entries)
 
     def _usable_shares(self) -> dict[str, float]:
         shares = {

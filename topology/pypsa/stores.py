@@ -64,7 +64,7 @@ class Stores:
         """Return a store of the case, and the values of its fields in each snapshot."""
         bus, fields = store.text("bus"), {"loss_per_h": store["standing_loss"]}
         if store.kind == "stores":
-            whole_mw = store.capacity / (self._snapshots.store_hours.min() or 1.0)
+            whole_mw = self._whole_mw(store)
             fields["max_mwh"], fields["min_mwh"] = store.limit("e_max_pu"), store.limit("e_min_pu")
             fields["charge_mw"] = np.minimum(whole_mw, self._fed_mw[bus])
             fields["discharge_mw"] = np.minimum(whole_mw, self._drawn_mw[bus])
@@ -86,6 +86,18 @@ class Stores:
         if 0 < sizes["max_mwh"] * W_PER_MW <= _ROUNDED_TO_ZERO_WH:
             sizes["max_mwh"] = 0.0
         return StoreRow(name, bus, **sizes, cyclic=is_cyclic(store)), fields
+
+    def derived_powers(self, store: Element) -> tuple[str, ...]:
+        """Return the fields in which a `Store` has a lower power than its bus allows, because it needs no more."""
+        if store.kind != "stores":
+            return ()
+        bus = store.text("bus")
+        allowed_mw = {"charge_mw": self._fed_mw[bus], "discharge_mw": self._drawn_mw[bus]}
+        return tuple(field for field, most_mw in allowed_mw.items() if (self._whole_mw(store) < most_mw).all())
+
+    def _whole_mw(self, store: Element) -> FloatArray:
+        """Return the power that fills a `Store` in the shortest snapshot."""
+        return store.capacity / float(self._snapshots.store_hours.min() or 1.0)
 
 
 def is_cyclic(store: Element) -> bool:

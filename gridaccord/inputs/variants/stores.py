@@ -17,10 +17,7 @@ from gridaccord.inputs.variants.elements import (
 )
 from gridaccord.inputs.variants.keys import Change
 from topology.grid import Case, StoreRow
-from topology.series import SECONDS_PER_HOUR
 from topology.validation import store_remedy
-
-_WHOLE_SHARE = 0.999
 
 
 def with_store(case: Case, change: Change) -> Case:
@@ -39,35 +36,41 @@ def with_store(case: Case, change: Change) -> Case:
     factors: Factors = {**dict.fromkeys(change.values), "min_mwh": factor, "max_mwh": factor}
     others = tuple(other for other in case.stores if other.id != store.id)
     stores = others if change.remove else with_element(case.stores, store)
-    warnings = (*case.warnings, *_gifts(change, original, store), *_doubts_about_power(case, change, original, store))
-    return with_columns(replace(case, stores=stores, warnings=warnings), change, factors)
+    derived = tuple(key for key in case.derived_powers.get(original.id, ()) if key not in change.values)
+    with_free_energy = (store.id,) if _alters_free_energy(change, original, store) else ()
+    case = replace(
+        case,
+        stores=stores,
+        warnings=(*case.warnings, *_doubts_about_power(case, change, original, store, derived)),
+        derived_powers={**case.derived_powers, store.id: () if change.remove else derived},
+        free_energy_stores=tuple(dict.fromkeys((*case.free_energy_stores, *with_free_energy))),
+    )
+    return with_columns(case, change, factors)
 
 
-def free_energy_warning(store_id: str) -> str:
-    problem = f"`changes` alter the first energy of store {store_id}, which is free and so counts in a saving"
-    return f"{problem}; to leave it out, let each store end as it began, with the series `min_mwh`"
+def free_energy_warnings(case: Case) -> Iterator[str]:
+    for store_id in case.free_energy_stores:
+        problem = f"`changes` alter the first energy of store {store_id}, which is free and so counts in a saving"
+        yield f"{problem}; to leave it out, let each store end as it began, with the series `min_mwh`"
 
 
-def _gifts(change: Change, original: StoreRow, store: StoreRow) -> list[str]:
-    """Return a warning if an entry brings or takes first energy. A study values it only in a store that can charge."""
+def _alters_free_energy(change: Change, original: StoreRow, store: StoreRow) -> bool:
+    """Return whether an entry brings or takes first energy. A study values it only in a store that can charge."""
     before_mwh = 0.0 if change.add else original.initial_mwh
     after_mwh = 0.0 if change.remove else store.initial_mwh
-    return [] if store.charge_mw or store.cyclic or before_mwh == after_mwh else [free_energy_warning(store.id)]
+    return not (store.charge_mw or store.cyclic) and before_mwh != after_mwh
 
 
-def _doubts_about_power(case: Case, change: Change, original: StoreRow, store: StoreRow) -> Iterator[str]:
-    """A `Store` of PyPSA has neither a power nor losses. The reader gives it the power that fills it in one step."""
+def _doubts_about_power(
+    case: Case, change: Change, original: StoreRow, store: StoreRow, derived: tuple[str, ...]
+) -> Iterator[str]:
+    """A `Store` of PyPSA has neither a power nor losses. Its `derived` powers fill it in one interval."""
     if change.original is None:
         return
-    shortest_h = min(case.table.durations_s, default=0) / SECONDS_PER_HOUR
-    kept = [
-        f"`{key}`"
-        for key in ("charge_mw", "discharge_mw")
-        if key not in change.values and getattr(original, key) * shortest_h >= _WHOLE_SHARE * original.max_mwh
-    ]
-    if kept and store.max_mwh > original.max_mwh:
+    if derived and store.max_mwh > original.max_mwh:
         problem = f"store {store.id} keeps a power that only suited {original.max_mwh:,g} MWh in one interval"
-        yield f"{problem}; if it has no limit of its own, as a `Store` of PyPSA, give a higher {' and '.join(kept)}"
+        keys = " and ".join(f"`{key}`" for key in derived)
+        yield f"{problem}; a `Store` of PyPSA has no limit of its own, so give a higher {keys}"
     carrier_of = case.grid.carrier_of
     has_efficiency = change.charge_efficiency is not None or change.discharge_efficiency is not None
     if carrier_of.get(store.bus) != carrier_of.get(original.bus) and not has_efficiency:

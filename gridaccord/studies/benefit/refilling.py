@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from gridaccord.inputs.variants.stores import free_energy_warning
 from gridaccord.scenario.scenario import Scenario
 from topology.grid import ELECTRICITY, Case, StoreRow
 
@@ -29,11 +28,10 @@ def with_first_energy_kept(scenario: Scenario, case: Case, other: Case) -> Case:
         if battery.plans_ahead and battery.initial and not battery.min_final
     )
     reservoirs = _reservoirs_with_other_water(case, other) | _reservoirs_with_other_water(other, case)
-    outdated = {*map(free_energy_warning, reservoirs)}
     return replace(
         case,
         refilled=case.refilled.union(of_case, batteries, (row.id for row in rows if row.id in reservoirs)),
-        warnings=tuple(text for text in case.warnings if text not in outdated),
+        free_energy_stores=tuple(store_id for store_id in case.free_energy_stores if store_id not in reservoirs),
     )
 
 

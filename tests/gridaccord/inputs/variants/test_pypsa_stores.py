@@ -35,6 +35,16 @@ def test_a_store_that_differs_from_pypsas_gets_a_warning(change, doubt):
     assert [doubt in text for text in warnings if f"store {change['id']}" in text] == ([True] if doubt else [])
 
 
+def test_a_stated_power_gets_no_warning():
+    network = town_with_battery()
+    network.add("StorageUnit", "unit", bus="town", p_nom=50, max_hours=1)
+    network.links.loc["charger", "p_nom"] = 50
+    changes = [LARGER | {"id": "unit"}, LARGER | {"max_mwh": 150, "discharge_mw": 50}, LARGER]
+    assert not [text for text in ga.Study(network, changes=changes).case.warnings if "keeps a power" in text]
+    [text] = [text for text in ga.Study(network, changes=[LARGER]).case.warnings if "keeps a power" in text]
+    assert text.endswith("give a higher `discharge_mw`")
+
+
 def test_the_remedy_gives_the_benefit_of_a_larger_store():
     result = ga.Study(town_with_battery(), changes=[LARGER | {"charge_mw": 200, "discharge_mw": 200}]).benefit(
         workers=1

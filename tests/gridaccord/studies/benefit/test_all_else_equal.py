@@ -125,11 +125,20 @@ def test_free_first_energy_is_named_where_it_counts():
     south_needs(80, 80, 80, 80)
     write("grid/stores.csv", STORES + "lake,s,200,0,30,10,5,0\nstock,s,20,0,15,10,0,0")
     larger = [{"change": "store", "id": name, "max_mwh": 400} for name in ("lake", "stock")]
-    ordinary = ga.Study("grid", changes=larger).case.warnings
+    with pytest.warns(UserWarning, match="first energy") as caught:
+        ga.Study("grid", changes=larger).simulate()
+    ordinary = [str(warning.message) for warning in caught]
     assert [f"first energy of store {name}" in " ".join(ordinary) for name in ("lake", "stock")] == [True, True]
     [warning] = valued(*larger).warnings["with"]
     assert "first energy of store stock" in warning
-    assert not ga.Study("grid", changes=[{"change": "store", "id": "lake", "discharge_mw": 50}]).case.warnings
+    stronger = ga.Study("grid", changes=[{"change": "store", "id": "lake", "discharge_mw": 50}]).case
+    assert (stronger.warnings, stronger.free_energy_stores) == ((), ())
+
+
+def test_a_fast_store_of_ones_own_may_grow_without_a_warning():
+    south_needs(80, 80, 80, 80)
+    write("grid/stores.csv", STORES + "fast,s,20,40,40,0,0,0")
+    assert not ga.Study("grid", changes=[{"change": "store", "id": "fast", "max_mwh": 80}]).case.warnings
 
 
 def test_compare_names_the_estimate_in_ordinary_studies():
