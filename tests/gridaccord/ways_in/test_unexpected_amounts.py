@@ -1,6 +1,7 @@
 """A study and a run warn of amounts that follow the rules, but that their reader would not expect."""
 
 import warnings
+from itertools import pairwise
 
 import pytest
 
@@ -127,6 +128,30 @@ def test_losses_in_a_feeder_get_a_warning_without_voltage_too(tmp_path, base_kv,
     with warnings.catch_warnings(record=True, action="always") as caught:
         Market(tmp_path / "lane").with_keys(losses=losses).study().simulate()
     assert sum("`losses` may miss half of the true losses" in str(one.message) for one in caught) == count
+
+
+@pytest.mark.parametrize("substation", ["head", "t1"])
+def test_a_feeder_on_a_larger_transmission_grid_gets_the_warning_too(tmp_path, substation):
+    """The market buys 0.02 * 1.94**2 = 0.075 MW, as above, although the lane loses 0.105 MW."""
+    lane(tmp_path, 1, 0.9)
+    ring = ["head", "t1", "t2", "t3", "t4", "head"]
+    tables = {
+        "buses": ["id,demand_mw,base_kv", *(f"{bus},0,220" for bus in ring[1:]), "bar,0,20", "end,2,20"],
+        "branches": [
+            "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw",
+            *(f"to-{far},{near},{far},0,0.0001,10" for near, far in pairwise(ring)),
+            f"transformer,{substation},bar,0,0.0001,10",
+            "lane,bar,end,0.02,0.02,10",
+        ],
+        "units": ["id,bus,min_mw,max_mw", "grid,head,0,10", "plant,end,0,0.1", "engine,t2,0,2"],
+        "ac/buses": ["id,demand_mvar", "end,1"],
+    }
+    for name, lines in tables.items():
+        (tmp_path / f"lane/{name}.csv").write_text("\n".join(lines) + "\n")
+    with pytest.warns(UserWarning, match="`losses` may miss half of the true losses") as caught:
+        result = Market(tmp_path / "lane").with_keys(losses=True).study().simulate()
+    assert result.dispatch.sum(axis=1).item() == pytest.approx(0.075, abs=0.002)
+    assert sum("2 (bar, end)" in str(one.message) for one in caught) == 1
 
 
 @pytest.mark.parametrize(("start_cost", "is_warned"), [(2500, True), (250, True), (25, False)])
