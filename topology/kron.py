@@ -68,14 +68,14 @@ class LaplacianReduction:
         angles[self._interior] = self._solve(injection[self._interior]) - self._transfer @ boundary_angles
         return angles
 
-    def rows_by_boundary_angle(self, ends: sp.csc_matrix) -> FloatArray:
+    def rows_by_boundary_angle(self, ends: sp.csc_matrix | FloatArray) -> FloatArray:
         """Return how flows change with each boundary angle. `ends` says how they change with the angle of every bus."""
-        return np.asarray(ends[:, self.boundary].toarray() - ends[:, self._interior] @ self._transfer)
+        return np.asarray(_dense(ends[:, self.boundary]) - ends[:, self._interior] @ self._transfer)
 
-    def rows_by_injection(self, ends: sp.csc_matrix) -> FloatArray:
+    def rows_by_injection(self, ends: sp.csc_matrix | FloatArray) -> FloatArray:
         """Return the same flows per injection at each bus, at fixed boundary angles."""
         rows = np.zeros(ends.shape)
-        rows[:, self._interior] = self._solve(ends[:, self._interior].T.toarray()).T
+        rows[:, self._interior] = self._solve(_dense(ends[:, self._interior].T)).T
         return rows
 
 
@@ -99,11 +99,11 @@ class KronReduction(LaplacianReduction):
 
     def combined_boundary_rows(self, weights: FloatArray) -> FloatArray:
         """Like `boundary_rows`, for weighted sums of all lines' flows. `weights` has the shape (sums, branches)."""
-        return self.rows_by_boundary_angle(sp.csc_matrix(weights @ self._all_ends))
+        return self.rows_by_boundary_angle((self._ends_by_bus @ weights.T).T)
 
     def combined_private_rows(self, weights: FloatArray) -> FloatArray:
         """Like `private_rows`, for weighted sums of all lines' flows."""
-        return self.rows_by_injection(sp.csc_matrix(weights @ self._all_ends))
+        return self.rows_by_injection((self._ends_by_bus @ weights.T).T)
 
     def interior_response(self, branches: IntArray) -> FloatArray:
         """Return the flow on every line if each of these lines' susceptance is sent between its ends, as a power.
@@ -115,6 +115,10 @@ class KronReduction(LaplacianReduction):
     @cached_property
     def _interior_ends(self) -> sp.csr_matrix:
         return sp.csr_matrix(self._all_ends[:, self._interior])
+
+    @cached_property
+    def _ends_by_bus(self) -> sp.csr_matrix:
+        return self._all_ends.T
 
     @cached_property
     def _all_ends(self) -> sp.csc_matrix:
@@ -176,6 +180,10 @@ class BoundaryImpedance:
     def component_count(self) -> int:
         """Number of AC-connected components of the whole interconnection."""
         return int(self.component.max()) + 1
+
+
+def _dense(matrix: sp.csc_matrix | sp.csr_matrix | FloatArray) -> FloatArray:
+    return matrix if isinstance(matrix, np.ndarray) else np.asarray(matrix.toarray())
 
 
 def _boundary_components(public: Interconnection, internal: list[IntArray]) -> IntArray:

@@ -47,7 +47,16 @@ import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, first_limits
 from coordinator.market.errors import CertificateError, FixedPointRangeError
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, WideArray, dot, exact_sum, multiply, widened
+from coordinator.market.fixed_point import (
+    ANGLE_BITS,
+    PRICE_BITS,
+    WideArray,
+    dot,
+    exact_sum,
+    magnitude,
+    multiply,
+    widened,
+)
 from coordinator.market.offers import MICRO, Objective, StepKind
 from coordinator.market.sites import converted_steps, price_at_sites, rounding_w
 from topology.arrays import IntArray
@@ -209,7 +218,7 @@ def highest_price_micro_per_mwh(
 
 def largest(*arrays: IntArray) -> int:
     """Return the largest magnitude in these arrays."""
-    return max(max(int(values.max(initial=0)), -int(values.min(initial=0))) for values in arrays)
+    return max(map(magnitude, arrays))
 
 
 def _check_shapes(problem: Problem, clearing: Clearing) -> None:

@@ -37,6 +37,7 @@ _HALF_BITS = 20
 _HALF_MASK = (1 << _HALF_BITS) - 1
 _FACTOR_LIMIT = 1 << 61
 _SUM_LIMIT = 1 << 62
+_INT64_END = 1 << 63
 _PRODUCT_LIMIT = 1 << 101
 
 
@@ -86,7 +87,7 @@ class WideArray:
         Raises FixedPointRangeError if a sum could overflow.
         """
         most = int(np.bincount(index, minlength=1).max())
-        if most * _magnitude(self.high) >= _FACTOR_LIMIT:
+        if most * magnitude(self.high) >= _FACTOR_LIMIT:
             raise FixedPointRangeError(
                 f"a sum of {most} products exceeds 2**101; a price or a susceptance is too large"
             )
@@ -98,7 +99,7 @@ class WideArray:
 
 
 def _check_sum(left: WideArray, right: WideArray) -> None:
-    if _magnitude(left.high) + _magnitude(right.high) > _SUM_LIMIT:
+    if magnitude(left.high) + magnitude(right.high) > _SUM_LIMIT:
         raise FixedPointRangeError("a sum exceeds 2**102; an angle, a price or a susceptance is out of range")
 
 
@@ -108,12 +109,15 @@ def _normalized(high: IntArray, low: IntArray) -> WideArray:
 
 def multiply(left: IntArray, right: IntArray) -> WideArray:
     """Return exact elementwise products. Raises FixedPointRangeError if the magnitudes multiply to 2**101 or more."""
-    largest_left, largest_right = _magnitude(left), _magnitude(right)
+    largest_left, largest_right = magnitude(left), magnitude(right)
     if max(largest_left, largest_right) >= _FACTOR_LIMIT or largest_left * largest_right >= _PRODUCT_LIMIT:
         raise FixedPointRangeError(
             f"a product of {largest_left} and {largest_right} exceeds 2**101; an angle, a price or a susceptance "
             "is out of the range of the integer certificate"
         )
+    if largest_left * largest_right < _INT64_END:
+        product = left * right
+        return WideArray(product >> _LIMB_BITS, product & _LIMB_MASK)
     left_high, left_low = left >> _HALF_BITS, left & _HALF_MASK
     right_high, right_low = right >> _HALF_BITS, right & _HALF_MASK
     bottom = left_low * right_low
@@ -125,9 +129,8 @@ def multiply(left: IntArray, right: IntArray) -> WideArray:
 
 def scaled(values: IntArray, ratio: IntArray) -> IntArray:
     """Return values * ratio / 2**RATIO_BITS, rounded half up."""
-    whole = ratio >> RATIO_BITS
-    if np.array_equal(whole << RATIO_BITS, ratio):
-        return values * whole
+    if not np.count_nonzero(ratio & ((1 << RATIO_BITS) - 1)):
+        return values * (ratio >> RATIO_BITS)
     product = multiply(values, ratio)
     return (product.high << (_LIMB_BITS - RATIO_BITS)) + ((product.low + (1 << (RATIO_BITS - 1))) >> RATIO_BITS)
 
@@ -149,7 +152,7 @@ def row_dots(factors: IntArray, values: IntArray) -> IntArray:
     more.
     """
     product = multiply(factors, values[None, :])
-    if _magnitude(product.high) * max(1, len(values)) > _SUM_LIMIT and _largest_row_sum(product.high) > _SUM_LIMIT:
+    if magnitude(product.high) * max(1, len(values)) > _SUM_LIMIT and _largest_row_sum(product.high) > _SUM_LIMIT:
         raise FixedPointRangeError("a flow or a price exceeds 2**102; a factor or a quantity is out of range")
     return _normalized(product.high.sum(axis=1), product.low.sum(axis=1)).rounded()
 
@@ -190,7 +193,7 @@ def to_fixed_price(micro_per_mwh: FloatArray) -> IntArray:
         fixed = to_fixed(micro_per_mwh, PRICE_BITS)
     except FixedPointRangeError:
         raise FixedPointRangeError(PRICE_BEYOND_RANGE) from None
-    if _magnitude(fixed) >= PRICE_LIMIT:
+    if magnitude(fixed) >= PRICE_LIMIT:
         raise FixedPointRangeError(PRICE_BEYOND_RANGE)
     return fixed
 
@@ -207,5 +210,7 @@ def divide_half_even(numerator: int, denominator: int) -> int:
     return quotient + (twice > denominator or (twice == denominator and quotient % 2 == 1))
 
 
-def _magnitude(values: IntArray) -> int:
-    return max(int(np.maximum.reduce(values, None)), -int(np.minimum.reduce(values, None))) if values.size else 0
+def magnitude(values: IntArray) -> int:
+    """Return the largest absolute value, or 0."""
+    # On a short array, `max` and `min` take five times as long.
+    return int(max(values.item(values.argmax()), -values.item(values.argmin()))) if values.size else 0

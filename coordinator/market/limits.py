@@ -143,6 +143,13 @@ class Limits(ABC):
         row, line, weight = self.terms
         return sp.csr_matrix((from_fixed(weight, FACTOR_BITS), (row, line)), (len(self), line_count))
 
+    def dense_matrix(self, line_count: int) -> FloatArray:
+        """Return `matrix` as an array. For a few rows, this is much quicker to build."""
+        row, line, weight = self.terms
+        weights = np.zeros((len(self), line_count))
+        np.add.at(weights, (row, line), from_fixed(weight, FACTOR_BITS))
+        return weights
+
     def values(self, flows: IntArray) -> IntArray:
         """Return the value of each row, rounded to the unit of the flows."""
         row, line, weight = self.terms

@@ -191,7 +191,7 @@ class Losses(Limits):
 
     def slopes(self, line_count: int) -> FloatArray:
         """Return the marginal losses of each zone for each line's flow; shape (zones, lines)."""
-        return self.matrix(line_count).toarray()
+        return self.dense_matrix(line_count)
 
     def shares(self) -> FloatArray:
         """Return each bus's share in the losses of each zone; shape (buses, zones)."""

@@ -148,8 +148,10 @@ class OutageLimits(Limits):
         return OutageLimits(*(column[chosen] for column in self._columns(self.more.shape[1])))
 
     def _columns(self, width: int) -> tuple[IntArray, ...]:
-        filler = np.zeros((len(self), width - self.more.shape[1]), dtype=np.int64)
-        more = np.hstack([self.more, filler - 1]), np.hstack([self.more_factor, filler])
+        more = self.more, self.more_factor
+        if width > self.more.shape[1]:
+            filler = np.zeros((len(self), width - self.more.shape[1]), dtype=np.int64)
+            more = np.hstack([self.more, filler - 1]), np.hstack([self.more_factor, filler])
         return self.line, self.outage, self.factor, self.shadow_price, self.violation_w, *more
 
     def combined(self, values: IntArray) -> IntArray:
@@ -363,7 +365,8 @@ class OutageFactors:
         line, outage, after_w = self._loaded(flow_w, tolerance_w, margin, known.line)
         low_w, high_w = self.security.flow_min_w[line] - tolerance_w, self.security.flow_max_w[line] + tolerance_w
         excess_w, count = np.maximum(after_w - high_w, low_w - after_w), len(flow_w) + len(self.joints) + 1
-        is_known, is_over = np.isin(line * count + outage, known.line * count + self.numbers(known)), excess_w > 0
+        is_known = np.isin(line * count + outage, known.line * count + self.numbers(known), kind="sort")
+        is_over = excess_w > 0
         # Outages that differ only by rounding must come in the same order on every machine.
         order = np.lexsort((outage, -np.ceil(excess_w / (tolerance_w + 0.37)), line))
         rank = np.empty_like(order)

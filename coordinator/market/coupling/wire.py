@@ -84,8 +84,10 @@ def overwritten(base: IntArray, index: Sequence[int], values: Sequence[int], sen
 def _overwrite(target: IntArray, index: Sequence[int], values: Sequence[int], sender: int, subject: str) -> None:
     positions = integers(index)
     expect(len(positions) == len(values), sender, f"{subject}: each position needs exactly one value")
-    ascending = bool((np.diff(positions) > 0).all())
-    in_range = not positions.size or (positions[0] >= 0 and positions[-1] < len(target))
+    if not positions.size:
+        return
+    ascending = bool((positions[:-1] < positions[1:]).all())
+    in_range = positions[0] >= 0 and positions[-1] < len(target)
     expect(ascending and in_range, sender, f"{subject}: positions must ascend and be less than {len(target)}")
     target[positions] = integers(values)
 

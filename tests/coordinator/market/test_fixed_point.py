@@ -121,6 +121,12 @@ def test_adding_up_the_largest_products_never_wraps() -> None:
         assert total.at(0) == expected
 
 
+@pytest.mark.parametrize("sign", [1, -1])
+@pytest.mark.parametrize(("left", "right"), [(2**32, 2**31), (2**32, 2**31 - 1), (2**32 + 1, 2**31), (7, 2**63 // 7)])
+def test_products_near_the_end_of_64_bits_are_exact(left: int, right: int, sign: int) -> None:
+    assert values(multiply(integers([sign * left]), integers([right]))) == [sign * left * right]
+
+
 def test_empty_arrays_are_valid() -> None:
     empty = multiply(integers([]), integers([]))
     assert empty.total() == 0

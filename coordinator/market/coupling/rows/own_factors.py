@@ -92,7 +92,9 @@ class OwnFactors:
 
     def not_active(self, lines: IntArray) -> IntArray:
         """Return those of the region's lines that are no flowgates yet."""
-        return lines[~np.isin(lines, self._line)]
+        is_active = np.zeros(self._region.network.branch_count, dtype=np.bool_)
+        is_active[self._line[self._line >= 0]] = True
+        return lines[~is_active[lines]]
 
     def send_all_again(self) -> None:
         """Assume that the hub has no factors."""

@@ -7,7 +7,6 @@ from typing import Generic, TypeVar
 import numpy as np
 
 from coordinator.market.coupling.wire import to_fine
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.limits import FlowSums, Limits
 from topology.arrays import FloatArray, IntArray
 from topology.kron import KronReduction
@@ -29,11 +28,7 @@ class OwnRows(Generic[_L]):
         self._branches, self._lines = region.network.branch_count, region.network.branch_count + ties
 
     def _weights(self, limits: _L) -> FloatArray:
-        # `Limits.matrix` gives the same numbers, but a sparse matrix is slow to build.
-        row, line, weight = limits.terms
-        weights = np.zeros((len(limits), self._lines))
-        np.add.at(weights, (row, line), from_fixed(weight, FACTOR_BITS))
-        return np.ascontiguousarray(weights[:, : self._branches])
+        return np.ascontiguousarray(limits.dense_matrix(self._lines)[:, : self._branches])
 
     def boundary_rows_fine(self, limits: _L) -> IntArray:
         """Return how the own lines' part of each row changes with the boundary angles; shape (rows, boundary)."""

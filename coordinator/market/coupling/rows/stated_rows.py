@@ -109,7 +109,7 @@ class StatedRows:
         self._proposed = [own.limits if one is None else one for own, one in zip(self.kinds, better, strict=True)]
         found = []
         for own, limits in zip(self.kinds, self._proposed, strict=True):
-            of_ties = limits.matrix(self._network.branch_count)[:, self._branches :].toarray()
+            of_ties = limits.dense_matrix(self._network.branch_count)[:, self._branches :]
             rows = own.boundary_rows_fine(limits), to_fixed(of_ties, FACTOR_BITS), *limits.bounds_w(self._network)
             found += [
                 pb.StatedRow(
