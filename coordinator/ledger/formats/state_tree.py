@@ -306,7 +306,8 @@ class StateTree:
 
         False means only that the entries might differ.
         """
-        return self is other or self.part(prefix) is other.part(prefix)
+        # The part of a prefix without entries is some neighbour, which may change in every block.
+        return self.part(prefix) is other.part(prefix) or not (any(self.items(prefix)) or any(other.items(prefix)))
 
     def part(self, prefix: bytes) -> object:
         """Return an object that stands for all entries under a prefix.

@@ -248,10 +248,11 @@ class IntervalEngine:
             self._follow_group(duty, is_new)
         elif is_new and duty is not None:
             self._follow_hub(duty)
-        # An empty block of the hub changes nothing for a region, and there can be many regions.
-        seen_root, self._seen_root = self._seen_root, self._hub.state.header.state_root
+        has_news = self._has_news_for_regions()
+        if has_news:
+            self._seen_root = self._hub.state.header.state_root
         for seat in self.seats:
-            if not seat.is_held and (self._seen_root != seen_root or seat.blocks):
+            if not seat.is_held and (has_news or seat.blocks):
                 self._follow_region(seat)
         self._log_fault()
         for peer, message in received:
@@ -261,6 +262,17 @@ class IntervalEngine:
         outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items() if signer.has_work}
         self._computed_s += max(0.0, time.monotonic() - self._round_began_s - _IDLE_S)
         return self._combined(outputs)
+
+    def _has_news_for_regions(self) -> bool:
+        """Return whether the regions must follow the hub's state now. There can be many, so this is worth avoiding.
+
+        A block that hands the turn to the hub's own validators can wait, because their statement brings the next block.
+        """
+        state = self._hub.state
+        if state.header.state_root == self._seen_root:
+            return False
+        running = HubIntervals.of(state.view).running
+        return running is None or running.waits_for_regions or running.since.height != state.header.height
 
     def _pass_ties(self, statement: Statement) -> None:
         """Give the readings of a region's tie-lines to the other regions."""

@@ -109,16 +109,23 @@ class Commits:
             return
         if self._writer.is_journal_long and not self._held and not self.is_expecting:
             batch.checkpoint = self._checkpoint()
+        # A failed write never ends, so no later message can leave without the records before it.
         self._is_committing = True
-        self._spawn(self._commit(batch))
+        if (seconds := self._writer.write_at_once(batch)) is None:
+            self._spawn(self._commit(batch))
+        else:
+            self._written(batch, seconds)
 
     async def _commit(self, batch: Batch) -> None:
         seconds = await asyncio.wrap_future(self._writer.write(batch))
+        self._written(batch, seconds)
+        self.flush()
+
+    def _written(self, batch: Batch, seconds: float) -> None:
         self._metrics.synced(seconds)
         batch.check.synced()
         self._is_committing = False
         self._release(batch)
-        self.flush()
 
     def _release(self, batch: Batch) -> None:
         for release in batch.releases:

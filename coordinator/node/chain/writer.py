@@ -129,11 +129,11 @@ class Writer:
 
         The previous write must have ended.
         """
-        if self._syncs_votes or not batch.is_short:
-            return self._journaling.submit(self._write, batch)
-        written = Future[float]()
-        written.set_result(self._write(batch))
-        return written
+        return self._journaling.submit(self._write, batch)
+
+    def write_at_once(self, batch: Batch) -> float | None:
+        """Do `write` in the caller's thread, if that never waits for the disk. Otherwise return None."""
+        return self._write(batch) if batch.is_short and not self._syncs_votes else None
 
     def payload(self, digest: bytes) -> Future[bytes | None]:
         """Return a stored payload, whether or not its block is final."""

@@ -139,4 +139,6 @@ def test_trees_share_a_prefix_until_an_entry_under_it_changes(
     elif any(other.startswith(prefix) for other in entries):
         assert after.shares(before, prefix)
         assert after.part(prefix) is before.part(prefix)
+    else:
+        assert after.shares(before, prefix), "nothing is under the prefix in either"
     assert before.shares(before, prefix)

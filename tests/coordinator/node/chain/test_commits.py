@@ -9,11 +9,15 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
+
+import pytest
 
 from coordinator.consensus.effects import Broadcast, Deliver, Persist
 from coordinator.consensus.journal import VoteRecord
 from coordinator.consensus.messages import Want
 from coordinator.consensus.signing import VoteKind
+from coordinator.ledger.errors import StoreError
 from coordinator.node.chain.commits import Commits
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
 from tests.coordinator.ledger.support import Chain
@@ -30,7 +34,14 @@ class Disk:
 
     def __init__(self) -> None:
         self.batches: list[Any] = []
+        self.is_unsynced = False
         self._pending: list[Future[float]] = []
+
+    def write_at_once(self, batch: Any) -> float | None:
+        if not self.is_unsynced:
+            return None
+        self.batches.append(batch)
+        return 0.001
 
     def write(self, batch: Any) -> Future[float]:
         self.batches.append(batch)
@@ -84,6 +95,39 @@ def test_a_message_leaves_only_after_the_data_before_it_is_durable() -> None:
         assert bench.sent == []
         await bench.disk.finish()
         assert bench.sent == [b"vote"]
+
+    run(scenario)
+
+
+def test_a_write_that_needs_no_thread_sends_at_once_but_never_overtakes_a_running_one() -> None:
+    async def scenario(bench: Bench) -> None:
+        bench.commits.persist(VOTE)
+        bench.send(b"1")
+        await bench.flush()
+        bench.disk.is_unsynced = True
+        bench.commits.persist(VOTE)
+        bench.send(b"2")
+        bench.commits.flush()
+        assert (len(bench.disk.batches), bench.sent) == (1, [])
+        await bench.disk.finish()
+        bench.commits.persist(VOTE)
+        bench.send(b"3")
+        bench.commits.flush()
+        assert (len(bench.disk.batches), bench.sent) == (3, [b"1", b"2", b"3"])
+
+    run(scenario)
+
+
+def test_no_message_leaves_after_a_write_without_a_thread_has_failed() -> None:
+    async def scenario(bench: Bench) -> None:
+        bench.disk.write_at_once = Mock(side_effect=StoreError("the disk is full"))
+        bench.commits.persist(VOTE)
+        bench.send(b"vote")
+        with pytest.raises(StoreError, match="the disk is full"):
+            bench.commits.flush()
+        bench.send(b"the same vote again")
+        await bench.flush()
+        assert bench.sent == []
 
     run(scenario)
 

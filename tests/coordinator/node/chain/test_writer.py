@@ -111,6 +111,16 @@ def test_a_node_that_syncs_no_votes_still_keeps_and_guards_them(files: Files, mo
     files.writer.close()
 
 
+@pytest.mark.parametrize("syncs_votes", [True, False])
+def test_only_a_short_write_without_a_sync_is_done_at_once(files: Files, syncs_votes) -> None:
+    files.writer.close()
+    files.open(syncs_votes=syncs_votes)
+    assert files.writer.write_at_once(Batch(records=[vote(4)], payloads={b"p" * 32: bytes(2**17)})) is None
+    assert (files.writer.write_at_once(Batch(records=[vote(6)])) is None) == syncs_votes
+    assert files.reopen().records == (() if syncs_votes else (vote(6),))
+    files.writer.close()
+
+
 @pytest.mark.parametrize("lost", ["ledger", "journal", "both"])
 def test_a_validator_that_lost_a_file_rejoins_and_recovers_its_votes_from_the_guard(files: Files, lost: str) -> None:
     verdict = certified(files)
