@@ -118,9 +118,10 @@ class _Progress(running.RunListener):
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"
-        self.say(f"{len(prepared.intervals)} market intervals follow")
         self._done = prepared.folder.progress().next_interval
         self._count = len(prepared.intervals)
+        left = f"{self._count - self._done} of " if self._done else ""
+        self.say(f"{left}{self._count} market intervals follow")
 
     def warning(self, text: str) -> None:
         """Print nothing, because the result shows its warnings beside the verdict."""

@@ -140,10 +140,11 @@ def write_performance(run: Path) -> dict[str, int]:
     """
     folder = RunFolder(run)
     files = sorted(folder.logs.glob(f"*{SUFFIX}"))
-    spans = _trading_spans(read_events(run))
+    events = read_events(run)
+    spans = _trading_spans(events)
     if not files or not spans:
         return {}
-    measured = _Measurements(spans, _payment_times_s(run))
+    measured = _Measurements(spans, _payment_times_s(run, events))
     for file in files:
         for period in read_periods(file):
             measured.add(file.stem, period)
@@ -174,14 +175,19 @@ def _trading_spans(events: Sequence[Event]) -> list[Span]:
     return [(times_s[0], times_s[-1]) for times_s in parts if times_s and times_s[-1] > times_s[0]]
 
 
-def _payment_times_s(run: Path) -> dict[str, list[float]]:
-    """Return for each region the time from each gate closure to the block with the interval's first bill."""
+def _payment_times_s(run: Path, events: Sequence[Event]) -> dict[str, list[float]]:
+    """Return for each region the time from each gate closure to the block with the interval's first bill.
+
+    A bill does not count if it had to wait until the run was resumed.
+    """
+    starts_s = [milliseconds(event["at"]) / 1000 for event in events if event["kind"] == "run_started"]
     gates = read_table(run, "intervals", "interval", "gate_closed_at")
     bills = read_table(run, "bills", "region", "interval", "billed_at")
     paid = bills.groupby(["region", "interval"], as_index=False).min().merge(gates).dropna()
     times_s = defaultdict[str, list[float]](list)
-    for region, taken in zip(paid["region"], paid["billed_at"] - paid["gate_closed_at"], strict=True):
-        times_s[region].append(taken.total_seconds())
+    for region, closed_at, billed_at in zip(paid["region"], paid["gate_closed_at"], paid["billed_at"], strict=True):
+        if not any(closed_at.timestamp() < at_s <= billed_at.timestamp() for at_s in starts_s[1:]):
+            times_s[region].append((billed_at - closed_at).total_seconds())
     return times_s
 
 

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, pairwise
 
 from actors.fleet.day_offers import DayOffers
 from actors.fleet.plan import Target
@@ -42,7 +42,8 @@ class DailyPlans:
         self._folder = folder
         self._numbers = market.days
         self._market = replace(market, plans={})
-        self.days = stored_plans(folder, market, may_lack_days=True)
+        kept = stored_plans(folder, market, may_lack_days=True)
+        self.days = [*kept[:1], *(day.after(last) for last, day in pairwise(kept))]
         self._say: Say = quiet
         coming = DayPlanner(self._market).planned_days(lambda line: self._say(line), tuple(self.days))
         self._plans = DayPlans(chain(tuple(self.days), coming))

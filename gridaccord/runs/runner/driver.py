@@ -22,6 +22,7 @@ from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.network import Network
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
+from gridaccord_base.errors import GridAccordError
 
 _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 """How long to wait for the last interval's bills.
@@ -81,14 +82,17 @@ class Driver:
             await self._start_and_plan(progress.next_interval)
             opens = time.monotonic()
             for number in range(progress.next_interval, len(run.intervals)):
-                await self._follow(await self._next_day(number))
+                try:
+                    day = await self._next_day(number)
+                except GridAccordError:
+                    # A resumed run would meet this error again, so the day before gets its bills now.
+                    await self._finish(number, heights)
+                    raise
+                await self._follow(day)
                 await asyncio.sleep(max(0.0, opens - time.monotonic()))
                 opens += self._pace_s()
                 heights = await self._interval(number, heights)
-            await self._end_previous()
-            await self._network.enter(len(run.intervals))
-            await self._bills(heights)
-            await self._settlement()
+            await self._finish(len(run.intervals), heights)
         finally:
             if self._ending is not None:
                 self._ending.cancel()
@@ -273,19 +277,27 @@ class Driver:
             readings=sum(one.readings for one in done),
         )
 
-    async def _settlement(self) -> None:
+    async def _finish(self, count: int, heights: Mapping[str, int]) -> None:
+        """Wait until the first `count` intervals are billed and settled."""
+        last = self._run.intervals[count - 1]
+        await self._end_previous()
+        await self._network.enter(count)
+        await self._bills(last, heights)
+        await self._settlement(last)
+
+    async def _settlement(self, last: Interval) -> None:
         """Wait until the hub has ended the last interval. Raises ServiceError if it does not."""
         try:
             async with asyncio.timeout(_HUB_S + self._run.scenario.market.step_s):
                 watching = (self._regions[name] for name in self._backend.first_regions())
-                await asyncio.gather(*(region.settled(self._run.intervals[-1]) for region in watching))
+                await asyncio.gather(*(region.settled(last) for region in watching))
         except TimeoutError:
             remedy = f"see {self._run.folder.logs}, and continue with --resume"
             raise ServiceError(f"the hub has not ended the last interval; {remedy}") from None
 
-    async def _bills(self, heights: Mapping[str, int]) -> None:
+    async def _bills(self, last: Interval, heights: Mapping[str, int]) -> None:
         """Wait, with a timeout, until every region has billed the last interval."""
-        last, started = self._run.intervals[-1], time.monotonic()
+        started = time.monotonic()
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
         longest_s += _BILLS_S_PER_METER * sum(len(part.meter_keys) for part in self._run.parts)
         longest_s += _BILLS_S_PER_RESOURCE * sum(

@@ -127,6 +127,13 @@ class PlannedDay:
         units = (unit for day in true.values() for unit in day.assets.units)
         return replace(self, true_outputs={one.name: one.outputs for one in units if one.outputs != offered[one.name]})
 
+    def after(self, last: PlannedDay | None) -> PlannedDay:
+        """Return the day that knows which units are `cut_off` from the state in which the day before has left them."""
+        if last is None or last.intervals[-1].end_s != self.intervals[0].start_s:
+            return self
+        states = {unit.name: state_after(unit, plan) for _, unit, plan in last.units}
+        return replace(self, cut_off=tuple(unit.name for _, unit, _ in self.units if unit.before != states[unit.name]))
+
     @cached_property
     def outputs(self) -> dict[str, list[Output]]:
         """What each planned unit and store offers in each interval, by the name of its resource."""
@@ -374,7 +381,6 @@ def planned_days(
     for count, numbers in enumerate(all_days[len(done) :], start=len(done) + 1):
         true = inputs_of(numbers.start, len(numbers))
         inputs = {region: as_offered(day, numbers.start) if as_offered else day for region, day in true.items()}
-        cut_off = list[str]()
         if last is not None and last.intervals[-1].end_s == intervals[numbers.start].start_s:
             for region, day in inputs.items():
                 before = last.inputs[region].assets, last.stage.planned[region].plan
@@ -383,12 +389,8 @@ def planned_days(
                 else:
                     assets = continued(day.assets, *before)
                 inputs[region] = replace(day, assets=assets)
-            states = {unit.name: state_after(unit, plan) for _, unit, plan in last.units}
-            cut_off = [
-                one.name for day in inputs.values() for one in day.assets.units if one.before != states[one.name]
-            ]
         day_say = headed(f"day {count} of {len(all_days)}: ", say)
-        last = replace(planned_day(intervals[numbers.start :], inputs, cut_with, rules, day_say), cut_off=(*cut_off,))
+        last = planned_day(intervals[numbers.start :], inputs, cut_with, rules, day_say).after(last)
         last = last.at_true_costs(true) if as_offered else last
         yield last
 

@@ -126,6 +126,17 @@ def test_a_resumed_run_counts_both_parts_but_not_the_pause(tmp_path):
     assert json.loads((tmp_path / "run/manifest.json").read_text())["tables"]["performance"] == 5
 
 
+def test_a_bill_that_has_waited_for_the_run_to_resume_has_no_time_to_payment(tmp_path):
+    scenario = scenario_file(tmp_path, intervals=3, organizations=1)
+    interrupt(scenario, tmp_path / "run", in_interval=1)
+    events = run(scenario, tmp_path / "run", "--in-process", "--resume")
+    resumed_at = pd.Timestamp(of_kind(events, "run_started")[1]["at"])
+    intervals = table(tmp_path / "run", "intervals")
+    assert intervals["gate_closed_at"][0] < resumed_at < intervals["billed_at"][0]
+    taken_s = (intervals["billed_at"] - intervals["gate_closed_at"]).dt.total_seconds()
+    assert rows(tmp_path / "run").loc["run", "payment_p99_s"] == taken_s[1:].max() < taken_s[0]
+
+
 @in_a_browser
 def test_the_report_shows_the_measurements(delayed, tmp_path):
     text, complaints = opened(delayed / "report.html", tmp_path)

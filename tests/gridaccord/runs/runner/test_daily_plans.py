@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pandas as pd
 import pytest
 
 import gridaccord as ga
@@ -12,6 +13,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from tests.actors.cluster.ray_nodes import descendants, end, wait
 from tests.coordinator.day_ahead.support import scenario_file
 from tests.gridaccord.runs.runner.support import PATIENT, WITHIN_S, events, interrupt, of_kind, run, start_run
+from tests.gridaccord.support import gridaccord
 
 pytestmark = pytest.mark.slow
 
@@ -72,6 +74,45 @@ def test_a_run_refuses_to_resume_without_the_plans_or_targets_of_its_days(tmp_pa
     folder.save_interval(0, {}, dict.fromkeys(("west", "east", "north"), (b"", b"")))
     with pytest.raises(ga.GridAccordError, match=r"plans\.bin: the file is missing or damaged"):
         prepare(scenario, folder, resume=True)
+
+
+def three_days(folder, series, values, min_up_h):
+    """Gas starts for the first evening, and must then run for `min_up_h`. Only it has one more series."""
+    scenario = scenario_file(folder, organizations=1, look_ahead_h=0, market=PATIENT)
+    times = [f"2030-01-0{day}T{hour}:00:00+00:00" for day in range(1, 4) for hour in ("00", "12")]
+    rows = zip(times, (60, 190, 60, 60, 60, 60), values, strict=True)
+    files = {
+        "series.csv": f"time,demand:e,{series}:gas\n" + "".join(f"{at},{mw},{value}\n" for at, mw, value in rows),
+        "commitment/series.csv": "time,reserve\n" + "".join(f"{at},0\n" for at in times),
+        "commitment/units.csv": f"id,min_up_h,on_before,ramp_up_mw_per_h,start_mw\ngas,{min_up_h},false,1,70\n",
+    }
+    for name, text in files.items():
+        (folder / "case" / name).write_text(text, encoding="utf-8")
+    return scenario
+
+
+def test_a_resumed_run_counts_what_is_left_and_warns_of_a_day_that_was_planned_but_not_reached(tmp_path):
+    scenario, folder = three_days(tmp_path, "unit_in_service", (1, 1, 1, 1, 0, 1), 48), tmp_path / "run"
+    interrupt(scenario, folder, in_interval=3)
+    daily = prepare(ga.read_scenario(scenario), RunFolder(folder), resume=True).daily
+    if not daily.is_complete:
+        daily.plan_next()
+    left = 6 - RunFolder(folder).progress().next_interval
+    resumed = gridaccord("run", scenario, "-o", folder, "--resume", "--in-process")
+    assert f"{left} of 6 market intervals follow" in resumed.err.splitlines()
+    problem = "units whose series break a ramp or minimum time at once: 1 (unit-gas)"
+    assert resumed.err.count(f"warning: in the day from 2030-01-03T00:00:00+00:00, {problem}") == 1
+
+
+def test_the_days_before_one_that_cannot_be_planned_get_all_their_bills(tmp_path):
+    scenario, folder = three_days(tmp_path, "must_take", (0, 0, 0, 0, 0, 100), 36), tmp_path / "run"
+    with pytest.raises(ga.GridAccordError, match="unit-gas cannot keep its own rules"):
+        ga.run(scenario, folder, in_process=True)
+    assert RunFolder(folder).progress().next_interval == 4
+    assert gridaccord("report", folder).code == 0
+    paid = pd.read_parquet(folder / "tables/side_payments.parquet").query("resource == 'unit-gas'")
+    # For 24 hours, the unit loses 100 an hour, and 30 - 10 on each of its 30 MW.
+    assert paid["amount_eur"].tolist()[1:] == pytest.approx([24 * (100 + 20 * 30)], abs=0.01)
 
 
 @pytest.mark.processes(half=1)
