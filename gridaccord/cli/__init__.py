@@ -237,6 +237,8 @@ def main() -> None:
     """Run the command line."""
     # By default, each thread of NumPy and SciPy spins for 2**28 cycles before it sleeps, from the import on.
     os.environ.setdefault("OPENBLAS_THREAD_TIMEOUT", "20")
+    # Arrow's own allocator holds several times the size of its tables, and cannot use memory that others have freed.
+    os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
     if sys.argv[1:] and sys.argv[1] in COMMANDS:
         _import_for_good(COMMANDS[sys.argv[1]][1])
     # At the default of 700, a tenth of the time on a large grid goes to scanning objects that stay alive.

@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Any
 
 from gridaccord.report.figures import Tables
-from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.runs.results.tables import FOLDER, StoredTables
 from topology.ac.check import summary
 
 
 def read_ac_summary(run: Path) -> dict[str, Any] | None:
     """Return the `ac_summary` of the run in this folder."""
-    return ac_summary(read_tables(run / FOLDER)) if (run / FOLDER / "ac_intervals.parquet").is_file() else None
+    return ac_summary(StoredTables(run / FOLDER)) if (run / FOLDER / "ac_intervals.parquet").is_file() else None
 
 
 def ac_summary(tables: Tables) -> dict[str, Any] | None:

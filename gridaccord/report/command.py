@@ -15,6 +15,7 @@ import pyarrow.parquet as pq
 import typer
 
 from actors.fleet.roles import shown_names
+from coordinator.ledger.formats.codec import forget_decoded
 from gridaccord.ledgers.errors import RunError
 from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
@@ -36,7 +37,7 @@ from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.overview import notes_on_defaults, run_overview
 from gridaccord.runs.results.performance import write_performance
 from gridaccord.runs.results.production import trusted_market
-from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.runs.results.tables import FOLDER, StoredTables
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
 from gridaccord.terminal import echo
@@ -123,11 +124,14 @@ def create_report(
     verification = verify_record(record, auditors, tasks or DayTasks(show_progress))
     counts |= write_verification(run, verification)
     counts |= write_warnings(record, verification)
-    counts |= write_performance(run)
     try:
         if ac:
             counts |= write_ac_check(record, show_progress)
     finally:
+        # The rest needs only the tables, and can use the memory of the history.
+        del record
+        forget_decoded()
+        counts |= write_performance(run)
         unchecked, unseen = verification.unchecked, verification.unseen
         write_report(run, unchecked, unseen, is_apart=verification.is_apart, trust=verification.trust)
     return verification, counts
@@ -138,7 +142,7 @@ def write_report(
 ) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
-    tables = read_tables(run / FOLDER)
+    tables = StoredTables(run / FOLDER)
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
     is_apart = is_apart or bool(unseen)
     network = None if is_apart else network_figures(tables, coordinates_of(run) if manifest.get("places") else {})

@@ -8,6 +8,7 @@ from typing import Any
 import pandas as pd
 
 from gridaccord.report.figures import Tables
+from gridaccord.runs.results.tables import each_row
 
 
 def two_stage_figures(tables: Tables) -> dict[str, Any] | None:
@@ -73,7 +74,7 @@ def day_ahead_figures(tables: Tables) -> dict[str, Any] | None:
     place = {start: number for number, start in enumerate(sorted(tables["intervals"]["interval"].to_pylist()))}
     units: dict[tuple[str, str], list[float | None]] = {}
     totals: dict[str, Counter[str]] = {}
-    for row in tables["commitment"].to_pylist():
+    for row in each_row(tables["commitment"]):
         own = totals.setdefault(row["region"], Counter())
         if row["on"] is not None and row["interval"] in place:
             own.update(starts=int(row["starts"]), switching_micro=round(row["switching_cost_eur"] * 10**6))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import pairwise, product
 from statistics import median
@@ -23,7 +23,7 @@ from gridaccord.report.lines import limit_counts, loss_figures, outage_figures
 from gridaccord.report.links import both_ways, real_prices
 from gridaccord.report.totals import page_totals
 from gridaccord.runs.results.overview import overview_of
-from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES, each_row
 from topology.grid import ELECTRICITY
 
 Json = dict[str, object]
@@ -296,19 +296,19 @@ def _transfers(table: pa.Table, regions: Sequence[str]) -> Json:
 
 def _nettings(table: pa.Table) -> Json:
     """Return the number of settlements by outcome."""
-    outcomes = {(row["settlement"], row["outcome"]) for row in table.to_pylist() if row["settlement"] is not None}
+    rows = each_row(table.select(["settlement", "outcome"]))
+    outcomes = {(row["settlement"], row["outcome"]) for row in rows if row["settlement"] is not None}
     return {name: sum(outcome == name for _, outcome in outcomes) for name in ("commit", "abort", "open")}
 
 
 def _bills(table: pa.Table) -> list[Json]:
     """Add up the bills by region and kind of resource. If a bill was corrected, its latest version counts."""
-    latest = (
-        table.sort_by("version")
-        .group_by(["interval", "region", "resource", "kind"], use_threads=False)
-        .aggregate([("metered_mwh", "last"), ("paid_micro", "sum"), ("version", "max"), ("substituted", "last")])
-    )
+    keys = ["interval", "region", "resource", "kind"]
+    totals = {"metered_mwh": "last", "paid_micro": "sum", "version": "max", "substituted": "last"}
+    in_order = table.select([*keys, *totals]).sort_by("version")
+    latest = in_order.group_by(keys, use_threads=False).aggregate([*totals.items()])
     sums: dict[tuple[str, str], Json] = {}
-    for row in latest.to_pylist():
+    for row in each_row(latest.drop_columns(["interval", "resource"])):
         entry = sums.setdefault(
             (row["region"], row["kind"]),
             {
@@ -339,7 +339,7 @@ def _bills(table: pa.Table) -> list[Json]:
 def _contracts(table: pa.Table) -> list[Json]:
     """Return what contracts have paid in the whole run, in micro-units. The households of a group share one row."""
     names = ["contract", "payer", "payee"]
-    return _summed([_in_groups(row, "payer", "payee") for row in table.to_pylist()], names, ["paid_micro"])
+    return _summed((_in_groups(row, "payer", "payee") for row in each_row(table)), names, ["paid_micro"])
 
 
 def _responses(table: pa.Table) -> list[Json]:
@@ -351,7 +351,7 @@ def _responses(table: pa.Table) -> list[Json]:
 
 def _certificates(table: pa.Table) -> list[Json]:
     """Return the certificates of each owner by kind. The households of a group share one row."""
-    return _summed([_in_groups(row, "owner") for row in table.to_pylist()], ["owner", "kind"], ["held_mwh"])
+    return _summed((_in_groups(row, "owner") for row in each_row(table)), ["owner", "kind"], ["held_mwh"])
 
 
 def _in_groups(row: Mapping[str, object], *names: str) -> Json:
@@ -359,7 +359,7 @@ def _in_groups(row: Mapping[str, object], *names: str) -> Json:
     return {**row, **{name: _HOUSEHOLD.sub(r"\1 (households)", str(row[name])) for name in names}}
 
 
-def _summed(rows: Sequence[Mapping[str, object]], names: Sequence[str], amounts: Sequence[str]) -> list[Json]:
+def _summed(rows: Iterable[Mapping[str, object]], names: Sequence[str], amounts: Sequence[str]) -> list[Json]:
     """Group the rows by the columns `names`, and add up the columns `amounts` in each group."""
     found: dict[tuple[object, ...], Json] = {}
     for row in rows:
@@ -441,7 +441,8 @@ def _columns(tables: Tables) -> list[Json]:
         *PROOFS,
         *(one for one in (*AC_TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES) if one.name in tables),
     ):
-        schema = tables[table.name].schema
+        stored = tables[table.name]
+        schema = stored.schema
         columns = [
             {
                 "name": column.name,
@@ -451,5 +452,5 @@ def _columns(tables: Tables) -> list[Json]:
             for column in schema
         ]
         row = schema.metadata[b"description"].decode()
-        found.append({"table": table.name, "row": row, "rows": tables[table.name].num_rows, "columns": columns})
+        found.append({"table": table.name, "row": row, "rows": stored.num_rows, "columns": columns})
     return found

@@ -48,9 +48,8 @@ class RunPayments:
         outcome = self._record.outcomes[interval]
         refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
         if outcome.losses is not None:
-            names = [regions[number].name for number in self._record.study.grid.region_of_bus]
             sold = [day for region in regions for day in _sold_days(region, interval)]
-            of_positions = surplus_of_positions(cleared, outcome.losses, names, sold) if sold else 0.0
+            of_positions = surplus_of_positions(cleared, outcome.losses, self._region_of_bus, sold) if sold else 0.0
             note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund, of_positions)
             if outcome.alone:
                 causes = {f"{ALONE}, so no market saw all flows": [regions[number].name for number in outcome.alone]}
@@ -77,6 +76,10 @@ class RunPayments:
             if missing_w > _LOSS_TOLERANCE * true_w + RULES.tolerance_w:
                 unbought_mwh[region.name] = missing_w / W_PER_MW * hours
         return unbought_mwh
+
+    @cached_property
+    def _region_of_bus(self) -> list[str]:
+        return [self._record.regions[number].name for number in self._record.study.grid.region_of_bus]
 
     @cached_property
     def _covered(self) -> dict[str, str]:

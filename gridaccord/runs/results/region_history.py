@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from functools import cached_property
 from math import ceil
+from typing import Any
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.day_ahead.books import FITTED_EVENT
@@ -33,6 +34,7 @@ from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Amount, Interval, Step, Topic
+from coordinator.ledger.formats.codec import remembering
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.accounts import balance
@@ -56,6 +58,12 @@ _USES: Mapping[str, type[CertificateUse]] = {
     origin.CLAIM: origin.Claim,
     origin.REISSUE: origin.Reissue,
 }
+
+
+@remembering(2**13)
+def _shared(value: object) -> Any:
+    """Return an equal value that was read recently, or else this one. All names and many rows repeat each interval."""
+    return value
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,7 +266,7 @@ class RegionHistory:
                     self.deficits_micro[paid.interval] = self.deficits_micro.get(paid.interval, 0) + paid.amount
 
     def _add_offers(self, given: Offers) -> None:
-        self.offers.setdefault(given.interval, {}).update(given.curves)
+        self.offers.setdefault(given.interval, {}).update((name, _shared(curve)) for name, curve in given.curves)
 
     def _add_escrow_event(self, event: EscrowEvent) -> None:
         if isinstance(event, EscrowReceipt) and event.verdict is Verdict.APPLIED:
@@ -275,7 +283,7 @@ class RegionHistory:
             # For tables and checks, a resource without an offer is one that has offered nothing.
             nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
             rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
-            schedule = replace(schedule, rows=tuple(rows), unoffered=())
+            schedule = replace(schedule, rows=tuple(map(_shared_schedule, rows)), unoffered=())
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
             # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.
@@ -291,7 +299,17 @@ class RegionHistory:
             bill = MeteredBill.decode(statement.message)
             (paid,) = (event for event in receipt.events if event.kind == BILLED_EVENT)
             at = (bill.readings_height, header.height, header.time_ms)
-            self.bills.append(Bill(interval, topic.round, bill.rows, _paid(paid, topic), *at, self.parameters.operator))
+            metered = tuple(map(_shared_energy, bill.rows))
+            self.bills.append(Bill(interval, topic.round, metered, _paid(paid, topic), *at, self.parameters.operator))
+
+
+def _shared_schedule(row: Scheduled) -> Scheduled:
+    return Scheduled(_shared(row.resource), row.power_w, _shared(row.price), row.reactive_var)
+
+
+def _shared_energy(row: Metered) -> Metered:
+    shared: Metered = _shared(Metered(_shared(row.resource), row.energy_wh, row.substituted, row.estimated_wh))
+    return shared
 
 
 def _paid(event: Event, topic: Topic) -> int:
@@ -305,6 +323,10 @@ def read_region_history(chain: ChainFile) -> RegionHistory:
     """Read a region's chain as it is now."""
     with chain.reading() as connection:
         record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
+        if not chain.is_format_2:
+            # The state has every schedule of the correction window.
+            for prefix in machine_of(chain.genesis, MODULES, Ed25519Scheme()).dated:
+                record.view.tree.pack(prefix)
         if height := snapshot_height(connection):
             record.resume(height, View(tree_of(connection.execute("SELECT key, value FROM snapshot_state"))))
         elif chain.genesis.has_module(predecessor.NAME):

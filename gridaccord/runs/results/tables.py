@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -15,6 +17,8 @@ from gridaccord_base.release import release
 FOLDER = "tables"
 Cell = str | int | float | bool | list[str] | None
 Row = Sequence[Cell]
+_GROUP_ROWS = 4096
+"""The number of rows in a row group of a file. No more of a table's rows are in memory while it is written."""
 
 _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _TIME, _NAMES = pa.timestamp("ms", tz="UTC"), pa.list_(pa.string())
@@ -886,14 +890,57 @@ OPTIONAL_TABLES = (
 """A run has each of these tables only if it has rows for it."""
 
 
+class _TableFile:
+    """Writes a table in row groups. An earlier file stays until `finish` is called."""
+
+    def __init__(self, folder: Path, table: Table) -> None:
+        self.count = 0
+        self._table = table
+        self._partial = folder / f"{table.name}.parquet.partial"
+        self._writer = pq.ParquetWriter(self._partial, table.schema, compression="zstd")
+        self._waiting: list[Row] = []
+
+    def add(self, row: Row) -> None:
+        if len(self._waiting) == _GROUP_ROWS:
+            self._write_group()
+        self._waiting.append(row)
+        self.count += 1
+
+    def _write_group(self) -> None:
+        self._writer.write_table(_data(self._table, self._waiting))
+        self._waiting.clear()
+
+    def finish(self) -> None:
+        self._write_group()
+        self._writer.close()
+        self._partial.replace(self._partial.with_suffix(""))
+
+    def close(self) -> None:
+        self._writer.close()
+        self._partial.unlink(missing_ok=True)
+
+
 def write_tables(folder: Path, tables: Sequence[Table], rows: Mapping[str, Sequence[Row]]) -> dict[str, int]:
     """Write these tables, even those without rows. Return the number of rows of each. Earlier files are replaced."""
+    return write_rows(folder, tables, ((table.name, row) for table in tables for row in rows.get(table.name, ())))
+
+
+def write_rows(
+    folder: Path, tables: Sequence[Table], rows: Iterable[tuple[str, Row]], unless_empty: Collection[Table] = ()
+) -> dict[str, int]:
+    """Write rows as they come, each to the table that it names. Return the number of rows of each written table.
+
+    Earlier files are replaced only after the last row.
+    """
     folder.mkdir(parents=True, exist_ok=True)
-    for table in tables:
-        partial = folder / f"{table.name}.parquet.partial"
-        pq.write_table(_data(table, rows.get(table.name, ())), partial, compression="zstd")
-        partial.replace(folder / f"{table.name}.parquet")
-    return {table.name: len(rows.get(table.name, ())) for table in tables}
+    with ExitStack() as stack:
+        files = {one.name: stack.enter_context(closing(_TableFile(folder, one))) for one in (*tables, *unless_empty)}
+        for name, row in rows:
+            files[name].add(row)
+        written = (*tables, *(table for table in unless_empty if files[table.name].count))
+        for table in written:
+            files[table.name].finish()
+    return {table.name: files[table.name].count for table in written}
 
 
 def _data(table: Table, rows: Sequence[Row]) -> pa.Table:
@@ -903,15 +950,44 @@ def _data(table: Table, rows: Sequence[Row]) -> pa.Table:
     return pa.Table.from_arrays(arrays, schema=table.schema)
 
 
+class StoredTables(Mapping[str, pa.Table]):
+    """The tables of a run by their names. Each is read whenever it is asked for. Raises OSError if it is missing."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        ac = AC_TABLES if all(self._file(table.name).is_file() for table in AC_TABLES) else ()
+        planned = DAY_AHEAD_TABLES if self._file("commitment").is_file() else ()
+        optional = (one for one in OPTIONAL_TABLES if self._file(one.name).is_file())
+        self._tables = {one.name: one for one in (*TABLES, *PROOFS, *ac, *planned, *optional)}
+
+    def _file(self, name: str) -> Path:
+        return self._folder / f"{name}.parquet"
+
+    def __getitem__(self, name: str) -> pa.Table:
+        table = self._tables[name]
+        # Earlier releases did not write these tables.
+        if table in (CONNECTION_LIMITS, VOLTAGES, OUTAGES, LIMITS) and not self._file(name).is_file():
+            return table.schema.empty_table()
+        pa.default_memory_pool().release_unused()  # Otherwise Arrow keeps the room of the tables that were read before.
+        with pq.ParquetFile(self._file(name)) as file:
+            return file.read(use_threads=False)
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._tables
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._tables)
+
+    def __len__(self) -> int:
+        return len(self._tables)
+
+
 def read_tables(folder: Path) -> dict[str, pa.Table]:
     """Return every table of a run by its name. Raises OSError if one is missing."""
-    ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
-    planned = DAY_AHEAD_TABLES if (folder / "commitment.parquet").is_file() else ()
-    # Earlier releases did not write these tables.
-    lacking = (
-        one for one in (CONNECTION_LIMITS, VOLTAGES, OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file()
-    )
-    empty = {one.name: one.schema.empty_table() for one in lacking}
-    optional = (one for one in OPTIONAL_TABLES if (folder / f"{one.name}.parquet").is_file())
-    stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned, *optional) if one.name not in empty)
-    return {name: pq.read_table(folder / f"{name}.parquet") for name in stored} | empty
+    return dict(StoredTables(folder))
+
+
+def each_row(table: pa.Table) -> Iterator[dict[str, Any]]:
+    """Yield the rows of `table.to_pylist()`, without holding all of them."""
+    for batch in table.to_batches(_GROUP_ROWS):
+        yield from batch.to_pylist()

@@ -6,7 +6,7 @@ The amounts are computed again from the schedules, readings and agreements on th
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from fractions import Fraction
 from functools import cached_property
@@ -209,12 +209,12 @@ class MoneyChecks:
     def _region(self, chain: ChainFile, region: RegionHistory) -> None:
         view = region.view
         books = RegionIntervals.of(view)
-        credited: dict[tuple[Interval, str], int] = {}
+        credited = defaultdict[Interval, dict[str, int]](dict)
         for bill in region.bills:
-            self._bill(region, bill, credited)
+            self._bill(region, bill, credited[bill.interval])
         for interval in region.schedules:
             for name, position in books.positions(interval).items():
-                own = credited.get((interval, name), 0)
+                own = credited[interval].get(name, 0)
                 self.bills.add_deviation(abs(position.credited - own), interval, region.name, name)
         for bill in (bill for bill in region.bills if bill.version == 1):
             if (losses := region.schedules[bill.interval].schedule.losses) is not None:
@@ -279,16 +279,16 @@ class MoneyChecks:
                 miss = abs(due - paid[owner]) // len(payouts)
                 self.paid.add_deviation(miss, last, region.name, f"surplus of {owner}")
 
-    def _bill(self, region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> None:
+    def _bill(self, region: RegionHistory, bill: Bill, credited: dict[str, int]) -> None:
         """Check the money paid for a bill. A corrected bill must pay only the difference from its previous version."""
         interval, moved = bill.interval, 0
         plans = {row.resource: row for row in region.schedules[interval].schedule.rows}
         for row in bill.rows:
-            plan, key = plans[row.resource], (interval, row.resource)
+            plan = plans[row.resource]
             spread = region.schedules[interval].imbalance_spread
             amount = credit_micro(plan.power_w, row.energy_wh, interval.duration_s, plan.price, spread)
-            moved += amount - credited.get(key, 0)
-            credited[key] = amount
+            moved += amount - credited.get(row.resource, 0)
+            credited[row.resource] = amount
         self.paid.add_deviation(abs(moved - bill.paid_micro), interval, region.name, f"bill, version {bill.version}")
 
     def _neutral(self, view: View, region: RegionHistory) -> None:

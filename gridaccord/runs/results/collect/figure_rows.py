@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from math import isnan
 from typing import Any
@@ -20,71 +20,90 @@ from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.production import Costs
 from gridaccord.runs.results.scheduled_tables import ScheduledTables
 from gridaccord.runs.results.settlement_rows import INTERCONNECTION
-from gridaccord.runs.results.tables import FLOWS, OPTIONAL_TABLES, SETTLEMENTS, Row
+from gridaccord.runs.results.tables import FLOWS, OPTIONAL_TABLES, SETTLEMENTS, Cell, Row
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
-Rows = Mapping[str, Sequence[Row]]
+_Cells = Mapping[str, Any]
 _NEED_TRUE_COSTS = ("unit_profits", "producer_surplus")
 """Without the case, the offers stand in for costs, but say nothing about profits."""
 _COLUMNS = {table.name: [one.name for one in table.columns] for table in (FLOWS, SETTLEMENTS, *OPTIONAL_TABLES)}
 
 
-def run_figures(record: RunRecord, costs: Costs | None, rows: Rows, *, has_case: bool) -> dict[str, FloatArray]:
-    """Return the values of each figure in the intervals that have ended. `rows` has the run's other tables."""
-    intervals = [ended.interval for ended in record.hub.ended]
-    network = record.study.grid.network
-    scheduled = ScheduledTables(
-        record.folder.path, network, costs or {}, record.regions, intervals, record.trading, record.study.rules
-    )
-    tables = scheduled.tables
-    row_at = {interval.start_s * 1000: row for row, interval in enumerate(intervals)}
+class RunFigures:
+    """Computes the figures of the intervals that have ended. Give it the rows of the run's other tables first."""
 
-    def by_resource(table: str, column: str, usual: FloatArray) -> FloatArray:
-        for cells in _records(rows, table, row_at):
-            usual[row_at[cells["interval"]], scheduled.column[cells["region"], cells["resource"]]] = cells[column]
-        return usual
-
-    unknown_stores = np.where(scheduled.is_scheduled & scheduled.resources.is_store, np.nan, 0.0)
-    shadow_price, overload_mw = np.array([_other_limits(record, ended) for ended in record.hub.ended]).T
-    for flow in _records(rows, "flows", row_at):
-        row = row_at[flow["interval"]]
-        shadow_price[row] = max(shadow_price[row], flow["shadow_price_eur_per_mwh"])
-        excess_mw = 0.0 if flow["limit_mw"] is None else abs(flow["flow_mw"]) - flow["limit_mw"]
-        overload_mw[row] += excess_mw if excess_mw * W_PER_MW > RULES.tolerance_w else 0.0
-    link_prices, link_rents_per_h = map(np.array, zip(*(_links(record, one) for one in record.hub.ended), strict=True))
-    if record.folder.changes and network.conversions.ids:
-        shares = [scheduled.electric_shares(record.at(ended).study.grid.network) for ended in record.hub.ended]
-        tables = replace(tables, electric_share=np.array(shares))
-    values = scheduled.figures(
-        replace(
-            tables,
-            co2_t=by_resource("emissions", "co2_t", scheduled.zeros() + (0 if has_case else np.nan)),
-            missing_mwh=by_resource("stores", "missing_mwh", unknown_stores.copy()),
-            spilled_mwh=by_resource("stores", "spilled_mwh", unknown_stores),
-            transfers=_transfers(record, rows, row_at) + link_rents_per_h * tables.hours,
-            highest_shadow_price=np.maximum(shadow_price, link_prices)[:, None],
-            overload_mw=overload_mw[:, None],
+    def __init__(self, record: RunRecord, costs: Costs | None, *, has_case: bool) -> None:
+        intervals = [ended.interval for ended in record.hub.ended]
+        network = record.study.grid.network
+        scheduled = ScheduledTables(
+            record.folder.path, network, costs or {}, record.regions, intervals, record.trading, record.study.rules
         )
-    )
-    return values | {name: values[name] * np.nan for name in _NEED_TRUE_COSTS if costs is None}
+        self._record = record
+        self._scheduled = scheduled
+        self._unknown = _NEED_TRUE_COSTS if costs is None else ()
+        self._row_at: dict[Cell, int] = {interval.start_s * 1000: row for row, interval in enumerate(intervals)}
+        self._place_of = {region.name: place for place, region in enumerate(record.regions)}
+        self._co2_t = scheduled.zeros() + (0 if has_case else np.nan)
+        self._missing_mwh = np.where(scheduled.is_scheduled & scheduled.resources.is_store, np.nan, 0.0)
+        self._spilled_mwh = self._missing_mwh.copy()
+        self._transfers = np.zeros((len(intervals), len(record.regions)))
+        limits = np.array([_other_limits(record, ended) for ended in record.hub.ended])
+        self._shadow_price, self._overload_mw = limits.reshape(-1, 2).T
+        self._readers: dict[str, Callable[[int, _Cells], None]] = {
+            "flows": self._add_flow,
+            "settlements": self._add_settlement,
+            "emissions": self._add_emission,
+            "stores": self._add_store,
+        }
 
+    def add(self, table: str, cells: Row) -> None:
+        """Take from a row what the figures need."""
+        if table in self._readers and cells[0] in self._row_at:
+            self._readers[table](self._row_at[cells[0]], dict(zip(_COLUMNS[table], cells, strict=True)))
 
-def _records(rows: Rows, table: str, row_at: Mapping[int, int]) -> Iterator[dict[str, Any]]:
-    return (dict(zip(_COLUMNS[table], cells, strict=True)) for cells in rows[table] if cells[0] in row_at)
+    def _add_flow(self, row: int, flow: _Cells) -> None:
+        self._shadow_price[row] = max(self._shadow_price[row], flow["shadow_price_eur_per_mwh"])
+        excess_mw = 0.0 if flow["limit_mw"] is None else abs(flow["flow_mw"]) - flow["limit_mw"]
+        self._overload_mw[row] += excess_mw if excess_mw * W_PER_MW > RULES.tolerance_w else 0.0
 
-
-def _transfers(record: RunRecord, rows: Rows, row_at: Mapping[int, int]) -> FloatArray:
-    """Return what each region receives from the others. Metered exchange counts only if a region was not coupled."""
-    place_of = {region.name: place for place, region in enumerate(record.regions)}
-    transfers = np.zeros((len(row_at), len(place_of)))
-    for cells in _records(rows, "settlements", row_at):
-        row = row_at[cells["interval"]]
-        ended = record.hub.ended[row]
+    def _add_settlement(self, row: int, cells: _Cells) -> None:
+        """Add what a region receives from the others. Metered exchange counts only if a region was not coupled."""
+        ended = self._record.hub.ended[row]
         counts = cells["reason"] != "exchange" or bool(ended.excluded) or not ended.coupled
-        if counts and cells["counterparty"] == INTERCONNECTION and cells["region"] in place_of:
-            transfers[row, place_of[cells["region"]]] += cells["amount_micro"] / MICRO
-    return transfers
+        if counts and cells["counterparty"] == INTERCONNECTION and cells["region"] in self._place_of:
+            self._transfers[row, self._place_of[cells["region"]]] += cells["amount_micro"] / MICRO
+
+    def _add_emission(self, row: int, cells: _Cells) -> None:
+        self._co2_t[row, self._scheduled.column[cells["region"], cells["resource"]]] = cells["co2_t"]
+
+    def _add_store(self, row: int, cells: _Cells) -> None:
+        column = self._scheduled.column[cells["region"], cells["resource"]]
+        self._missing_mwh[row, column] = cells["missing_mwh"]
+        self._spilled_mwh[row, column] = cells["spilled_mwh"]
+
+    def values(self) -> dict[str, FloatArray]:
+        """Return the values of each figure. At least one interval must have ended."""
+        record = self._record
+        scheduled = self._scheduled
+        tables = scheduled.tables
+        links = (_links(record, ended) for ended in record.hub.ended)
+        link_prices, link_rents_per_h = map(np.array, zip(*links, strict=True))
+        if record.folder.changes and record.study.grid.network.conversions.ids:
+            shares = [scheduled.electric_shares(record.at(ended).study.grid.network) for ended in record.hub.ended]
+            tables = replace(tables, electric_share=np.array(shares))
+        values = scheduled.figures(
+            replace(
+                tables,
+                co2_t=self._co2_t,
+                missing_mwh=self._missing_mwh,
+                spilled_mwh=self._spilled_mwh,
+                transfers=self._transfers + link_rents_per_h * tables.hours,
+                highest_shadow_price=np.maximum(self._shadow_price, link_prices)[:, None],
+                overload_mw=self._overload_mw[:, None],
+            )
+        )
+        return values | {name: values[name] * np.nan for name in self._unknown}
 
 
 def _links(record: RunRecord, ended: EndedInterval) -> tuple[float, list[float]]:

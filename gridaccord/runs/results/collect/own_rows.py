@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from actors.fleet.area_price import scheduled_lmp
@@ -24,6 +24,8 @@ from topology.units import W_PER_MW
 
 Identities = Mapping[str, Mapping[str, Identity]]
 """What each resource is, by its region and name."""
+TableParts = Iterator[tuple[str, Iterable[Row]]]
+"""Names of tables, each with some further rows. Read these rows before the next part."""
 
 
 class TieFlow(NamedTuple):
@@ -37,9 +39,8 @@ class TieFlow(NamedTuple):
 
 def own_rows(
     folder: RunLedgers, hub: HubHistory, regions: Sequence[RegionHistory], identities: Identities
-) -> dict[str, list[Row]]:
-    """Return the tables `regions`, `prices` and `flows`. Only buses with a resource have a price."""
-    rows: dict[str, list[Row]] = {"regions": [], "prices": []}
+) -> TableParts:
+    """Yield the rows of the tables `regions`, `prices` and `flows`. Only buses with a resource have a price."""
     for first, region in zip(folder.grids, regions, strict=True):
         for interval, stated in sorted(region.schedules.items()):
             grid = folder.grid_in(first.index, interval)
@@ -49,17 +50,17 @@ def own_rows(
                 _, at_buses = suspended_outcome(grid, region, interval, stated.suspension, rules_of(folder))
                 prices = dict(zip(network.bus_ids, at_buses.tolist(), strict=True))
             carriers = dict(zip(network.bus_ids, network.carriers, strict=True))
-            rows["prices"] += (
+            price_rows = (
                 (interval.start_s * 1000, region.name, bus, carrier, prices[bus], None, None, None, None)
                 for bus, carrier in carriers.items()
                 if bus in prices and carrier != INSIDE
             )
+            yield "prices", price_rows
             electric = [price for bus, price in prices.items() if carriers.get(bus) == ELECTRICITY]
-            rows["regions"].append(
-                region_row(region, network, interval, electric or [*prices.values()], identities[region.name])
-            )
-    rows["flows"] = [row for flows in region_flows(folder, hub, regions) for row in _flow_rows(flows)]
-    return rows
+            lmps = electric or [*prices.values()]
+            yield "regions", [region_row(region, network, interval, lmps, identities[region.name])]
+    for flows in region_flows(folder, hub, regions):
+        yield "flows", _flow_rows(flows)
 
 
 def region_row(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -25,9 +26,9 @@ from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.ledgers.ledger_blocks import read_blocks, validator_names
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
-from gridaccord.runs.results.collect.figure_rows import figure_rows, run_figures
+from gridaccord.runs.results.collect.figure_rows import RunFigures, figure_rows
 from gridaccord.runs.results.collect.link_rows import link_rows
-from gridaccord.runs.results.collect.own_rows import Identities, TieFlow, agreed_ties, own_rows, region_row
+from gridaccord.runs.results.collect.own_rows import Identities, TableParts, TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, price_reference, read_run
 from gridaccord.runs.results.economy_rows import (
     certificate_rows,
@@ -39,7 +40,7 @@ from gridaccord.runs.results.economy_rows import (
     side_payment_rows,
 )
 from gridaccord.runs.results.events import PHASES, case_times, fault_rows, phase_seconds
-from gridaccord.runs.results.hub_history import EndedInterval, HubHistory
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, Message
 from gridaccord.runs.results.interval_outcome import IntervalOutcome, flow_columns, stated_voltages
 from gridaccord.runs.results.production import (
     Costs,
@@ -61,7 +62,7 @@ from gridaccord.runs.results.tables import (
     PRODUCTION,
     TABLES,
     Row,
-    write_tables,
+    write_rows,
 )
 from gridaccord.runs.runner.run_folder import RunFolder
 from topology.ac.feeder_flow import ONE_PU
@@ -86,92 +87,117 @@ def write_record(record: RunRecord) -> dict[str, int]:
     """Write the tables of a run that has already been read. Return the number of rows of each table."""
     run = record.folder.path
     planned = DAY_AHEAD_TABLES if any(region.day_ahead.days for region in record.regions) else ()
-    rows = table_rows(record)
-    counts = write_tables(
-        run / FOLDER, (*TABLES, *planned, *(one for one in OPTIONAL_TABLES if rows.get(one.name))), rows
-    )
+    counts = write_rows(run / FOLDER, (*TABLES, *planned), _named_rows(record), unless_empty=OPTIONAL_TABLES)
     complete_manifest(run, counts)
     return counts
 
 
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:
     """Return the rows of every table by its name."""
+    rows: dict[str, list[Row]] = {table.name: [] for table in (*TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES)}
+    for name, row in _named_rows(record):
+        rows[name].append(row)
+    return rows
+
+
+def _named_rows(record: RunRecord) -> Iterator[tuple[str, Row]]:
+    """Yield each row with the name of its table. No row is kept, because a long run has millions."""
     costs, case = true_costs(record.folder.path), RunCase(record.folder.path)
     stores = RunFolder(record.folder.path).stores()
     identities = {one.name: identities_of(one, record.study.grid.network, stores) for one in record.regions}
-    rows: dict[str, list[Row]] = {
-        "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
-        "rounds": list(_round_rows(record.hub)),
-        "offers": [row for region in record.regions for row in _offer_rows(region)],
-        "connection_limits": [row for region in record.regions for row in _connection_rows(region)],
-        **_feeder_rows(record),
-        "bills": [row for region in record.regions for row in _bill_rows(region)],
-        "contracts": [row for region in record.regions for row in contract_rows(region)],
-        "responses": [row for region in record.regions for row in response_rows(region)],
-        "certificates_of_origin": [row for region in record.regions for row in certificate_rows(region)],
-        "scores": [
-            row for region in record.regions if not record.folder.hub.is_format_2 for row in _score_rows(region)
-        ],
-        "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
-        "links": [row for ended in record.hub.ended for row in link_rows(record.folder, ended)],
-        "commitment": [row for region in record.regions for row in commitment_rows(region)],
-        "side_payments": [row for region in record.regions for row in side_payment_rows(region)],
-        "positions": [
-            row for one in record.regions for row in position_rows(one, case.true_days, identities[one.name])
-        ],
-        "forecasts": list(case.forecast_rows(record.regions)),
-        "emissions": list(case.emission_rows(record.regions)),
-        "reserves": [row for region in record.regions for row in reserve_rows(region)],
-        "stores": list(store_rows(record.folder.path, record.regions, [ended.interval for ended in record.hub.ended])),
-        "faults": list(fault_rows(record.events)),
-    }
-    rows |= {name: [] for name in ("regions", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
-    for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
-        registers_wh = read_registers(chain)
-        rows["suspects"] += suspect_rows(registers_wh, region)
-        rows["misfits"] += misfit_rows(
-            registers_wh, region, grid, record.folder.public.interconnection, record.hub, record.folder
-        )
-    is_seen_from_load = price_reference(record.folder.path) == "load"
-    cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
+    figures = RunFigures(record, costs, has_case=case.is_known)
+    for parts in (
+        _rows_of_run(record, case),
+        _rows_of_regions(record, case, identities),
+        _feeder_rows(record),
+        _rows_of_grid(record, costs, identities),
+        _rows_of_carriers(record, costs or {}, identities),
+        _rows_of_figures(record, figures),
+    ):
+        for name, rows in parts:
+            for row in rows:
+                figures.add(name, row)
+                yield name, row
+
+
+def _rows_of_run(record: RunRecord, case: RunCase) -> TableParts:
+    for chain in record.folder.chains:
+        yield "blocks", _block_rows(chain)
+    yield "rounds", _round_rows(record.hub)
+    yield "settlements", settlement_rows(record.folder.public, record.hub, record.regions)
     for ended in record.hub.ended:
-        rows["dispatch"] += (
-            row for one in record.regions for row in _dispatch_rows(one, ended.interval, costs, identities[one.name])
-        )
+        yield "links", link_rows(record.folder, ended)
+    yield "forecasts", case.forecast_rows(record.regions)
+    yield "emissions", case.emission_rows(record.regions)
+    yield "stores", store_rows(record.folder.path, record.regions, [ended.interval for ended in record.hub.ended])
+    yield "faults", fault_rows(record.events)
+
+
+def _rows_of_regions(record: RunRecord, case: RunCase, identities: Identities) -> TableParts:
+    for region in record.regions:
+        yield "offers", _offer_rows(region)
+        yield "connection_limits", _connection_rows(region)
+        yield "bills", _bill_rows(region)
+        yield "contracts", contract_rows(region)
+        yield "responses", response_rows(region)
+        yield "certificates_of_origin", certificate_rows(region)
+        yield "commitment", commitment_rows(region)
+        yield "side_payments", side_payment_rows(region)
+        yield "positions", position_rows(region, case.true_days, identities[region.name])
+        yield "reserves", reserve_rows(region)
+        if not record.folder.hub.is_format_2:
+            yield "scores", _score_rows(region)
+
+
+def _rows_of_grid(record: RunRecord, costs: Costs | None, identities: Identities) -> TableParts:
+    folder = record.folder
+    cleared: set[Row] = set()
+    for chain, region, grid in zip(folder.regions, record.regions, folder.grids, strict=True):
+        registers_wh = read_registers(chain)
+        yield "suspects", suspect_rows(registers_wh, region)
+        misfits = list(misfit_rows(registers_wh, region, grid, folder.public.interconnection, record.hub, folder))
+        cleared |= {row[:3] for row in misfits if row[-1] is Blame.OTHER_END}
+        yield "misfits", misfits
+        del registers_wh  # Otherwise they would stay while those of the next region are read.
+    is_seen_from_load = price_reference(folder.path) == "load"
+    for ended in record.hub.ended:
+        for region in record.regions:
+            yield "dispatch", _dispatch_rows(region, ended.interval, costs, identities[region.name])
         outcome = record.outcomes.get(ended.interval)
         if outcome is not None:
             then = record.at(ended)
-            rows["regions"] += _region_rows(then, outcome, identities)
-            rows["prices"] += _price_rows(then, outcome, identities if is_seen_from_load else None)
-            rows["flows"] += _flow_rows(then, outcome)
-            rows["tie_lines"] += _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
-    if record.folder.is_apart:
-        rows |= own_rows(record.folder, record.hub, record.regions, identities)
+            yield "regions", _region_rows(then, outcome, identities)
+            yield "prices", _price_rows(then, outcome, identities if is_seen_from_load else None)
+            yield "flows", _flow_rows(then, outcome)
+            yield "tie_lines", _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
+    if folder.is_apart:
+        yield from own_rows(folder, record.hub, record.regions, identities)
         for ended in record.hub.ended:
-            ties = list(agreed_ties(record.folder.public, ended))
-            rows["flows"] += ((_start_ms(ended.interval), tie.name, *tie.buses, None, *tie.flow) for tie in ties)
-            rows["tie_lines"] += _tie_rows(record, ended, ties, cleared)
-    if record.hub.ended:
-        values = run_figures(record, costs, rows, has_case=case.is_known)
-        produced = production_columns(values, [ended.interval for ended in record.hub.ended])
-        rows |= {"figures": list(figure_rows(record, values)), "intervals": list(_interval_rows(record, produced))}
-    return {"intervals": []} | rows | _rows_of_carriers(record, costs or {}, identities)
+            ties = list(agreed_ties(folder.public, ended))
+            yield "flows", [(_start_ms(ended.interval), tie.name, *tie.buses, None, *tie.flow) for tie in ties]
+            yield "tie_lines", _tie_rows(record, ended, ties, cleared)
 
 
-def _rows_of_carriers(record: RunRecord, costs: Costs, identities: Identities) -> dict[str, list[Row]]:
-    rows: dict[str, list[Row]] = {"carriers": [], "balances": [], "coupling": []}
+def _rows_of_carriers(record: RunRecord, costs: Costs, identities: Identities) -> TableParts:
     grid = record.study.grid
     if grid.network.markets == (ELECTRICITY,) and not grid.network.conversions.ids:
-        return rows
+        return
     for ended in (ended for ended in record.hub.ended if ended.interval in record.outcomes):
         interval, then = ended.interval, record.at(ended)
         grid, outcome = then.study.grid, record.outcomes[interval]
         for region, own in zip(then.regions, grid.regions, strict=True):
-            rows["carriers"] += carrier_rows(region, own, outcome, identities[region.name])
-            rows["balances"] += balance_rows(region, own, outcome, identities[region.name])
+            yield "carriers", carrier_rows(region, own, outcome, identities[region.name])
+            yield "balances", balance_rows(region, own, outcome, identities[region.name])
         variants = coupling_rows(grid, sites_of(then.regions), offers_at_cost(then.regions, interval, costs))
-        rows["coupling"] += ((_start_ms(interval), *row) for row in variants)
-    return rows
+        yield "coupling", [(_start_ms(interval), *row) for row in variants]
+
+
+def _rows_of_figures(record: RunRecord, figures: RunFigures) -> TableParts:
+    if record.hub.ended:
+        values = figures.values()
+        produced = production_columns(values, [ended.interval for ended in record.hub.ended])
+        yield "figures", figure_rows(record, values)
+        yield "intervals", _interval_rows(record, produced)
 
 
 def _start_ms(interval: Interval) -> int:
@@ -255,15 +281,13 @@ def _connection_rows(region: RegionHistory) -> Iterator[Row]:
                 yield (_start_ms(interval), region.name, row.name, first.bus, first.owner, *powers, row.is_below_floor)
 
 
-def _feeder_rows(record: RunRecord) -> dict[str, list[Row]]:
-    rows: dict[str, list[Row]] = {"voltages": [], "taps": [], "reactive_power": []}
+def _feeder_rows(record: RunRecord) -> TableParts:
     for region, first in zip(record.regions, record.folder.grids, strict=True):
         for interval, signed in sorted(region.schedules.items()):
             grid = record.folder.grid_in(first.index, interval) if record.folder.later else first
             if stated := stated_voltages(grid.network, [signed.schedule]):
                 for table, row in _stated_rows(stated):
-                    rows[table].append((_start_ms(interval), region.name, *row))
-    return rows
+                    yield table, [(_start_ms(interval), region.name, *row)]
 
 
 def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
@@ -391,20 +415,24 @@ def _tie_readings(
 
 
 def _bill_rows(region: RegionHistory) -> Iterator[Row]:
-    credited: dict[tuple[Interval, str], int] = {}
+    last_bills = {bill.interval: bill for bill in region.bills}
+    credited: dict[Interval, dict[str, int]] = {}
     for bill in region.bills:
-        yield from _rows_of_bill(region, bill, credited)
+        yield from _rows_of_bill(region, bill, credited.setdefault(bill.interval, {}))
+        if bill is last_bills[bill.interval]:
+            del credited[bill.interval]
 
 
-def _rows_of_bill(region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> Iterator[Row]:
+def _rows_of_bill(region: RegionHistory, bill: Bill, credited: dict[str, int]) -> Iterator[Row]:
     interval = bill.interval
     scheduled = {row.resource: row for row in region.schedules[interval].schedule.rows}
     suspected = suspected_resources(region.view, interval)
     for row in bill.rows:
-        plan, key, resource = scheduled[row.resource], (interval, row.resource), region.resources[row.resource]
+        plan, resource = scheduled[row.resource], region.resources[row.resource]
         spread = region.schedules[interval].imbalance_spread
         amount = credit(plan.power_w, plan.price, row.energy_wh, interval.duration_s, spread)
-        paid, credited[key] = amount - credited.get(key, 0), amount
+        paid = amount - credited.get(row.resource, 0)
+        credited[row.resource] = amount
         who = (row.resource, resource.kind, resource.owner, bill.version)
         energy = (plan.power_w * interval.duration_s / WATT_SECONDS_PER_MWH, row.energy_wh / _WH_PER_MWH)
         money = (per_mwh(plan.price), amount, amount / MICRO, paid)
@@ -425,9 +453,12 @@ def _score_rows(region: RegionHistory) -> Iterator[Row]:
 
 def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Iterator[Row]:
     phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
+    messages_in = defaultdict[Interval, list[Message]](list)
+    for message in record.hub.messages:
+        messages_in[message.topic.interval].append(message)
     for ended in record.hub.ended:
         interval, start = ended.interval, _start_ms(ended.interval)
-        messages = [message for message in record.hub.messages if message.topic.interval == interval]
+        messages = messages_in[interval]
         attempts = max((message.topic.attempt for message in messages), default=-1)
         rounds = max((message.topic.round for message in messages if message.topic.attempt == attempts), default=0)
         counts = (attempts + 1, rounds, sum(message.size_bytes for message in messages))
