@@ -134,6 +134,19 @@ def test_a_remainder_of_rounding_sets_no_zonal_price(demand_mw, price):
     assert result.prices["a"].tolist() == pytest.approx([price] * 2)
 
 
+def test_if_several_prices_are_optimal_the_zonal_one_is_the_lowest_and_the_seed_draws_the_nodal_one():
+    """Coal just covers the demand, so every price from 20 to 50 fits the dispatch."""
+    units = {"coal": ("a", "coal", 0, 100, 0, 20), "gas": ("a", "gas", 0, 100, 0, 50)}
+    market = market_of({"a": "Z"}, units, {"demand:a": [100] * 8})
+    zonal = market.study().simulate(pricing="zonal")
+    nodal = [market.with_keys(seed=seed).study().simulate() for seed in (0, 1)]
+    assert zonal.payments["load-a"].tolist() == pytest.approx([-2000] * 8)
+    assert not nodal[0].prices.equals(nodal[1].prices)
+    for result in nodal:
+        assert set(result.payments["load-a"].round(2)) == {-2000, -5000}
+        assert result.dispatch.to_numpy() == pytest.approx(zonal.dispatch.to_numpy())
+
+
 def behind_a_line(units, demand_mw, starts):
     lines = {"ns": ("n", "s", 0.1, 100)}
     market = market_of({"n": "Z", "s": "Z"}, units, {"demand:s": [demand_mw] * 4}, lines, starts)
