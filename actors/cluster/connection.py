@@ -8,8 +8,11 @@ import signal
 import socket
 import sys
 import threading
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, chdir, contextmanager, redirect_stdout, suppress
+from functools import partial
+from itertools import zip_longest
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -17,7 +20,9 @@ from unittest.mock import patch
 
 import grpc
 import ray
+from ray._private.services import ConsolePopen
 from ray._raylet import AuthenticationTokenLoader, Config  # type: ignore[attr-defined]
+from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from actors.cluster.sources import source_archive
 from coordinator.node.setup.errors import ServiceError
@@ -39,6 +44,7 @@ _WITHOUT_STATISTICS = {"enable_metrics_collection": False, "event_stats": False,
 _AUTH_MODE = "RAY_AUTH_MODE"
 OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
+_FETCH_S = 60.0
 
 
 def is_own_cluster(address: str | None) -> bool:
@@ -66,7 +72,14 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     if chosen == OWN_CLUSTER:
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
-        with _demanding_token(), chdir(sys.prefix), confined_to_machine(), _without_monitors(), _as_batch_job():
+        with (
+            _demanding_token(),
+            chdir(sys.prefix),
+            confined_to_machine(),
+            forking_beside_grpc(),
+            _without_monitors(),
+            _as_batch_job(),
+        ):
             # If Ray finds a TPU, it asks the cloud's metadata service about it.
             _start(chosen, num_cpus=own_cpus, resources={"TPU": 0}, _system_config=dict(_WITHOUT_STATISTICS))
         return
@@ -78,6 +91,24 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
         # and would remember the failure for all later jobs with the same sources.
         _start(chosen, runtime_env={"working_dir": str(sources), "config": {"eager_install": False}})
     _check_token_modes(chosen)
+    _fetch_sources_in_turn()
+
+
+def _fetch_sources_in_turn() -> None:
+    """Let the nodes that share a machine fetch the sources one after another, before any worker needs them.
+
+    They all use one folder. For its first task, each node deletes that folder and unpacks the sources again, even while
+    the workers of another node import them. A node that fails or hangs here is noticed when it gets real work.
+    """
+    machines: dict[str, list[str]] = defaultdict(list)
+    for node in alive_nodes():
+        machines[node["NodeManagerHostname"]].append(node["NodeID"])
+    # The worker must end with its task, because the next node deletes its working directory.
+    fetch: Any = ray.remote(num_cpus=0, max_calls=1, max_retries=0)(lambda: None)
+    for turn in zip_longest(*(nodes for nodes in machines.values() if len(nodes) > 1)):
+        places = [NodeAffinitySchedulingStrategy(node, soft=False) for node in turn if node]
+        tasks = [fetch.options(scheduling_strategy=place).remote() for place in places]
+        ray.wait(tasks, num_returns=len(tasks), timeout=_FETCH_S)
 
 
 def _read_environment() -> None:
@@ -142,6 +173,17 @@ def confined_to_machine() -> Iterator[None]:
         finally:
             del os.environ[_SEVERAL_MACHINES]
             os.environ.update({} if before is None else {_SEVERAL_MACHINES: before})
+
+
+@contextmanager
+def forking_beside_grpc() -> Iterator[None]:
+    """Let Ray start its processes within a `with` block, even if this process has an open gRPC channel.
+
+    Ray forks, and gRPC restarts its polling thread in the child. That thread aborts the child if Python closes its file
+    before `exec` (github.com/grpc/grpc/issues/43055). The files of Python and gRPC close at `exec` anyway.
+    """
+    with patch("ray._private.services.ConsolePopen", partial(ConsolePopen, close_fds=False)):
+        yield
 
 
 @contextmanager

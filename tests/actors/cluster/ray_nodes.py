@@ -63,10 +63,9 @@ class RayNodes:
 
     def add(self, host: str = "127.0.0.1") -> int:
         """Start another node with one CPU at an address of this machine. Return its process id."""
-        before = self._started()
         node = self._start(f"--address={self.address}", f"--node-ip-address={host}")
         self._nodes.append(node)
-        wait(lambda: self._started() > before, "another node of the Ray cluster")
+        wait(lambda: self._started() == len(self._nodes), "another node of the Ray cluster")
         return node.pid
 
     def kill(self, node: int) -> None:

@@ -33,7 +33,7 @@ AFTER_A_LOCAL_CLUSTER = """
 from unittest.mock import patch
 from ray._raylet import AuthenticationTokenLoader
 from actors.cluster.connection import connect
-with patch("ray.init", lambda **_: print(AuthenticationTokenLoader.instance().has_token())):
+with patch("ray.init", lambda **_: print(AuthenticationTokenLoader.instance().has_token())), patch("ray.nodes", list):
     connect("local")
     connect("auto")
 """
@@ -46,6 +46,40 @@ def test_the_token_of_a_local_cluster_is_forgotten_before_joining_another(tmp_pa
     environment |= {"HOME": str(tmp_path), "RAY_AUTH_TOKEN": "0123456789abcdef"}
     printed = subprocess.check_output([sys.executable, "-c", AFTER_A_LOCAL_CLUSTER], env=environment, text=True)
     assert printed.split() == ["True", "False"]
+
+
+BESIDE_AN_OPEN_CHANNEL = """
+import asyncio
+from unittest.mock import patch
+from actors.cluster.connection import connect
+import grpc
+from ray._private.services import start_ray_process
+
+def start_processes(**_):
+    # A long search for the program gives gRPC's thread time to run in the child.
+    path = {"PATH": "/nowhere:" * 10_000 + "/usr/bin:/bin"}
+    print({start_ray_process(["true"], "gcs_server", False, env_updates=path).process.wait() for _ in range(60)})
+
+async def open_channel():
+    server = grpc.aio.server()
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    channel = grpc.aio.insecure_channel(f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)])
+    await channel.channel_ready()
+    await server.stop(0)
+    return channel
+
+channel = asyncio.run(open_channel())
+with patch("ray.init", start_processes):
+    connect("local")
+"""
+
+
+@pytest.mark.slow
+def test_the_processes_of_ray_start_in_a_program_that_uses_grpc(tmp_path):
+    environment = os.environ | {"HOME": str(tmp_path)}
+    command = [sys.executable, "-c", BESIDE_AN_OPEN_CHANNEL]
+    assert subprocess.check_output(command, env=environment, text=True, timeout=300) == "{0}\n"
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this policy")

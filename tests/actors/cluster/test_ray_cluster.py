@@ -11,11 +11,10 @@ from typing import Any
 
 import pytest
 import ray
-from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from actors.backends import ray_backend
 from actors.backends.ray_backend import RayBackend
-from actors.cluster.connection import confined_to_machine
+from actors.cluster.connection import confined_to_machine, forking_beside_grpc
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.runs.results.run_grid import open_run
 from gridaccord.runs.runner.driver import Driver
@@ -39,7 +38,7 @@ def cluster() -> Iterator[Any]:
     os.environ |= {"RAY_USAGE_STATS_ENABLED": "0", "RAY_worker_niceness": "0"}
     from ray.cluster_utils import Cluster as RayCluster
 
-    with confined_to_machine():
+    with confined_to_machine(), forking_beside_grpc():
         started = RayCluster(
             initialize_head=True,
             head_node_args={"num_cpus": 2, "include_dashboard": False, "_system_config": dict(_NOTICED_FAST)},
@@ -48,13 +47,6 @@ def cluster() -> Iterator[Any]:
             started.add_node(num_cpus=2)
     yield started
     started.shutdown()  # type: ignore[no-untyped-call]
-
-
-def fetch_sources_in_turn() -> None:
-    """These nodes share a disk. Each one deletes and unpacks the sources anew, even while another imports them."""
-    for node in ray.nodes():
-        there = NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)
-        ray.get(ray.remote(lambda: None).options(scheduling_strategy=there).remote(), timeout=WITHIN_S)
 
 
 def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(cluster: Any, tmp_path: Path) -> None:
@@ -86,8 +78,6 @@ def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(c
             while starts() < 2 * (len(run.parts) + 1) and time.monotonic() < deadline:
                 time.sleep(0.2)
 
-    asyncio.run(backend.connect())
-    fetch_sources_in_turn()
     with Events(folder.events, heard) as events:
         asyncio.run(Driver(run, backend, events).run())
     assert [fields["number"] for fields in ended] == [0, 1, 2]
