@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from benchmarks import soak
+from coordinator.consensus.validators import known_set
 from coordinator.node.node import Node
 from coordinator.node.setup.pauses import forget_recent
 from gridaccord.api.running import RunListener, run
@@ -36,16 +37,31 @@ NOT_OF_A_NODE = (type, ModuleType, CodeType, asyncio.AbstractEventLoop, contextv
 Cache = type(functools.cache(print))
 
 
-def held_bytes(home):
-    """Return the size of all that the node of a folder, and the caches of its package, refer to."""
+@pytest.fixture
+def nodes(monkeypatch):
+    """List the nodes as they are made. `gc.get_objects` would miss those that a slow collection has frozen."""
+    made = []
+    make = Node.__init__
+
+    def make_and_list(node, *arguments, **keywords):
+        make(node, *arguments, **keywords)
+        made.append(node)
+
+    monkeypatch.setattr(Node, "__init__", make_and_list)
+    return made
+
+
+def caches():
+    """Return the caches of the package's own functions. The simulation adds one for signatures, which no node has."""
+    modules = [module for name, module in [*sys.modules.items()] if name.startswith("coordinator.")]
+    found = [one for module in modules for one in vars(module).values() if type(one) is Cache]
+    return [one for one in found if one.__module__.startswith("coordinator.")]
+
+
+def held_bytes(node):
+    """Return the size of all that a node, and the caches of its package, refer to."""
     forget_recent()
-    waiting = [
-        one
-        for one in gc.get_objects()
-        if (type(one) is Node and one._home.path == home)
-        or (type(one) is Cache and getattr(one, "__module__", "").startswith("coordinator"))
-    ]
-    assert Node in map(type, waiting)
+    waiting = [node, *caches()]
     seen = {id(vars(module)) for module in [*sys.modules.values()] if isinstance(module, ModuleType)}
     size = 0
     while waiting:
@@ -59,8 +75,8 @@ def held_bytes(home):
 
 
 class Sizes(RunListener):
-    def __init__(self, home):
-        self.home = home
+    def __init__(self, nodes):
+        self.nodes = nodes
         self.ended = 0
         self.bytes_by_interval = {}
 
@@ -68,11 +84,12 @@ class Sizes(RunListener):
         if kind == "interval_ended":
             self.ended += 1
             if self.ended >= STEADY_FROM and self.ended % 4 == 0:
-                self.bytes_by_interval[self.ended] = held_bytes(self.home)
+                (node,) = self.nodes
+                self.bytes_by_interval[self.ended] = held_bytes(node)
 
 
 @pytest.mark.slow
-def test_a_node_stops_growing_after_the_correction_window(tmp_path, monkeypatch):
+def test_a_node_stops_growing_after_the_correction_window(tmp_path, monkeypatch, nodes):
     for name, size in SHORTER_CYCLES.items():
         monkeypatch.setattr(name, size)
     monkeypatch.setattr(consortium, "_choices", lambda scenario: {"late_limit_s": str(WINDOW * 300)})
@@ -80,7 +97,8 @@ def test_a_node_stops_growing_after_the_correction_window(tmp_path, monkeypatch)
     shutil.copytree(soak.GRID, tmp_path / "grid", ignore=shutil.ignore_patterns("series.csv"))
     scenario = soak.scenario_of(INTERVALS, tmp_path / "grid", WINDOW, has_kills=False) | {"organizations": ["alpha"]}
     (tmp_path / "soak.yaml").write_text(yaml.safe_dump(scenario))
-    sizes = Sizes(tmp_path / "run" / "consortium" / "alpha")
+    sizes = Sizes(nodes)
     assert run(tmp_path / "soak.yaml", tmp_path / "run", in_process=True, listener=sizes).verified
+    assert known_set in caches()
     slope = linear_regression(*zip(*sizes.bytes_by_interval.items(), strict=True)).slope
     assert slope < LIMIT_BYTES_PER_INTERVAL, f"bytes after each interval: {sizes.bytes_by_interval}"

@@ -46,8 +46,10 @@ CONNECTIONS_BYTES_MAX = 192 * 2**20
 """Memory limit for 1,000 connections: 75 KiB for one with TLS (measured), and memory kept by the allocator."""
 GROWTH_MAX = 48 * 2**20
 """Memory limit for the other attacks."""
-RESETS = 10_000
+RESETS = 40_000
 """Calls on each connection."""
+BACKLOG_MAX = 96 * 2**20
+"""Memory limit for these calls. On a busy machine, up to a few thousand of them wait, and have taken 50 MiB."""
 PAYMENT_MAX_S = 20.0
 NO_MESSAGE = "the request is not a valid message for this method"
 
@@ -222,7 +224,7 @@ def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) 
             await asyncio.gather(*map(attack, writers))
             # On a busy machine gRPC cancels new calls while too many wait, so a client may have to try again.
             await quartet.wait_until(lambda chain: chain.may_vote, (VICTIM,))
-        assert resident_bytes(quartet) - before < GROWTH_MAX
+        assert resident_bytes(quartet) - before < BACKLOG_MAX
 
     asyncio.run(scenario())
 
