@@ -36,6 +36,8 @@ def main() -> int:
     parser.add_argument("--against", type=Path, required=True, metavar="FOLDER")
     parser.add_argument("--rounds", type=int, default=5)
     arguments = parser.parse_args()
+    if arguments.rounds < 1:
+        parser.error("--rounds must be at least 1")
     if not (arguments.against / "gridaccord/cli").is_dir():
         parser.error(f"{arguments.against} has no source of GridAccord; give a checkout of release 0.5.0")
     trees = (arguments.against, ROOT)

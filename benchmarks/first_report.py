@@ -1,9 +1,10 @@
 """Time `make run` in a fresh clone, without package caches: what a new user waits for until the first report.
 
-python -m benchmarks.first_report [--against COMMIT] [--repository FOLDER]
+python -m benchmarks.first_report [--against COMMIT] [--rounds N] [--repository FOLDER]
 
 It also measures the CPU time of an interval in all processes, and then repeats HEAD's run with one validator.
 With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD misses one of three aims.
+A virtual machine's speed can drift by a fifth within minutes, so judge by the median of several rounds.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 
 import yaml
@@ -23,7 +25,7 @@ from benchmarks.cases import progress
 from benchmarks.watching import watched
 
 _ROOT = Path(__file__).resolve().parent.parent
-_MOST_TIME, _MOST_CPU, _MOST_CPU_ALONE = 2 / 3, 0.7, 0.3
+_AIMS = {"time": 2 / 3, "CPU of an interval": 0.7, "CPU of an interval, with one validator": 0.3}
 """The aims, as shares of the earlier commit's figures with its four validators."""
 _PHASES = {
     "install": "/gridaccord run ",
@@ -96,28 +98,38 @@ def _started(command: list[str], folder: Path, environment: dict[str, str]) -> s
     )
 
 
+def _shares(repository: Path, against: str | None) -> dict[str, float]:
+    """Time the earlier commit and then HEAD, and print both. Return HEAD's shares of the earlier figures, by aim."""
+    before = None
+    if against:
+        before = measured(repository, against, also_alone=False)
+        print(f"{against}: {before}", flush=True)
+    now = measured(repository, "HEAD", also_alone=True)
+    print(f"HEAD: {now}", flush=True)
+    if before is None or now.alone_cpu_s is None:
+        return {}
+    cpu_shares = (cpu_s / before.interval_cpu_s for cpu_s in (now.interval_cpu_s, now.alone_cpu_s))
+    return dict(zip(_AIMS, (now.total_s / before.total_s, *cpu_shares), strict=True))
+
+
 def main() -> int:
     """Print the times, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", metavar="COMMIT")
+    parser.add_argument("--rounds", type=int, default=1, help="alternate between the commits so many times")
     parser.add_argument("--repository", type=Path, default=_ROOT, metavar="FOLDER", help="clone this one instead")
     arguments = parser.parse_args()
-    before = None
-    if arguments.against:
-        before = measured(arguments.repository, arguments.against, also_alone=False)
-        print(f"{arguments.against}: {before}", flush=True)
-    now = measured(arguments.repository, "HEAD", also_alone=True)
-    print(f"HEAD: {now}")
-    if before is None or now.alone_cpu_s is None:
-        return 0
-    shares = {
-        "time": (now.total_s / before.total_s, _MOST_TIME),
-        "CPU of an interval": (now.interval_cpu_s / before.interval_cpu_s, _MOST_CPU),
-        "CPU of an interval, with one validator": (now.alone_cpu_s / before.interval_cpu_s, _MOST_CPU_ALONE),
-    }
-    for name, (share, most) in shares.items():
-        print(f"{'PASS' if share <= most else 'FAIL'}  {share:.2f} of the {name}; the aim is {most:.2f}")
-    return int(any(share > most for share, most in shares.values()))
+    if arguments.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    rounds = [_shares(arguments.repository, arguments.against) for _ in range(arguments.rounds)]
+    has_failed = False
+    for name, most in _AIMS.items() if arguments.against else ():
+        shares = sorted(one[name] for one in rounds)
+        is_met = median(shares) <= most
+        found = f"{median(shares):.2f} of the {name} ({shares[0]:.2f} to {shares[-1]:.2f})"
+        print(f"{'PASS' if is_met else 'FAIL'}  {found}; the aim is {most:.2f}")
+        has_failed |= not is_met
+    return int(has_failed)
 
 
 if __name__ == "__main__":

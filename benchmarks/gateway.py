@@ -4,6 +4,9 @@
 
 `gridaccord gateway`, `gridaccord serve` and Mosquitto run as processes, and end by SIGKILL. This program publishes the
 register of each meter in the middle of every minute. The clock skips the time in which everybody waits.
+
+A register counts only just after its interval ends. It stays "unread" if no fresh message has come by then, or if the
+gateway is killed before it has stored the reading. Any other reading that the ledger lacks is "lost".
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ from coordinator.ledger.storage.keys import create_key
 from coordinator.node.setup.consortium import Consortium, create_consortium
 
 MINUTE_S, _HALF_S, _POLL_S, _PATIENCE_S = 60, 30, 0.1, 120
-_IDLE_S = 1.2
+_IDLE_S = 3.0
 """A gateway that does nothing for this time has no work, because it looks for work every second."""
 _CONNECT, _DISCONNECT = b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00", b"\xe0\x00"
 _PREFIX, _WH_PER_METER = "load-town.withdrawn.", 1000
@@ -115,6 +118,8 @@ class Site:
         self.folder, self.meters, self._port = folder, meters, create_files(folder, meters)
         self.clock, self.down = SkippingClock(folder / "clock"), set(Part)
         self.cpu_s, self.peak_mb = defaultdict[Part, float](float), defaultdict[Part, float](float)
+        self.unread: dict[int, int] = {}
+        """The number of meters that the gateway could not read, by the end of the interval."""
         self._processes: dict[Part, subprocess.Popen[bytes]] = {}
 
     def log(self, part: Part) -> str:
@@ -124,6 +129,12 @@ class Site:
         """Return rows of a database in the node's folder."""
         with closing(sqlite3.connect(f"file:{self.folder}/homes/a/{file}?mode=ro", uri=True)) as connection:
             return connection.execute(statement).fetchall()
+
+    def readings(self, end_s: int) -> tuple[int, int]:
+        """Return how many readings of one interval the gateway has stored, and how many of all are not final yet."""
+        statement = f"SELECT total(start_s = {end_s - MINUTE_S}), count(refusal) FROM readings"
+        ((stored, waiting),) = self.query("gateway/valley/gateway.sqlite", statement)
+        return int(stored), waiting
 
     def start(self, part: Part) -> None:
         """Start a part, and wait until it works."""
@@ -185,11 +196,10 @@ class Site:
         if Part.DISK in self.down:
             self._wait_until_idle(_IDLE_S)
             return
-        statement = f"SELECT total(start_s = {end_s - MINUTE_S}), count(refusal) FROM readings"
         while self.clock.now_s() < until_s:
             assert self._processes[Part.GATEWAY].poll() is None, self.log(Part.GATEWAY)[-2000:]
-            ((stored, waiting),) = self.query("gateway/valley/gateway.sqlite", statement)
-            if stored == self.meters and (not waiting or Part.NODE in self.down):
+            stored, waiting = self.readings(end_s)
+            if stored + self.unread.get(end_s, 0) >= self.meters and (not waiting or Part.NODE in self.down):
                 return
             time.sleep(2 * _POLL_S)
 
@@ -198,17 +208,20 @@ def run(site: Site, minutes: int, chance: Random) -> int:
     """Run the minutes with their failures. Return the time at which the first one begins."""
     for part in Part:
         site.start(part)
+    _wait(lambda: '"started"' in site.log(Part.GATEWAY), "the gateway")
     opens_s, work_s, has_messages = (int(site.clock.now_s()) // MINUTE_S + 1) * MINUTE_S, 0.0, True
     site.clock.skip_to(opens_s + _HALF_S)
     site.publish(0)
-    site.work(opens_s, opens_s + MINUTE_S)
     for minute in range(1, minutes + 1):
         end_s = opens_s + minute * MINUTE_S
         site.clock.skip_to(end_s)
+        site.unread[end_s] = 0 if has_messages else site.meters
         for part, first, length in FAILURES:
             if minute == first:
                 time.sleep(0 if part is Part.DISK else chance.uniform(0, work_s))
                 site.fail(part)
+                if part is Part.GATEWAY:
+                    site.unread[end_s] = site.meters - site.readings(end_s)[0]
             if minute == min(first + length, minutes) and part in site.down and first <= minute:
                 site.start(part)
                 has_messages &= part is not Part.GATEWAY
@@ -227,19 +240,18 @@ def rows(site: Site, opens_s: int, minutes: int) -> Iterator[Row]:
     """Yield the readings in the node's ledger, from each failure until the next one."""
     minute = f"(start_s + duration_s - {opens_s}) / {MINUTE_S}"
     age = f"{minute} + substr(device, {len(_PREFIX) + 1}) * {_WH_PER_METER} - register_wh"
-    counts = f"count(DISTINCT device), count(*) - count(DISTINCT device), sum({age} NOT IN (0, 1))"
+    counts = f"count(DISTINCT device), count(*) - count(DISTINCT device), sum({age} != 1)"
     found = site.query("chains/valley/ledger.sqlite", f"SELECT {minute}, {counts} FROM readings GROUP BY 1")
     begins = {1: "no failure"} | {
         first: f"{part} lost for {length} min" if length else f"{part} killed"
         for part, first, length in FAILURES
         if first <= minutes
     }
-    outages = [range(at + 1, min(at + length, minutes)) for part, at, length in FAILURES if part is Part.BROKER]
     for (first, name), until in zip(begins.items(), [*begins, minutes + 1][1:], strict=True):
         final, doubled, wrong = (sum(row[n] for row in found if first <= row[0] < until) for n in (1, 2, 3))
-        unsent = site.meters * sum(len(outage) for outage in outages if outage.start == first + 1)
-        lost = (until - first) * site.meters - unsent - final
-        yield {"failure": name, "final": final, "unsent": unsent, "lost": lost, "doubled": doubled, "wrong": wrong}
+        unread = sum(site.unread[opens_s + minute * MINUTE_S] for minute in range(first, until))
+        lost = (until - first) * site.meters - unread - final
+        yield {"failure": name, "final": final, "unread": unread, "lost": lost, "doubled": doubled, "wrong": wrong}
 
 
 def main(

@@ -61,7 +61,7 @@ RUNS = (
     Run("carriers --networks 1 --only-random", r"\| 1 random networks \| 3 \|"),
     Run("contingencies --cases 14_ieee", "PASS  both find the same overloads", "CPU time"),
     Run("contingencies --secured --cases 118_ieee", "PASS  no secured dispatch has an overload"),
-    Run("gateway --meters 5 --minutes 3", "PASS  no reading is lost", programs=("mosquitto",)),
+    Run("gateway --meters 5 --minutes 10", "PASS  no reading is lost", programs=("mosquitto",)),
     Run("seasonal --days 14 --step 12 --buses 3", "the cost differs by .*: met", "times"),
     Run("security --cases 14_ieee", "PASS  the cost is within 1e-6 of the central program"),
     Run("service --quick --delays-ms 10", r"final transactions, three signers .* 900", "finality"),
@@ -84,7 +84,7 @@ RUNS = (
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
     Run(
-        "first_report --repository {repository} --against HEAD",
+        "first_report --repository {repository} --against HEAD --rounds 1",
         r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r",
         "the aim is",
     ),
