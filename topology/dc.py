@@ -697,7 +697,7 @@ def build_dc_network(grid: Grid, convention: Convention | None = None, outside: 
 
 
 def _terminal_outages(grid: Grid, outages: Sequence[NamedOutage]) -> list[JointOutage]:
-    """Return the outages in which terminals fail. Of several with the same branches, the first one counts."""
+    """Return the outages in which terminals fail. If several have the same branches, the first one counts."""
     found: dict[frozenset[str], JointOutage] = {}
     for outage in (one for one in outages if one.units or one.links):
         elements = set(outage.elements)

@@ -131,7 +131,7 @@ def _check_shares(grid: Grid) -> None:
 
 
 class Pickup:
-    """Who replaces the power of the terminals of a network. That network must be whole, or the only region."""
+    """The units that replace the power of failed terminals. Their network must be whole, or the only region."""
 
     def __init__(self, network: DcNetwork) -> None:
         self._network = network

@@ -259,7 +259,7 @@ def _single_price(cost: CostRow | None) -> float | None:
 
 
 class Strategies(NamedTuple):
-    """Who changes the offers of which resources, and what they know. A resource with None has only an agent."""
+    """The strategies of the resources, and their knowledge. A resource with None has only an agent."""
 
     classes: Mapping[str, PlannedStrategy | None]
     briefings: Mapping[str, Briefing] = MappingProxyType({})

@@ -331,7 +331,7 @@ def check_contracts(agreed: Sequence[ContractTerms], resources: Mapping[str, lis
 def contract_warnings(
     agreed: Sequence[ContractTerms], resources: Mapping[str, list[dict[str, Any]]], network: DcNetwork
 ) -> list[str]:
-    """Return the warnings about initial contracts. Of several copies with one name, only the first has warnings."""
+    """Return the warnings about initial contracts. Copies with one name get one set of warnings."""
     if not agreed:
         return []
     entries = {entry["name"]: entry for own in resources.values() for entry in own}

@@ -152,7 +152,7 @@ def _regions(
     `site_w` is the injection at each site (bus or converter).
     """
     network = coupled.cut.network
-    # The converter inside a lossy link is neither supply nor demand. What it does not deliver is a loss.
+    # The converter inside a lossy link is neither supply nor demand. Its undelivered power is a loss.
     in_links_w = np.zeros_like(site_w)
     for place in np.flatnonzero(coupled.resources.is_link_loss).tolist():
         site = network.site_ids.index(coupled.offers[place].bus)

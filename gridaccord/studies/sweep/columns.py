@@ -164,7 +164,7 @@ def _mean(values: Sequence[float]) -> float:
 
 
 def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
-    """Return each warning once. Of those that only some rows have, return the first few, with their rows."""
+    """Return each warning once. Limit the warnings that only some rows have, and add their rows."""
     rows_of: dict[str, list[int]] = {}
     for number, lines in enumerate(by_row):
         for text in (lines or "").splitlines():
