@@ -153,6 +153,8 @@ class Metering:
         if kinds := tuple(kind for kind, window_s in self._window_s.items() if now_s < interval.end_s + window_s):
             lacking = (meter for meter in self._meters if self._last.get(meter.device, -1) < interval.start_s)
             due = [meter for meter in lacking if isinstance(meter, kinds)]
+            # If the time does not suffice for all, the same meters must not go unread again and again.
+            due.sort(key=lambda meter: (meter.device in self._failing, self._last.get(meter.device, -1)))
             waiting = iter(due)
             threads = (asyncio.to_thread(_read, waiting, interval, self._chain_id) for _ in due[:READERS])
             for device, result in chain.from_iterable(await asyncio.gather(*threads)):
@@ -185,9 +187,16 @@ class Metering:
             self._failing[device] = result
             return
         self._failing.pop(device, None)
+        if self._is_late(result.column):
+            return
         self.alerts.note_read(device)
         self._unsaved.append(result)
         self._last[device] = result.column.start_s
+
+    def _is_late(self, column: Column) -> bool:
+        """Return whether a register was read after its window. A round that begins in time can outlast it."""
+        closes_ms = (column.end_s + self._window_s[Meter]) * 1000
+        return isinstance(self._by_name[column.device], Meter) and column.clocks_ms[0] >= closes_ms
 
     async def deliver(self, log: Log) -> None:
         """Deliver all waiting readings. Raises CallFailed if the node does not accept them now."""

@@ -222,6 +222,37 @@ def test_a_gateway_that_starts_late_does_not_backdate_its_reading(site: Site, le
     site.check(1)
 
 
+@pytest.mark.parametrize(("answer_s", "is_in_time"), [(5, True), (6, False), (30, False)])
+def test_a_register_that_is_asked_in_time_but_answers_late_does_not_count(site: Site, answer_s, is_in_time) -> None:
+    def read_slowly() -> int:
+        site.now_s += answer_s
+        return 7
+
+    meter = Meter("b.withdrawn", SimpleNamespace(read=read_slowly), SIGNERS["b.withdrawn"])
+    site.metering = Metering([meter], PARAMETERS, site.node, site.store, site.node, alerts=site.alerts)
+    site.look(0)
+    assert [reading.register_wh for reading in site.node.final.values()] == ([7] if is_in_time else [])
+    assert ("13:46:00+00:00, none within 6 s" in site.look(1)) != is_in_time
+
+
+@pytest.mark.parametrize(("problem", "counts"), [("", [2, 2]), ("no answer", [0, 3])])
+def test_a_slow_meter_does_not_keep_another_one_unread(site: Site, monkeypatch, problem, counts) -> None:
+    """Each meter takes 4 s, so only the first one of a round is in time."""
+
+    def read_slowly(register: Register) -> int:
+        site.now_s += 4
+        return read(register)
+
+    read = Register.read
+    monkeypatch.setattr(Register, "read", read_slowly)
+    monkeypatch.setattr("gridaccord.operation.gateway.metering.READERS", 1)
+    site.registers["a.injected"].problem = problem
+    for _ in range(4):
+        site.look(0)
+        site.now_s += 60 - 8
+    assert [sum(device == name for device, _ in site.node.final) for name in SIGNERS] == counts
+
+
 def test_an_unread_meter_has_an_alert_until_its_next_reading(site: Site) -> None:
     site.registers["b.withdrawn"].problem = "no answer"
     assert not site.look(0), "it may still answer in time"
