@@ -135,6 +135,8 @@ class Metering:
         self._last = store.last_readings()
         self._unsaved: list[SignedColumn] = []
         self._failing: dict[str, str] = {}
+        self._asked_first_s: dict[str, int] = {}
+        """The start of the last interval in which a round began with each meter."""
         self._started_s: float | None = None
         length_s = parameters.duration_s
         self._window_s: dict[type, int] = {
@@ -149,12 +151,14 @@ class Metering:
         """Read the meters that have no reading for the last interval yet, and store the readings."""
         now_s = time.time()
         self._note_unread(now_s)
+        self.alerts.show()  # After a long round, the next readings are due already, and would hide the gap.
         interval = interval_at(self._parameters, now_s - self._parameters.duration_s)
         if kinds := tuple(kind for kind, window_s in self._window_s.items() if now_s < interval.end_s + window_s):
             lacking = (meter for meter in self._meters if self._last.get(meter.device, -1) < interval.start_s)
             due = [meter for meter in lacking if isinstance(meter, kinds)]
-            # If the time does not suffice for all, the same meters must not go unread again and again.
-            due.sort(key=lambda meter: (meter.device in self._failing, self._last.get(meter.device, -1)))
+            due.sort(key=self._rank)
+            if due:
+                self._asked_first_s[due[0].device] = interval.start_s
             waiting = iter(due)
             threads = (asyncio.to_thread(_read, waiting, interval, self._chain_id) for _ in due[:READERS])
             for device, result in chain.from_iterable(await asyncio.gather(*threads)):
@@ -164,6 +168,14 @@ class Metering:
             # If the disk is full, the readings stay here, and the next call tries to store them again.
             self._store.add_readings(self._unsaved[:_STORED_AT_ONCE])
             del self._unsaved[:_STORED_AT_ONCE]
+
+    def _rank(self, meter: Meter | SigningMeter) -> tuple[bool, int]:
+        """Order the meters so that the same ones do not go unread again and again if the time does not suffice.
+
+        A meter that was asked first has had its turn, even if it was too slow.
+        """
+        device = meter.device
+        return device in self._failing, max(self._last.get(device, -1), self._asked_first_s.get(device, -1))
 
     def _note_unread(self, now_s: float) -> None:
         """Note the meters that have missed their window. One that was over when the gateway started does not count."""

@@ -253,6 +253,34 @@ def test_a_slow_meter_does_not_keep_another_one_unread(site: Site, monkeypatch, 
     assert [sum(device == name for device, _ in site.node.final) for name in SIGNERS] == counts
 
 
+def test_a_meter_that_is_always_too_slow_does_not_always_come_first(site: Site, monkeypatch) -> None:
+    def read_slowly() -> int:
+        site.now_s += 7
+        return 7
+
+    site.registers["a.injected"].read = read_slowly
+    monkeypatch.setattr("gridaccord.operation.gateway.metering.READERS", 1)
+    for _ in range(4):
+        site.look(0)
+        site.now_s += 60 - 7
+    assert [device for device, _ in site.node.final] == ["b.withdrawn"] * 2
+
+
+def test_a_dropped_register_has_an_alert_although_the_next_one_follows_at_once(site: Site) -> None:
+    delays_s = [60, 0]
+
+    def read() -> int:
+        site.now_s += delays_s.pop(0)
+        return 7
+
+    meter = Meter("b.withdrawn", SimpleNamespace(read=read), SIGNERS["b.withdrawn"])
+    site.metering = Metering([meter], PARAMETERS, site.node, site.store, site.node, alerts=Alerts(Log(site.log)))
+    site.look(0)
+    site.look(1)
+    assert len(site.node.final) == 1
+    assert "no reading came from b.withdrawn (at 1970-01-12T13:46:00+00:00" in site.log.getvalue()
+
+
 def test_an_unread_meter_has_an_alert_until_its_next_reading(site: Site) -> None:
     site.registers["b.withdrawn"].problem = "no answer"
     assert not site.look(0), "it may still answer in time"
