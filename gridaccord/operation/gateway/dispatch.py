@@ -41,6 +41,8 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _STOP_PAUSES_S = (0, 1, 2)
 """The pause before each attempt to reach the safe states when the gateway stops."""
+_PATIENCE_S = 2
+"""How long a round waits for its devices. A silent one takes far longer, and must not keep others at old set points."""
 
 
 def order_of(
@@ -103,6 +105,8 @@ class Dispatching:
         for site in self._sites.values():
             self._devices |= site.devices | site.outputs
         self._orders: dict[str, LimitOrder] = {}
+        self._setting: dict[str, asyncio.Task[None]] = {}
+        """The writes that may still be under way, by device."""
 
     @property
     def resources(self) -> Collection[str]:
@@ -178,7 +182,24 @@ class Dispatching:
             if name not in self._orders or now_s >= self._orders[name].until_s:
                 is_safe |= {*site.devices, *site.outputs}
         wanted_w = await self._limited_w(wanted_w, now_s, log)
-        await asyncio.gather(*(self._set(name, power_w, name in is_safe, log) for name, power_w in wanted_w.items()))
+        await self._set_all(wanted_w, is_safe, log)
+
+    async def _set_all(self, wanted_w: Mapping[str, int], is_safe: Collection[str], log: Log) -> None:
+        """Set the devices that are not busy with an earlier write.
+
+        Failing devices are tried again only together, so that they do not keep a shared address busy without a pause.
+        """
+        for name in [name for name, task in self._setting.items() if task.done()]:
+            self._setting.pop(name).result()
+        is_retrying = any(self._devices[name].problem for name in self._setting)
+        started = {
+            name: asyncio.create_task(self._set(name, power_w, name in is_safe, log))
+            for name, power_w in wanted_w.items()
+            if name not in self._setting and not (is_retrying and self._devices[name].problem)
+        }
+        self._setting |= started
+        if started:
+            await asyncio.wait(started.values(), timeout=_PATIENCE_S)
 
     def _instructed_w(self, now_s: float) -> dict[str, int]:
         """Return the instructions of the present interval, or else those that came with limits that still hold."""
@@ -210,6 +231,8 @@ class Dispatching:
 
     async def stop(self, log: Log) -> None:
         """Put all devices into their safe states, because the gateway is about to stop controlling them."""
+        while self._setting:
+            self._setting.popitem()[1].cancel()
         safe_w = await self._limited_w(self._safe_w(), None, log)
         for pause_s in _STOP_PAUSES_S:
             await asyncio.sleep(pause_s)

@@ -127,12 +127,14 @@ class Site:
         """Read the meter and these devices. Return None without a meter that answers.
 
         A silent device counts as idle. Any power that it has then counts against its own room, which is safe.
+        If it takes no set point either, it is not asked until it does, because the measurement would age meanwhile.
         """
         if self._meter is None:
             return None
-        sources = {f"{self.floors.name} meter": self._meter, **{name: one.adapter for name, one in devices.items()}}
+        asked = {name: one.adapter for name, one in devices.items() if not (one.problem and name in self._problems)}
+        sources = {f"{self.floors.name} meter": self._meter, **asked}
         net_w, *device_w = await asyncio.gather(*(self._power_w(name, one, log) for name, one in sources.items()))
-        own_w = {name: power_w or 0 for name, power_w in zip(devices, device_w, strict=True)}
+        own_w = dict.fromkeys(devices, 0) | {name: power_w or 0 for name, power_w in zip(asked, device_w, strict=True)}
         if net_w is None:
             return None
         setpoints_w = {name: device.wanted_w for name, device in devices.items()}

@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from threading import Event
+from types import SimpleNamespace
 
 import pytest
 
@@ -135,6 +136,34 @@ def test_the_safe_state_comes_last_if_the_gateway_stops_during_a_write(site, mon
     site.device.write = slow_and_unreliable
     asyncio.run(interrupt())
     assert site.device.set_w == [0, POWER_W, 0]
+
+
+def test_a_silent_device_does_not_keep_another_at_its_old_set_point(site, monkeypatch, tmp_path):
+    log, timed_out, asked_w = Log(site.log), Event(), []
+
+    def hang(power_w):
+        asked_w.append(power_w)
+        timed_out.wait(10)
+        raise DeviceError("no answer")
+
+    control = Control(**ACTIVE)
+    devices = {UNIT: Controlled(control, site.device), "silent": Controlled(control, SimpleNamespace(write=hang))}
+    dispatching = Dispatching(devices, site.parameters, site.region.chain.genesis, Store(tmp_path / "other.sqlite"))
+    dispatching.accept(site.order(POWER_W), log)
+    monkeypatch.setattr("gridaccord.operation.gateway.dispatch._PATIENCE_S", 0.01)
+
+    async def cross_the_boundary():
+        for later_s, power_w in ((-1, 0), (0, POWER_W)):
+            monkeypatch.setattr(time, "time", lambda later_s=later_s: site.parameters.opens_s + later_s)
+            while devices[UNIT].power_w != power_w:
+                await dispatching.control(log)
+                await asyncio.sleep(0.01)
+        problem = devices["silent"].problem
+        timed_out.set()
+        return problem
+
+    assert not asyncio.run(cross_the_boundary()), "the first write to the silent device is still under way"
+    assert (site.device.set_w, asked_w) == ([0, POWER_W], [0])
 
 
 ACTIVE = {"csv": {"file": "p.csv"}, "lowest_w": 0, "highest_w": POWER_W, "safe_w": 0}

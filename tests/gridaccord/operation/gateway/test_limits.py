@@ -20,6 +20,7 @@ from coordinator.interval.statements.connection_limits import ConnectionLimit, L
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.node.setup.log import Log
+from gridaccord.operation.gateway.adapters.sunspec import Inverter
 from gridaccord.operation.gateway.dispatch import Dispatching
 from gridaccord.operation.gateway.gateway import controlled_devices
 from gridaccord.operation.gateway.limiting import Flow, FlowEstimator, within
@@ -205,6 +206,28 @@ def test_the_export_settles_with_a_late_sunspec_meter(tmp_path, monkeypatch):
             house.at(HOUR + second)
             roof_w.append(json.loads(house.text.getvalue().splitlines()[-1])["power_w"])
     assert roof_w[6:] == [4500] * 12
+
+
+def test_a_measurement_does_not_wait_for_a_device_that_is_known_to_be_silent(tmp_path, monkeypatch):
+    asked = []
+
+    def power_w(inverter):
+        asked.append(inverter)
+        return measure(inverter)
+
+    measure = Inverter.power_w
+    monkeypatch.setattr(Inverter, "power_w", power_w)
+    with device() as inverter, device({"ID": 203, "W": -500, "W_SF": 0}) as meter:
+        roof = {"sunspec": {"address": inverter.address}, "lowest_w": 0, "highest_w": 10_000, "safe_w": 0}
+        site = {"devices": {"roof": roof}, "meter": {"sunspec": {"address": meter.address}, "positive": "export"}}
+        house = House(tmp_path, monkeypatch, connections={"load-1": site})
+        house.receive(1, 4000)
+        house.at(HOUR, HOUR + 1)
+        assert len(asked) == 2 + 1
+        inverter.load({"ID": 103, "W": 0, "W_SF": 0}, TEN_KW, LIMIT)
+        house.at(HOUR + 2, HOUR + 3)
+        assert len(asked) == 2 + 1 + 1 + 2
+        assert inverter.points(123, "WMaxLimPct") == [45]
 
 
 def exports_w(loads_w, suns_w, meter_age_s, inverter_age_s=0, ramp_w_per_s=10_000):
