@@ -41,8 +41,6 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _STOP_PAUSES_S = (0, 1, 2)
 """The pause before each attempt to reach the safe states when the gateway stops."""
-_PATIENCE_S = 2
-"""How long a round waits for its devices. A silent one takes far longer, and must not keep others at old set points."""
 
 
 def order_of(
@@ -94,7 +92,10 @@ class Dispatching:
         store: Store,
         sites: Mapping[str, Site] | None = None,
         alerts: Alerts | None = None,
+        patience_s: float | None = None,
     ) -> None:
+        """A round of `control` waits for its writes, but at most `patience_s`. Slower ones then go on by themselves."""
+        self._patience_s = patience_s
         self._alerts = alerts or Alerts()
         self._scheduled = devices
         self._parameters = parameters
@@ -199,7 +200,7 @@ class Dispatching:
         }
         self._setting |= started
         if started:
-            await asyncio.wait(started.values(), timeout=_PATIENCE_S)
+            await asyncio.wait(started.values(), timeout=self._patience_s)
 
     def _instructed_w(self, now_s: float) -> dict[str, int]:
         """Return the instructions of the present interval, or else those that came with limits that still hold."""

@@ -38,6 +38,8 @@ from gridaccord.operation.gateway.store import STORE_FILE, Store
 from gridaccord_base.errors import ConfigurationError
 
 _PAUSE_S = 1.0
+_PATIENCE_S = 2.0
+"""How long a round waits for its devices. A silent one takes far longer, and must not keep others at old set points."""
 _Part = Callable[[Log], Awaitable[None]]
 
 
@@ -93,7 +95,9 @@ class Gateway:
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
         self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
-        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites, self._alerts)
+        self._dispatching = Dispatching(
+            controlled, parameters, self._calls.genesis, self._store, sites, self._alerts, _PATIENCE_S
+        )
         self._planning = settings.plan and DayPlanning(
             settings.plan, folder, Home(home), self._calls, self._alerts, self._bidding
         )

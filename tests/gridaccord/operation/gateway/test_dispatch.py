@@ -148,9 +148,9 @@ def test_a_silent_device_does_not_keep_another_at_its_old_set_point(site, monkey
 
     control = Control(**ACTIVE)
     devices = {UNIT: Controlled(control, site.device), "silent": Controlled(control, SimpleNamespace(write=hang))}
-    dispatching = Dispatching(devices, site.parameters, site.region.chain.genesis, Store(tmp_path / "other.sqlite"))
+    store = Store(tmp_path / "other.sqlite")
+    dispatching = Dispatching(devices, site.parameters, site.region.chain.genesis, store, patience_s=0.01)
     dispatching.accept(site.order(POWER_W), log)
-    monkeypatch.setattr("gridaccord.operation.gateway.dispatch._PATIENCE_S", 0.01)
 
     async def cross_the_boundary():
         for later_s, power_w in ((-1, 0), (0, POWER_W)):
