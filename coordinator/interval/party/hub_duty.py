@@ -114,6 +114,8 @@ class HubDuty:
                 self._close_gate(books, topic, running)
             else:
                 party.on_region_messages(topic, self._region_messages(books, topic))
+                if running is None and party.awaits is None:  # The hub has ended the interval without these messages.
+                    party.abstain("")
 
     def _close_gate(self, books: HubIntervals, topic: Topic, running: Running | None) -> None:
         beacon = self._beacon.of(topic.interval)

@@ -61,6 +61,21 @@ def test_an_attempt_can_outlast_the_stored_block_digests() -> None:
     assert HubIntervals.of(net.hub.state.view).absent == ()
 
 
+def test_validators_report_no_fault_of_their_own_if_the_regions_stop_within_an_attempt() -> None:
+    net, day = net_of(1)
+    offer_all(net, day[0])
+    net.target = day[0][0]
+    step_until(net, Step.INJECT, 0, 1)
+    net.unrelayed = {0, 1, 2}
+    for _ in range(200):
+        net.step()
+        if HubIntervals.of(net.hub.state.view).running is None:
+            break
+    net.step()
+    assert not HubIntervals.of(net.hub.state.view).ended.coupled
+    assert {duty.fault for duty in net.hub_duties.values()} == {""}
+
+
 def test_a_transcript_drops_the_digests_of_earlier_intervals_but_not_that_of_the_gate() -> None:
     net, day = net_of(3)
     for hour in day:
