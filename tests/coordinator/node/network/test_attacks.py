@@ -9,8 +9,9 @@ import os
 import signal
 import ssl
 import struct
+import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -354,37 +355,48 @@ HOSTILE_FRAMES = (
 BARRED = "broke the protocol on its last stream"
 
 
-async def send_as_peer(cluster: Cluster, dialer: str, data: bytes) -> tuple[grpc.StatusCode, str]:
+def open_stream(channel: grpc.Channel, *frames: bytes) -> Any:
+    """Send a challenge and frames, and keep the stream open until the node or the caller ends it.
+
+    The channel is synchronous. If a write fails, `grpc.aio` reports INTERNAL instead of the node's refusal.
+    """
+    ended = threading.Event()
+
+    def requests() -> Iterator[bytes]:
+        yield pb.Frame(challenge=pb.Challenge(nonce=bytes(32))).SerializeToString()
+        yield from frames
+        ended.wait()
+
+    stream: Any = channel.stream_stream(CONNECT)(requests(), timeout=60)
+    stream.add_done_callback(lambda _: ended.set())
+    return stream
+
+
+def send_as_peer(cluster: Cluster, dialer: str, dialed: str, data: bytes) -> tuple[grpc.StatusCode, str]:
     """Open a stream as the real peer would, send bytes, and return how the stream ends."""
-    async with asyncio.timeout(60), peer_channel(cluster, dialer, dialed_by(cluster)[1]) as channel:
-        stream: Any = channel.stream_stream(CONNECT, response_deserializer=pb.Frame.FromString)()
-        with pytest.raises((grpc.aio.AioRpcError, asyncio.InvalidStateError)):
-            await stream.write(pb.Frame(challenge=pb.Challenge(nonce=bytes(32))).SerializeToString())
-            if isinstance(await stream.read(), pb.Frame):
-                await stream.write(data)
-                while isinstance(await stream.read(), pb.Frame):
-                    pass
-            raise asyncio.InvalidStateError("the stream has ended")
-        return await stream.code(), str(await stream.details())
+    with peer_channel(cluster, dialer, dialed, grpc.secure_channel) as channel:
+        stream = open_stream(channel, data)
+        with pytest.raises(grpc.RpcError):
+            list(stream)
+        return stream.code(), stream.details()
 
 
 @pytest.mark.processes(half=1)
 def test_invalid_frames_end_the_stream_and_the_peer_must_wait(quartet: Cluster) -> None:
-    """Use the identities of all peers in turn, so that none has to wait long."""
-    *dialers, dialed = sorted(quartet.ports, key=lambda name: public_key(quartet, name))
-
-    async def scenario() -> None:
-        for dialer, (data, code, reason) in zip((dialers[0], *dialers), HOSTILE_FRAMES, strict=True):
-            ended = await send_as_peer(quartet, dialer, data)
+    """The peer must wait 1, 2 and then 4 seconds. The first frame does not count, because gRPC itself refuses it."""
+    dialer, dialed = dialed_by(quartet)
+    asyncio.run(until_connected(quartet, dialer, dialed))
+    os.kill(quartet.processes[dialer].pid, signal.SIGSTOP)  # Otherwise the real peer takes its stream back.
+    try:
+        for barred_s, (data, code, reason) in zip((0, 0, 1, 2), HOSTILE_FRAMES, strict=True):
+            time.sleep(barred_s)
+            ended = send_as_peer(quartet, dialer, dialed, data)
             assert ended[0] is code
             assert reason in ended[1]
-        # If the node refuses before the challenge is written, gRPC's client does not get the reason.
-        again = await send_as_peer(quartet, dialers[-1], b"")
-        assert BARRED in again[1] or again[0] is grpc.StatusCode.INTERNAL
-        for dialer in dialers:
-            await until_connected(quartet, dialer, dialed)
-
-    asyncio.run(scenario())
+        assert BARRED in send_as_peer(quartet, dialer, dialed, b"")[1]
+    finally:
+        os.kill(quartet.processes[dialer].pid, signal.SIGCONT)
+    asyncio.run(until_connected(quartet, dialer, dialed))
     log = quartet.log(dialed)
     for reason in (*(reason for _, _, reason in HOSTILE_FRAMES[1:]), BARRED):
         assert reason in log
@@ -431,12 +443,12 @@ def test_a_peer_that_floods_a_node_with_invalid_transactions_delays_nobody(quart
     asyncio.run(scenario())
 
 
-def peer_channel(cluster: Cluster, dialer: str, dialed: str) -> grpc.aio.Channel:
+def peer_channel(cluster: Cluster, dialer: str, dialed: str, opens: Any = grpc.aio.secure_channel) -> Any:
     """Return a channel with the certificate of a real peer."""
     mine = Home(cluster.home(dialer)).credentials()
     credentials = grpc.ssl_channel_credentials(mine.authority, mine.key, mine.certificate)
     options = (("grpc.ssl_target_name_override", ANY_NODE),)
-    return grpc.aio.secure_channel(f"127.0.0.1:{cluster.ports[dialed]}", credentials, options=options)
+    return opens(f"127.0.0.1:{cluster.ports[dialed]}", credentials, options=options)
 
 
 async def answer_of(cluster: Cluster, dialer: str, dialed: str, nonce: bytes) -> pb.Answer:
@@ -483,22 +495,18 @@ def test_a_peer_that_opens_too_many_streams_is_refused(quartet: Cluster) -> None
     dialer, dialed = dialed_by(quartet)
     codes: list[grpc.StatusCode] = []
 
-    async def open_one(connect: Callable[[], Any]) -> None:
-        stream = connect()
-        try:
-            await stream.write(pb.Frame(challenge=pb.Challenge(nonce=bytes(32))))
-            answered = isinstance(await stream.read(), pb.Frame)
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            answered = False
-        if not answered:
-            codes.append(await stream.code())
-        stream.cancel()
+    def open_all() -> None:
+        with peer_channel(quartet, dialer, dialed, grpc.secure_channel) as channel:
+            for stream in [open_stream(channel) for _ in range(60)]:
+                try:
+                    next(stream)
+                except grpc.RpcError:
+                    codes.append(stream.code())
+                stream.cancel()
 
     async def scenario() -> None:
-        async with peer_channel(quartet, dialer, dialed) as channel, payments_continue(quartet):
-            connect: Any = channel.stream_stream(CONNECT, pb.Frame.SerializeToString, pb.Frame.FromString)
-            opening: list[Awaitable[None]] = [open_one(connect) for _ in range(60)]
-            await asyncio.gather(*opening)
+        async with payments_continue(quartet):
+            await asyncio.to_thread(open_all)
 
     asyncio.run(scenario())
     assert codes.count(grpc.StatusCode.RESOURCE_EXHAUSTED) > 20, codes
