@@ -532,7 +532,10 @@ def test_a_thousand_connections_use_limited_memory_and_do_not_delay_others(quart
 
         writers = await asyncio.gather(*(encrypted() for _ in range(CONNECTIONS // 2)))
         writers += await asyncio.gather(*(open_tcp(quartet) for _ in range(CONNECTIONS // 2)))
-        assert files() > before_files + CONNECTIONS // 2, "the connections are there"
+        # The kernel completes a connection before the node accepts it.
+        async with asyncio.timeout(60):
+            while files() <= before_files + CONNECTIONS // 2:
+                await asyncio.sleep(0.05)
         held = resident_bytes(quartet)
         assert (await status(quartet)).node == VICTIM, "the node still answers others"
         for writer in writers:
