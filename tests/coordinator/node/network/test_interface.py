@@ -155,8 +155,8 @@ def test_a_chain_is_unhealthy_while_it_does_not_finalize(quartet: Cluster) -> No
         def health(service: str) -> int:
             return int(stub.Check(health_pb2.HealthCheckRequest(service=service), timeout=20).status)
 
+        until(lambda: (health(CHAIN), health("")) == (serving, serving), "everything is healthy")
         watched = stub.Watch(health_pb2.HealthCheckRequest(service=CHAIN), timeout=200)
-        assert (health(CHAIN), health("")) == (serving, serving)
         assert next(watched).status == serving
         with pytest.raises(grpc.RpcError) as failed:
             health("no such chain")
