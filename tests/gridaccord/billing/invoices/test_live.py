@@ -31,7 +31,8 @@ from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import ROOT
 
 pytestmark = pytest.mark.slow
-LAST_MONTH = f"{datetime.now(UTC).replace(day=1) - timedelta(2):%Y-%m}"
+FIRST_OF_MONTH = datetime.now(UTC).date().replace(day=1)
+LAST_MONTH = f"{FIRST_OF_MONTH - timedelta(1):%Y-%m}"
 
 
 @pytest.fixture
@@ -112,7 +113,7 @@ async def clear_market(home, interval, per_mwh, count):
 
 @pytest.mark.processes(half=1)
 def test_an_invoice_at_the_markets_price_has_a_proof(tmp_path, serve):
-    times = hours(f"{LAST_MONTH}-01", f"{datetime.now(UTC):%Y-%m}-01")[-3:]
+    times = hours(f"{LAST_MONTH}-01", str(FIRST_OF_MONTH))[-3:]
     start_consortium(tmp_path, serve, opens=times[0].isoformat(), duration_s=3600, collateral=10**9)
     folder = tmp_path / "street"
     folder.mkdir()
