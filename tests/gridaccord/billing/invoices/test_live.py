@@ -24,7 +24,7 @@ from coordinator.market.offers import MICRO, Step
 from coordinator.node.network.node_calls import NodeCalls
 from gridaccord.billing.invoices import ledger
 from gridaccord.ledgers import verify
-from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.ledgers.run_ledgers import chain_file, read_ledger
 from tests.gridaccord.billing.invoices.priced import hours, table, write_folder
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, assert_right, edit, invoice, totals
 from tests.gridaccord.pilot import succeed
@@ -75,6 +75,15 @@ def start_consortium(tmp_path, serve, **intervals):
     serve(*(tmp_path / "nodes" / name for name in names))
 
 
+def catch_up(home, leader):
+    """Wait until a node has all blocks of the valley that another has now. A command reads its own node's ledger."""
+    ledger_file, deadline = "chains/valley/ledger.sqlite", time.monotonic() + 90
+    height = chain_file(leader / ledger_file).height
+    while chain_file(home / ledger_file).height < height:
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
 @pytest.mark.processes(half=1)
 def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serve):
     start_consortium(tmp_path, serve)
@@ -88,10 +97,11 @@ def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serv
     waiting = invoice(folder, LAST_MONTH, "--node", tmp_path / "nodes/werk", "--chain", "valley")
     (proposal,) = re.findall(r"grid must accept (\w+)", waiting.err)
     assert invoice(folder, LAST_MONTH).err == waiting.err
+    catch_up(grid, tmp_path / "nodes/werk")
     assert "werk supplies C3, and grid delivers" in succeed("contract", "show", grid, proposal, "--chain", "valley")
     succeed("contract", "accept", grid, proposal, "--chain", "valley")
     succeed("readings", "import", grid, file, "--meter", "M3", "--register", "--chain", "valley")
-    time.sleep(2)
+    catch_up(tmp_path / "nodes/werk", grid)
     assert_right(invoice(folder, LAST_MONTH), street, LAST_MONTH)
     assert not (folder / "ledger").exists()
     assert_books_add_up(folder)
