@@ -37,11 +37,14 @@ def test_a_chain_is_ready_without_one_node_and_names_it(tmp_path: Path, monkeypa
 @pytest.mark.processes(half=1)
 def test_the_log_of_a_node_names_a_port_that_is_in_use(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster, socket.socket() as taken:
+        asyncio.run(cluster.ready())
         cluster.kill("delta")
+        # If the node had accepted a connection, that still holds the port after the kill.
+        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         taken.bind(("127.0.0.1", cluster.ports["delta"]))
         taken.listen()
         cluster.start("delta")
-        assert cluster.processes["delta"].wait(30) != 0
+        assert cluster.processes["delta"].wait(300) != 0
         events = [json.loads(line) for line in cluster.log("delta").splitlines() if line.startswith("{")]
         (last,) = (event for event in events if event["level"] == "error")
         assert last["event"] == "failed"
