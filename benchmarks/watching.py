@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
+import numpy as np
+
 from benchmarks.process_clocks import process_cpu_s, processes, proportional_mb
 
 _SAMPLE_S = 0.25
@@ -48,8 +50,9 @@ class Usage:
         return (last_s - first_s) / max(1, len(times_s) - 1)
 
     def cpu_until_s(self, at_s: float) -> float:
-        """Return the CPU seconds of all processes until a time."""
-        return min(self.totals_s, key=lambda sample: abs(sample[0] - at_s))[1]
+        """Return the CPU seconds of all processes until a time. On a busy machine, samples can be far apart."""
+        times_s, totals_s = zip(*self.totals_s, strict=True)
+        return float(np.interp(at_s, times_s, totals_s))
 
 
 @contextmanager

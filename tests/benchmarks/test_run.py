@@ -34,6 +34,7 @@ from benchmarks.process_clocks import (
     processes,
     role_of,
 )
+from benchmarks.watching import Usage
 from coordinator.market.central import solve_central
 from coordinator.market.offers import MICRO
 from gridaccord.runs.runner.events import Value
@@ -298,6 +299,11 @@ def test_clocks_include_child_processes() -> None:
     assert 1 < peak < 1_000
     assert found[child.pid] is Role.RAY
     assert found[os.getpid()] is Role.RUNNER
+
+
+def test_an_interval_between_two_samples_gets_its_share_of_their_cpu_time() -> None:
+    usage = Usage(HOST, totals_s=[(100.0, 10.0), (104.0, 18.0)])
+    assert usage.cpu_until_s(101.5) - usage.cpu_until_s(100.5) == 2.0
 
 
 def test_an_ended_process_has_no_peak_memory() -> None:
