@@ -22,7 +22,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 DAILY_BYTES_MAX = 8_800_000
 _DAY_S = 86_400
-_SETTLED_HEIGHT = 12
+_SETTLING_BLOCKS = 10
 """Nodes keep their heartbeat for a few blocks after they have connected."""
 _WARM_UP_BLOCKS = 300
 _BLOCK_WITHIN_S = 120.0
@@ -44,11 +44,22 @@ async def _status_at(cluster: Cluster, height: int) -> pb.ChainStatus:
     return seen[-1]
 
 
+async def _connected(cluster: Cluster, name: str) -> None:
+    """Wait until a node is connected to all others."""
+    async with asyncio.timeout(_BLOCK_WITHIN_S), cluster.client(name, "auditor") as client:
+        while not all(peer.connected for peer in (await client.call("GetStatus", pb.StatusRequest())).peers):
+            await asyncio.sleep(0.2)
+
+
 async def seconds_per_block(cluster: Cluster, blocks: int) -> float:
     """Return the mean time between some empty blocks, from the first rest on. The chain may never rest."""
     await cluster.ready()
-    first = await _status_at(cluster, 1)
-    while first.height < _SETTLED_HEIGHT:
+    for name in cluster.ports:
+        await _connected(cluster, name)
+    # A late connection cuts a rest short, so the time before the next block shows nothing.
+    first = await _status_at(cluster, (await _status_at(cluster, 1)).height + 1)
+    settled_height = first.height + _SETTLING_BLOCKS
+    while first.height < settled_height:
         before, first = first, await _status_at(cluster, first.height + 1)
         if first.time_ms - before.time_ms > 1000 * Pace().stalled_after_s:
             break
