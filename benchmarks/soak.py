@@ -314,7 +314,9 @@ def main(
         for number in range(1, _SAMPLES + 1):
             samples.append(soak.sample(number * (intervals - 4) // _SAMPLES))
             by_process_mb = samples[-1].memory_mb
-            rows.add(asdict(samples[-1]) | {"memory_mb": max(by_process_mb.values()), "by_process_mb": by_process_mb})
+            # The nodes of a short run may have ended before its last samples.
+            largest_mb = max(by_process_mb.values(), default=None)
+            rows.add(asdict(samples[-1]) | {"memory_mb": largest_mb, "by_process_mb": by_process_mb})
             progress(f"interval {samples[-1].interval} of {intervals}")
         soak.wait_for_interval(intervals)
         market.wait()
