@@ -181,6 +181,13 @@ class Cluster:
         """Wait until these nodes finalize blocks; all nodes if none is named."""
         await self.wait_until(lambda status: status.height >= 2, names or tuple(self.ports))
 
+    async def connected(self, name: str, within_s: float = _PATIENCE_S) -> None:
+        """Wait until a node is connected to all others. Raises TimeoutError if the deadline is over."""
+        async with asyncio.timeout(within_s), self.client(name, "auditor") as client:
+            request = service_pb2.StatusRequest()
+            while not all(peer.connected for peer in (await client.call("GetStatus", request, within_s)).peers):
+                await asyncio.sleep(0.2)
+
 
 @contextmanager
 def cluster(folder: Path, **options: Any) -> Iterator[Cluster]:

@@ -44,18 +44,11 @@ async def _status_at(cluster: Cluster, height: int) -> pb.ChainStatus:
     return seen[-1]
 
 
-async def _connected(cluster: Cluster, name: str) -> None:
-    """Wait until a node is connected to all others."""
-    async with asyncio.timeout(_BLOCK_WITHIN_S), cluster.client(name, "auditor") as client:
-        while not all(peer.connected for peer in (await client.call("GetStatus", pb.StatusRequest())).peers):
-            await asyncio.sleep(0.2)
-
-
 async def seconds_per_block(cluster: Cluster, blocks: int) -> float:
     """Return the mean time between some empty blocks, from the first rest on. The chain may never rest."""
     await cluster.ready()
     for name in cluster.ports:
-        await _connected(cluster, name)
+        await cluster.connected(name, _BLOCK_WITHIN_S)
     # A late connection cuts a rest short, so the time before the next block shows nothing.
     first = await _status_at(cluster, (await _status_at(cluster, 1)).height + 1)
     settled_height = first.height + _SETTLING_BLOCKS

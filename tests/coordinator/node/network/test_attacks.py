@@ -42,6 +42,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 pytestmark = pytest.mark.slow
 
 VICTIM = "alpha"
+CONNECTED_WITHIN_S = 60
 CONNECTIONS = 1_000
 CONNECTIONS_BYTES_MAX = 192 * 2**20
 """Memory limit for 1,000 connections: 75 KiB for one with TLS (measured), and memory kept by the allocator."""
@@ -385,7 +386,7 @@ def send_as_peer(cluster: Cluster, dialer: str, dialed: str, data: bytes) -> tup
 def test_invalid_frames_end_the_stream_and_the_peer_must_wait(quartet: Cluster) -> None:
     """The peer must wait 1, 2 and then 4 seconds. The first frame does not count, because gRPC itself refuses it."""
     dialer, dialed = dialed_by(quartet)
-    asyncio.run(until_connected(quartet, dialer, dialed))
+    asyncio.run(quartet.connected(dialed, CONNECTED_WITHIN_S))
     os.kill(quartet.processes[dialer].pid, signal.SIGSTOP)  # Otherwise the real peer takes its stream back.
     try:
         for barred_s, (data, code, reason) in zip((0, 0, 1, 2), HOSTILE_FRAMES, strict=True):
@@ -396,17 +397,10 @@ def test_invalid_frames_end_the_stream_and_the_peer_must_wait(quartet: Cluster) 
         assert BARRED in send_as_peer(quartet, dialer, dialed, b"")[1]
     finally:
         os.kill(quartet.processes[dialer].pid, signal.SIGCONT)
-    asyncio.run(until_connected(quartet, dialer, dialed))
+    asyncio.run(quartet.connected(dialed, CONNECTED_WITHIN_S))
     log = quartet.log(dialed)
     for reason in (*(reason for _, _, reason in HOSTILE_FRAMES[1:]), BARRED):
         assert reason in log
-
-
-async def until_connected(cluster: Cluster, dialer: str, dialed: str) -> None:
-    """Wait until the real node has its stream again."""
-    async with asyncio.timeout(60):
-        while not {peer.name: peer.connected for peer in (await status(cluster, dialed)).peers}[dialer]:
-            await asyncio.sleep(0.2)
 
 
 @pytest.mark.processes(half=1)
@@ -438,7 +432,7 @@ def test_a_peer_that_floods_a_node_with_invalid_transactions_delays_nobody(quart
                 assert await flood() - before < 2 * GROWTH_MAX
         finally:
             os.kill(quartet.processes[dialer].pid, signal.SIGCONT)
-        await until_connected(quartet, dialer, dialed)
+        await quartet.connected(dialed, CONNECTED_WITHIN_S)
 
     asyncio.run(scenario())
 
@@ -486,7 +480,7 @@ def test_an_answer_is_valid_for_one_challenge_and_one_dialer(quartet: Cluster) -
     ):
         with pytest.raises(PeerRefused):
             check_answer(answer.certificate, answer.signature, authority, nonce, other_dialer, answerer)
-    asyncio.run(until_connected(quartet, dialer, dialed))
+    asyncio.run(quartet.connected(dialed, CONNECTED_WITHIN_S))
 
 
 @pytest.mark.processes(half=1)
@@ -511,7 +505,7 @@ def test_a_peer_that_opens_too_many_streams_is_refused(quartet: Cluster) -> None
     asyncio.run(scenario())
     assert codes.count(grpc.StatusCode.RESOURCE_EXHAUSTED) > 20, codes
 
-    asyncio.run(until_connected(quartet, dialer, dialed))
+    asyncio.run(quartet.connected(dialed, CONNECTED_WITHIN_S))
 
 
 @pytest.mark.processes(half=1)
