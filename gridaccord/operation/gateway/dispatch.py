@@ -33,7 +33,7 @@ from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
 from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Unsteerable, problem_of
-from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.alerts import Alerts, named, when
 from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
 from gridaccord.operation.gateway.limiting import Site, limited_w
 from gridaccord.operation.gateway.store import Store
@@ -41,6 +41,9 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _STOP_PAUSES_S = (0, 1, 2)
 """The pause before each attempt to reach the safe states when the gateway stops."""
+_UNREACHED_S = 60
+"""Writes to a device may fail for this long without an alert, as while it restarts."""
+_UNREACHED = "set points"
 
 
 def order_of(
@@ -108,6 +111,7 @@ class Dispatching:
         self._orders: dict[str, LimitOrder] = {}
         self._setting: dict[str, asyncio.Task[None]] = {}
         """The writes that may still be under way, by device."""
+        self._unreached_since_s: dict[str, float] = {}
 
     @property
     def resources(self) -> Collection[str]:
@@ -184,6 +188,18 @@ class Dispatching:
                 is_safe |= {*site.devices, *site.outputs}
         wanted_w = await self._limited_w(wanted_w, now_s, log)
         await self._set_all(wanted_w, is_safe, log)
+        self._show_unreached(now_s)
+
+    def _show_unreached(self, now_s: float) -> None:
+        """Begin or end the one alert about all devices whose writes keep failing."""
+        lost = [name for name, since_s in self._unreached_since_s.items() if now_s >= since_s + _UNREACHED_S]
+        if not lost:
+            self._alerts.clear(Kind.UNIT, _UNREACHED)
+            return
+        first = min(lost)
+        cause = f"since {when(self._unreached_since_s[first])}, {self._devices[first].problem}"
+        remedy = "check the device and its connection. It may still run at its last set point"
+        self._alerts.report(Kind.UNIT, _UNREACHED, f"no set point reaches {named(lost)} ({cause})", remedy)
 
     async def _set_all(self, wanted_w: Mapping[str, int], is_safe: Collection[str], log: Log) -> None:
         """Set the devices that are not busy with an earlier write.
@@ -258,9 +274,13 @@ class Dispatching:
                 log.warning("device not set", **_logged(resource, power_w), reason=problem)
             if isinstance(error, Unsteerable):
                 self._alerts.report(Kind.UNIT, f"{resource} control", f"{resource} cannot be steered", problem)
+                self._unreached_since_s.pop(resource, None)
+            else:
+                self._unreached_since_s.setdefault(resource, time.time())
             device.problem = problem
             return
         if device.problem:
+            self._unreached_since_s.pop(resource, None)
             self._alerts.clear(Kind.UNIT, f"{resource} control")
         device.power_w, device.written_s, device.problem = power_w, time.monotonic(), ""
         if is_new:

@@ -12,9 +12,8 @@ from coordinator.interval.chain.region_records import Parameters
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
 from coordinator.ledger.machine.readings import ANY_START_REMEDY, ReadingRules
 from coordinator.node.api.alerts import Kind
-from gridaccord.operation.gateway.alerts import Alerts, when
+from gridaccord.operation.gateway.alerts import Alerts, named, when
 
-_METERS_NAMED = 5
 _UNDELIVERED_S = 60
 """A delivery may fail for this long without an alert, as while a node restarts."""
 _UNREAD = "unread"
@@ -60,14 +59,14 @@ class MeterAlerts:
     def show(self) -> None:
         """Update the alerts about unread and refused meters."""
         if self._unread:
-            problem = f"no reading came from {_named(self._unread)} ({self._unread[min(self._unread)]})"
+            problem = f"no reading came from {named(self._unread)} ({self._unread[min(self._unread)]})"
             remedy = "check the meter, its connection and the gateway's load. Bills are estimated until it is read"
             self._alerts.report(Kind.METER, _UNREAD, problem, remedy)
         else:
             self._alerts.clear(Kind.METER, _UNREAD)
         if self._refused:
             flaw = self._refused[min(self._refused)]
-            problem = f"the chain refuses the readings of {_named(self._refused)} ({flaw})"
+            problem = f"the chain refuses the readings of {named(self._refused)} ({flaw})"
             remedy = _REMEDIES.get(flaw.refusal.code, "see `gridaccord readings show`")
             self._alerts.report(Kind.METER, _REFUSED, problem, remedy)
         else:
@@ -92,8 +91,3 @@ class MeterAlerts:
             cause = f"the market's intervals do not begin at multiples of {parameters.duration_s} s in UTC"
             remedy = f"{ANY_START_REMEDY}. The gateway keeps the readings"
             self._alerts.report(Kind.METER, _START_TIMES, f"the chain refuses all readings, because {cause}", remedy)
-
-
-def _named(devices: Mapping[str, object]) -> str:
-    more = len(devices) - _METERS_NAMED
-    return ", ".join(sorted(devices)[:_METERS_NAMED]) + (f" and {more:,} more" if more > 0 else "")

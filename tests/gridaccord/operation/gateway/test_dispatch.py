@@ -16,10 +16,10 @@ from actors.fleet.fleet import Fleet
 from actors.fleet.orders import DispatchOrder
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.node.setup.log import Log
-from gridaccord.operation.gateway.adapters.adapter import DeviceError
+from gridaccord.operation.gateway.adapters.adapter import DeviceError, Unsteerable
 from gridaccord.operation.gateway.adapters.connections import Control
 from gridaccord.operation.gateway.adapters.csv_file import CsvSettings
-from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.dispatch import Controlled, Dispatching
 from gridaccord.operation.gateway.gateway import controlled_devices
 from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
@@ -56,7 +56,10 @@ class Site:
         self.device, self.log = Device(), io.StringIO()
         controlled = {UNIT: Controlled(control, self.device)}
         store = Store(folder / "gateway.sqlite")
-        self.dispatching = Dispatching(controlled, self.parameters, self.region.chain.genesis, store)
+        self.alerts = Alerts()
+        self.dispatching = Dispatching(
+            controlled, self.parameters, self.region.chain.genesis, store, alerts=self.alerts
+        )
 
     def order(self, power_w: int) -> DispatchOrder:
         """Let the region schedule the first interval, and return the instruction to the unit."""
@@ -110,6 +113,46 @@ def test_a_lost_device_is_set_when_it_is_back(site: Site, monkeypatch: pytest.Mo
     assert '"device not set"' in site.log.getvalue()
     asyncio.run(site.dispatching.stop(Log(site.log)))
     assert site.device.set_w == [POWER_W, 0]
+
+
+def alerts_at(site, monkeypatch, later_s):
+    """Control the device some seconds after the market has opened, and return the texts of the alerts."""
+    monkeypatch.setattr(time, "time", lambda: site.parameters.opens_s + later_s)
+    asyncio.run(site.dispatching.control(Log(site.log)))
+    return [alert.text for alert in site.alerts.current]
+
+
+def test_a_device_that_takes_no_set_point_for_a_minute_raises_an_alert_until_it_is_back(site, monkeypatch):
+    site.device.is_lost = True
+    assert alerts_at(site, monkeypatch, 0) == alerts_at(site, monkeypatch, 59) == []
+    (text,) = alerts_at(site, monkeypatch, 60)
+    assert f"no set point reaches {UNIT} (since {when(site.parameters.opens_s)}, no answer)" in text
+    site.device.is_lost = False
+    assert alerts_at(site, monkeypatch, 61) == []
+    site.dispatching.accept(site.order(POWER_W), Log(site.log))
+    site.device.is_lost = True
+    assert alerts_at(site, monkeypatch, 62) == alerts_at(site, monkeypatch, 121) == [], "the minute begins anew"
+    assert len(alerts_at(site, monkeypatch, 122)) == 1
+
+
+def test_devices_behind_one_lost_connection_share_an_alert(site, monkeypatch, tmp_path):
+    devices = {f"pump-{number}": Controlled(Control(**ACTIVE), Device(is_lost=True)) for number in range(7)}
+    store = Store(tmp_path / "other.sqlite")
+    site.dispatching = Dispatching(devices, site.parameters, site.region.chain.genesis, store, alerts=site.alerts)
+    alerts_at(site, monkeypatch, 0)
+    (text,) = alerts_at(site, monkeypatch, 60)
+    assert "pump-0, pump-1, pump-2, pump-3, pump-4 and 2 more" in text
+
+
+def test_a_device_that_cannot_be_steered_raises_one_alert_at_once(site, monkeypatch):
+    def refuse(power_w):
+        raise Unsteerable("leave out revert_s")
+
+    site.device.write = refuse
+    for later_s in (0, 60):
+        assert alerts_at(site, monkeypatch, later_s) == [f"{UNIT} cannot be steered: leave out revert_s"]
+    del site.device.write
+    assert alerts_at(site, monkeypatch, 61) == []
 
 
 @pytest.mark.slow
