@@ -19,18 +19,10 @@ _TROUBLE_ROWS = {
     "stores": "missing_mwh > 0",
 }
 """For each table of a run, the rows that a reader does not expect."""
-_OF_THE_MACHINE = {
-    "trying again",
-    "not relayed",
-    "statement not submitted",
-    "source withholds",
-    "peer",
-    "disk",
-    "clock",
-}
-"""Events and alerts of logs that tell of the machine, or of the order in which it starts and stops the nodes."""
-_LINE_OF_THE_MACHINE = re.compile(r"ALERT: .*(no connection to|disk)|\sWARNING \w+\.py:\d+ -- |\(raylet\)|/ray/|Tqdm")
-"""The same in plain output, and the messages of Ray and of its progress bar."""
+_OF_THE_MACHINE = {"trying again", "not relayed", "statement not submitted", "source withholds"}
+"""Events of logs that tell of the machine, or of the order in which it starts and stops the nodes."""
+_ALERT_OF_THE_MACHINE = re.compile(r"ALERT: the (node \S+ has had no connection|disk has only|clock is)")
+_LINE_OF_RAY = re.compile(r"\sWARNING \w+\.py:\d+ -- |\(raylet\)|/ray/|Tqdm")
 
 
 def surprises_in(folder: Path) -> list[str]:
@@ -61,13 +53,21 @@ def unannounced(surprises: Iterable[str], announced: Mapping[str, str], text: st
 
 
 def _in_log(file: Path) -> Iterator[str]:
-    for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
-        if line.startswith('{"time"') and line.endswith("}"):
-            record = json.loads(line)
-            if record["level"] != "info" and not _OF_THE_MACHINE & {record["event"], record.get("kind")}:
-                yield line
-        elif _TROUBLE.search(line) and not _LINE_OF_THE_MACHINE.search(line):
-            yield line
+    lines = file.read_text(encoding="utf-8", errors="replace").splitlines()
+    return (trouble for trouble in map(_trouble_in, lines) if trouble and not _ALERT_OF_THE_MACHINE.search(trouble))
+
+
+def _trouble_in(line: str) -> str | None:
+    """Return the trouble that a line reports.
+
+    A logged alert reads as in `status`. That shows it only at some moments, so one pattern must fit both.
+    """
+    if not (line.startswith('{"time"') and line.endswith("}")):
+        return line if _TROUBLE.search(line) and not _LINE_OF_RAY.search(line) else None
+    record = json.loads(line)
+    if record["event"] == "alert":
+        return f"ALERT: {record['reason']}"
+    return None if record["level"] == "info" or record["event"] in _OF_THE_MACHINE else line
 
 
 def _in_events(file: Path) -> Iterator[str]:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 
 import pandas as pd
 import pytest
 
+from coordinator.node.api import alerts
+from coordinator.node.api.member_alerts import AbsentPeers
 from tests.examples.support import EXAMPLES
 from tests.examples.surprises import surprises_in, unannounced
 
@@ -49,7 +52,7 @@ def logged(level: str, event: str, **fields: str) -> str:
         ("output", '{"alerts": []}', "  ALERT: the meter is not read"),
         ("output", "shed: nothing", "warning: stores that stay idle"),
         ("a/gateway.log", logged("info", "readings final"), logged("warning", "readings refused")),
-        ("a/node.log", logged("warning", "alert", kind="peer"), logged("warning", "alert", kind="planning")),
+        ("a/node.log", logged("warning", "trying again"), logged("warning", "alert", reason="there is no plan")),
         ("run/events.jsonl", '{"kind": "interval_ended"}', '{"kind": "refused_readings"}'),
         ("street/invoices.csv", "estimated_kwh\n0", "estimated_kwh\n0.6"),
         ("run/tables/warnings.parquet", {"text": []}, {"text": [1]}),
@@ -64,6 +67,23 @@ def test_a_surprise_is_found(tmp_path: Path, file: str, plain: str | dict, surpr
         else:
             pd.DataFrame(content).astype(bool).to_parquet(tmp_path / file)
         assert len(surprises_in(tmp_path)) == count
+
+
+def test_an_alert_is_judged_alike_in_a_log_and_in_status(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`status` shows an alert only if it is asked at the right moment, so a difference would fail by chance."""
+    now = datetime.now(UTC)
+    peers = AbsentPeers()
+    peers.alerts(["beta"], now - timedelta(hours=1))
+    monkeypatch.setattr(alerts, "FREE_BYTES", 2**70)
+    monkeypatch.setattr(alerts, "_departed_regions", lambda *_: set())
+    monkeypatch.setattr(alerts, "_of_chain", lambda *_: ())
+    late = SimpleNamespace(clock_ahead_s=-9.0, genesis=SimpleNamespace(name="hub"))
+    raised = [*peers.alerts(["beta"], now), *alerts.alerts([late], [], now, tmp_path, "it has no grid")]
+    assert [alert.kind for alert in raised] == ["peer", "disk", "clock", "statements"]
+    (tmp_path / "output").write_text("\n".join(f"  ALERT: {alert.text}" for alert in raised))
+    records = (logged("warning", "alert", kind=alert.kind, reason=alert.text) for alert in raised)
+    (tmp_path / "node.log").write_text("\n".join(records))
+    assert surprises_in(tmp_path) == [f"output:   ALERT: {raised[-1].text}", f"node.log: ALERT: {raised[-1].text}"]
 
 
 def test_only_words_of_the_text_announce_a_surprise() -> None:

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 WALK = ["examples/gateway/README"]
 ANNOUNCED = {
     "has had no schedule since 2025": "the nodes alert that they have had no schedule",
-    '"kind": "(excluded|uncoupled)"': "each region clears without the other",
+    "cleared its last interval without the other regions": "each region clears without the other",
     "meter not read|no reading came from|offers not opened|has no offer for|estimated": "may miss a gate or a reading",
 }
 
