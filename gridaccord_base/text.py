@@ -1,6 +1,6 @@
-"""Text that somebody else wrote, such as the names in a grid file, and suggestions for misspelt names."""
+"""Text that somebody else wrote, such as the names in a grid file, short lists, and suggestions for misspelt names."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
 _FEW = 12
@@ -14,6 +14,12 @@ def printable(text: str) -> str:
 def printable_lines(text: str) -> str:
     """Like `printable`, but keep the breaks between lines."""
     return "\n".join(map(printable, text.split("\n")))
+
+
+def some_of(names: Sequence[str], most: int = 5) -> str:
+    """List the first names, and count the others: `a, b and 3 more`."""
+    more = len(names) - most
+    return ", ".join(names[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
 def nearest(given: str, known: Iterable[str], likeness: float = 0.6) -> str | None:

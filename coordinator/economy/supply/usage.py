@@ -34,6 +34,7 @@ from coordinator.economy.supply.tariffs import SharingKey
 from coordinator.interval.metering.energy import meters_by_owner
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import View
+from gridaccord_base.text import some_of
 from topology.arrays import IntArray
 
 
@@ -49,9 +50,6 @@ class Lack(Enum):
     """The import counts as 0, because only the export has ever had values."""
     MEASUREMENT = auto()
     """The operator has given substitute values."""
-
-
-_NAMED_METERS = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,13 +117,8 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     for name in sorted(members.keys() - {""}):
         _share(books, name, members[name], calendar, measuring)
     usages = [_usage(customer, own, measuring, calendar) for customer, own in sorted(by_customer.items())]
-    warnings = [f"{_some_of(sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
+    warnings = [f"{some_of(sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
     return MonthUsage(usages, [gap for one in flows for gap in _gaps(one, calendar)], warnings)
-
-
-def _some_of(meters: Sequence[str]) -> str:
-    others = len(meters) - _NAMED_METERS
-    return ", ".join(meters[:_NAMED_METERS]) + (f" and {others:,} more" if others > 0 else "")
 
 
 def _flows(

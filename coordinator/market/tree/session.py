@@ -32,6 +32,7 @@ from coordinator.market.tree.proof import Exchange, verify_tree
 from coordinator.market.tree.region import MemberRegion
 from coordinator.market.tree.settlement import GroupSettlement, settle_tree
 from coordinator.market.tree.top import TopGroup
+from gridaccord_base.text import some_of
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 from topology.regions import RegionCut
@@ -207,7 +208,7 @@ class TreeSession:
             if self._run(TOP, self.top.tally, votes):
                 return number
         objecting = [region.name for region in self.regions if self._sent[region.name] != ACCEPT]
-        named = ", ".join(objecting[:10]) + f" and {len(objecting) - 10} more" * (len(objecting) > 10)
+        named = some_of(objecting, 10)
         raise RoundLimitError(
             f"no agreement within {round_limit} rounds; still objecting: {named or 'a tie-line'}; allow more rounds"
         )

@@ -30,6 +30,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.identity import Credentials, issuer_of, scope_of
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
+from gridaccord_base.text import some_of
 
 _CERTIFICATE_DAYS = 60
 _URGENT_DAYS = 14
@@ -41,7 +42,6 @@ _CLEARING_S = 60
 """A schedule is overdue if it is still missing this many seconds after the start of its interval."""
 _UNPLANNED_S = 7 * 86_400
 """A region without a plan for this long has given up planning."""
-_METERS_NAMED = 5
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 
@@ -191,8 +191,7 @@ def meter_alerts(host: ChainHost, held: Mapping[str, tuple[int, str]]) -> Iterat
         if all(entry.height <= height for entry in log_of(view, device).entries)
     ]
     if meters:
-        more = f" and {len(meters) - _METERS_NAMED:,} more" if meters[_METERS_NAMED:] else ""
-        problem = f"chain {chain} has held back readings of {', '.join(meters[:_METERS_NAMED])}{more}"
+        problem = f"chain {chain} has held back readings of {some_of(meters)}"
         remedy = "see `gridaccord readings show`, then record the exchange, rollover or correction"
         yield Alert(Kind.READINGS, f"{problem}: {remedy}", chain)
 
@@ -246,9 +245,8 @@ def _of_silent_loads(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
     """Yield an alert if the last schedule lacks loads whose power probably flows on."""
     if loads_w := silent_loads_w(region):
         names = sorted(loads_w, key=loads_w.__getitem__, reverse=True)
-        more = f" and {len(names) - _METERS_NAMED:,} more" if names[_METERS_NAMED:] else ""
         problem = (
-            f"has no offer for {', '.join(names[:_METERS_NAMED])}{more}, so its last schedule lacks about"
+            f"has no offer for {some_of(names)}, so its last schedule lacks about"
             f" {sum(loads_w.values()) / 1000:,.1f} kW of demand; prices may be too low, and lines overloaded"
         )
         yield Kind.OFFERS, f"{problem}: ask the owners to check their gateways; a load that is off should offer 0 W"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -13,18 +12,11 @@ from coordinator.node.setup.log import Log
 
 _HEARTBEAT_S = 30
 _MISSED_HEARTBEATS = 4
-_DEVICES_NAMED = 5
 
 
 def when(time_s: float) -> str:
     """Return a time as alerts show it."""
     return datetime.fromtimestamp(int(time_s), UTC).isoformat()
-
-
-def named(devices: Collection[str]) -> str:
-    """Return the first names of the devices that share an alert, and the number of the others."""
-    more = len(devices) - _DEVICES_NAMED
-    return ", ".join(sorted(devices)[:_DEVICES_NAMED]) + (f" and {more:,} more" if more > 0 else "")
 
 
 class Alerts:

@@ -33,10 +33,11 @@ from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
 from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Unsteerable, problem_of
-from gridaccord.operation.gateway.alerts import Alerts, named, when
+from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
 from gridaccord.operation.gateway.limiting import Site, limited_w
 from gridaccord.operation.gateway.store import Store
+from gridaccord_base.text import some_of
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _STOP_PAUSES_S = (0, 1, 2)
@@ -199,7 +200,7 @@ class Dispatching:
         first = min(lost)
         cause = f"since {when(self._unreached_since_s[first])}, {self._devices[first].problem}"
         remedy = "check the device and its connection. It may still run at its last set point"
-        self._alerts.report(Kind.UNIT, _UNREACHED, f"no set point reaches {named(lost)} ({cause})", remedy)
+        self._alerts.report(Kind.UNIT, _UNREACHED, f"no set point reaches {some_of(sorted(lost))} ({cause})", remedy)
 
     async def _set_all(self, wanted_w: Mapping[str, int], is_safe: Collection[str], log: Log) -> None:
         """Set the devices that are not busy with an earlier write.

@@ -12,7 +12,8 @@ from coordinator.interval.chain.region_records import Parameters
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
 from coordinator.ledger.machine.readings import ANY_START_REMEDY, ReadingRules
 from coordinator.node.api.alerts import Kind
-from gridaccord.operation.gateway.alerts import Alerts, named, when
+from gridaccord.operation.gateway.alerts import Alerts, when
+from gridaccord_base.text import some_of
 
 _UNDELIVERED_S = 60
 """A delivery may fail for this long without an alert, as while a node restarts."""
@@ -59,14 +60,14 @@ class MeterAlerts:
     def show(self) -> None:
         """Update the alerts about unread and refused meters."""
         if self._unread:
-            problem = f"no reading came from {named(self._unread)} ({self._unread[min(self._unread)]})"
+            problem = f"no reading came from {some_of(sorted(self._unread))} ({self._unread[min(self._unread)]})"
             remedy = "check the meter, its connection and the gateway's load. Bills are estimated until it is read"
             self._alerts.report(Kind.METER, _UNREAD, problem, remedy)
         else:
             self._alerts.clear(Kind.METER, _UNREAD)
         if self._refused:
             flaw = self._refused[min(self._refused)]
-            problem = f"the chain refuses the readings of {named(self._refused)} ({flaw})"
+            problem = f"the chain refuses the readings of {some_of(sorted(self._refused))} ({flaw})"
             remedy = _REMEDIES.get(flaw.refusal.code, "see `gridaccord readings show`")
             self._alerts.report(Kind.METER, _REFUSED, problem, remedy)
         else:

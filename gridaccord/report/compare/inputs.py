@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 from gridaccord.scenario.scenario import MARKET_KEYS, Scenario
 from gridaccord.studies.sweep.combinations import Study
+from gridaccord_base.text import some_of
 
 _FILES = "case."
 _HASH_LENGTH = 64
-_SHOWN_ENTRIES = 5
 _ONLY_EFFORT = ("market.round_limit", "market.window_per_mwh", "part_days")
 
 
@@ -70,8 +70,7 @@ def _flat(settings: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, 
 
 
 def _listed(entries: Sequence[object]) -> str:
-    more = len(entries) - _SHOWN_ENTRIES
-    return ", ".join(map(_compact, entries[:_SHOWN_ENTRIES])) + (f" and {more:,} more" if more > 0 else "")
+    return some_of([_compact(entry) for entry in entries])
 
 
 def _compact(value: object) -> str:

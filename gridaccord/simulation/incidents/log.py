@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord_base.text import printable
+from gridaccord_base.text import printable, some_of
 
 _LINES_OF_KIND = 3
 _NAMES_SHOWN = 3
@@ -126,8 +126,7 @@ class IncidentLog:
 
 
 def _few(names: Sequence[str]) -> str:
-    more = len(names) - _NAMES_SHOWN
-    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more:,} more" if more > 0 else "")
+    return some_of(names, _NAMES_SHOWN)
 
 
 def _number(value: float) -> str:
