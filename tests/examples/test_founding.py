@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -43,7 +44,7 @@ def test_a_member_needs_six_commands_and_three_files() -> None:
 @pytest.mark.slow
 @pytest.mark.processes(half=0)
 @proves("consortium/devices.py")
-def test_each_owner_is_paid_for_its_metered_energy(walked: Path) -> None:
+def test_each_owner_is_paid_for_its_metered_energy(walked: Path, tmp_path: Path) -> None:
     shown = re.search(r"(\S+) +valley +load-town .* 22\.00 +-1\.333 +-29", (walked / "bills.txt").read_text())
     for owner, powers_mw in POWERS_MW.items():
         rows = json.loads(gridaccord("bills", walked / owner, "--last", "1000", "--json").out)
@@ -60,6 +61,8 @@ def test_each_owner_is_paid_for_its_metered_energy(walked: Path) -> None:
     assert "".join(f"  {line}\n" for line in excerpt.splitlines()[4:]) in draft
 
     billed_s = (walked / "bills.txt").stat().st_mtime
-    logged = [line for line in surprises_in(walked) if "-gateway.log: " in line.partition("{")[0]]
-    early = [line for line in logged if json.loads(line.partition(": ")[2])["time"] < billed_s]
-    assert unannounced(early, OF_GATEWAYS, text_of(GUIDE)) == []
+    for log in ("coast-gateway.log", "valley-gateway.log"):
+        lines = (walked / log).read_text().splitlines(keepends=True)
+        early = takewhile(lambda line: not line.startswith("{") or json.loads(line)["time"] < billed_s, lines)
+        (tmp_path / log).write_text("".join(early))
+    assert unannounced(surprises_in(tmp_path), OF_GATEWAYS, text_of(GUIDE)) == []
