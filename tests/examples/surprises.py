@@ -21,7 +21,9 @@ _TROUBLE_ROWS = {
 """For each table of a run, the rows that a reader does not expect."""
 _OF_THE_MACHINE = {"trying again", "not relayed", "statement not submitted", "source withholds"}
 """Events of logs that tell of the machine, or of the order in which it starts and stops the nodes."""
-_ALERT_OF_THE_MACHINE = re.compile(r"ALERT: the (node \S+ has had no connection|disk has only|clock is)")
+_STATUS_OF_THE_MACHINE = re.compile(
+    r"ALERT: the (node \S+ has had no connection|disk has only|clock is)|^  peer \S+ +NOT connected"
+)
 _LINE_OF_RAY = re.compile(r"\sWARNING \w+\.py:\d+ -- |\(raylet\)|/ray/|Tqdm")
 
 
@@ -54,7 +56,7 @@ def unannounced(surprises: Iterable[str], announced: Mapping[str, str], text: st
 
 def _in_log(file: Path) -> Iterator[str]:
     lines = file.read_text(encoding="utf-8", errors="replace").splitlines()
-    return (trouble for trouble in map(_trouble_in, lines) if trouble and not _ALERT_OF_THE_MACHINE.search(trouble))
+    return (trouble for trouble in map(_trouble_in, lines) if trouble and not _STATUS_OF_THE_MACHINE.search(trouble))
 
 
 def _trouble_in(line: str) -> str | None:
