@@ -39,10 +39,9 @@ run: $(RUNS)
 	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml
 
 # ALL=1 adds the slow tests. Of large families of seeds, it runs a sample that the commit's hash draws, unless SEEDS=all.
-# SKIPPED=1 leaves out the tests that have passed the last time. NO_SKIPS=1 makes a skip fail, and counts what is left out.
-# HALF=0 or 1 runs half of the tests with real processes. After the Unix time UNTIL, no slow test starts.
+# SKIPPED=1 leaves out the tests that have passed the last time.
 test: $(READY)
-	$(BIN)/python -m pytest -n auto --durations 30 $(if $(ALL),,-m "not slow") $(if $(SEEDS),--all-seeds) $(if $(SKIPPED),--rest) $(if $(NO_SKIPS),--complete) $(HALF:%=--half %) $(UNTIL:%=--until %)
+	$(BIN)/python -m pytest -n auto --durations 30 $(if $(ALL),,-m "not slow") $(if $(SEEDS),--all-seeds) $(if $(SKIPPED),--rest)
 
 lint: $(READY)
 	$(BIN)/ruff check

@@ -14,7 +14,6 @@ import json
 import os
 import re
 import signal
-import time
 from collections import Counter
 from pathlib import Path
 
@@ -24,7 +23,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.inline_audits import inline_audits
 from tests.support.programs import LACKS
-from tests.support.selection import commit_of, function_of, group_of, in_order, other_half, undrawn
+from tests.support.selection import commit_of, function_of, group_of, in_order, runs_in_ci, undrawn
 from tests.support.simulated_runs import simulated_runs
 
 settings.register_profile(
@@ -48,12 +47,9 @@ _PASSED = "gridaccord/passed"
 _GROUPS = "groups.json"
 """In this temporary file, a worker names the group of each test for the scheduler."""
 _FUNCTIONS = "functions.json"
-"""In this temporary file, a worker lists all test functions, and whether each is due in this half."""
-_OUT_OF_TIME = "the time is up"
-_OTHER_HALF = "real processes of the other half"
+"""In this temporary file, a worker lists all test functions, and whether CI runs each."""
+_ONLY_WITH_ALL = "long tests with real processes, which `make test ALL=1` runs"
 _NO_VECTORS = "the shared test vectors are not beside the repository"
-_now_s = time.time
-"""The real clock, also while a fixture of the module simulates another."""
 
 
 @pytest.fixture
@@ -77,10 +73,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of this project. If `--rewrite` has changed golden files, read the difference before a commit."""
     parser.addoption("--rewrite", action="store_true", help="write golden files and shown outputs anew")
     parser.addoption("--all-seeds", action="store_true", help="run every seed, instead of this commit's sample")
-    parser.addoption("--half", type=int, choices=(0, 1), help="run only this half of the tests with real processes")
-    parser.addoption("--until", type=int, metavar="UNIX_TIME", help="start no slow test after this time")
     parser.addoption("--rest", action="store_true", help="leave out the tests that have passed in the last run")
-    parser.addoption("--complete", action="store_true", help="count the test functions left out, and fail on a skip")
+    parser.addoption("--ci", action="store_true", help="leave out the long tests of processes, and fail on a skip")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -93,28 +87,19 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out the seeds that are not drawn, unless the command names a case. Run slow tests first."""
-    half = config.getoption("--half")
-    of_other_half = set() if half is None else other_half(items, half)
+    beyond_ci = {item for item in items if not runs_in_ci(item)} if config.getoption("--ci") else set()
     if _is_reporting_worker(config):
         is_due = {function_of(item.nodeid): False for item in items}
-        is_due |= {function_of(item.nodeid): True for item in items if item not in of_other_half}
+        is_due |= {function_of(item.nodeid): True for item in items if item not in beyond_ci}
         _note(config, _FUNCTIONS).write_text(json.dumps(is_due))
         _note(config, _GROUPS).write_text(json.dumps({item.nodeid: group_of(item) for item in items}))
     takes_all_seeds = config.getoption("--all-seeds") or any("[" in argument for argument in config.args)
     commit = commit_of(config.rootpath)
-    left_out = of_other_half | (set() if takes_all_seeds else undrawn(items, commit))
+    left_out = beyond_ci | (set() if takes_all_seeds else undrawn(items, commit))
     passed = _passed_before(config)
     left_out |= {item for item in items if item.nodeid in passed}
     config.hook.pytest_deselected(items=list(left_out))
-    items[:] = in_order([item for item in items if item not in left_out], commit)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip slow tests once the time is up."""
-    until_s = item.config.getoption("--until")
-    if until_s and item.get_closest_marker("slow") and _now_s() > until_s:
-        pytest.skip(_OUT_OF_TIME)
+    items[:] = in_order([item for item in items if item not in left_out])
 
 
 def pytest_collection_finish() -> None:
@@ -139,7 +124,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadScope
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Remember the tests that have passed. With `--complete`, count the functions that did not run, and why."""
+    """Remember the tests that have passed. With `--ci`, count the functions that did not run, and why."""
     config = session.config
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if reporter is None or hasattr(config, "workerinput") or not hasattr(config, "cache"):
@@ -148,10 +133,10 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     failed = {report.nodeid for report in (*reports["failed"], *reports["error"])}
     passed = _passed_before(config) | {report.nodeid for report in (*reports["passed"], *reports["xfailed"])}
     config.cache.set(_PASSED, sorted(passed - failed))
-    if not config.getoption("--complete"):
+    if not config.getoption("--ci"):
         return
     is_due = json.loads(_note(config, _FUNCTIONS).read_text())
-    reasons = {function: "no case was chosen" if due else _OTHER_HALF for function, due in is_due.items()}
+    reasons = {function: "no case was chosen" if due else _ONLY_WITH_ALL for function, due in is_due.items()}
     skips = {report.nodeid: report.longrepr[2].removeprefix("Skipped: ") for report in reports["skipped"]}
     reasons |= {function_of(test): reason for test, reason in skips.items()}
     ran = set(map(function_of, passed | failed))
@@ -159,7 +144,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     reporter.write_line(f"\nof {len(is_due):,} test functions, left out: {left_out.total() or 'none'}")
     for reason, count in left_out.items():
         reporter.write_line(f"  {count}: {reason}")
-    if unexpected := {*left_out, *skips.values()} - {_OTHER_HALF, _OUT_OF_TIME, _NO_VECTORS}:
+    if unexpected := {*left_out, *skips.values()} - {_ONLY_WITH_ALL, _NO_VECTORS}:
         reporter.write_line(f"not allowed: {'; '.join(sorted(unexpected))}", red=True)
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 

@@ -139,7 +139,7 @@ print(ray._raylet.get_authentication_mode() == ray._raylet.AuthenticationMode.TO
 """
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_a_local_cluster_demands_a_private_token_whatever_the_default_of_ray(tmp_path, monkeypatch):
     monkeypatch.delenv("RAY_AUTH_MODE", raising=False)
@@ -151,7 +151,7 @@ def test_a_local_cluster_demands_a_private_token_whatever_the_default_of_ray(tmp
 # Services and proxies.
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_nodes_use_no_folder_but_their_own_and_no_web_proxy(tmp_path, monkeypatch, proxy):
     """When 60 meters with scattered names join 1,500 others, SQLite needs a journal for that one statement."""

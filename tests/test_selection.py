@@ -1,4 +1,4 @@
-"""CI leaves out only what it says: seeds that are not drawn, the other half, and what has no time."""
+"""CI leaves out only what it says: seeds that are not drawn, and long tests with real processes."""
 
 import shutil
 import subprocess
@@ -22,12 +22,12 @@ def test_quick(): pass
 def test_family(seed): pass
 
 @pytest.mark.slow
-@pytest.mark.processes(half=0)
-def test_even(): pass
+@pytest.mark.processes(ci="tls")
+def test_short(): pass
 
 @pytest.mark.slow
-@pytest.mark.processes(half=1)
-def test_odd(): pass
+@pytest.mark.processes
+def test_long(): pass
 """
 
 
@@ -35,7 +35,7 @@ def run(folder, *options, more=""):
     shutil.copy(ROOT / "tests/conftest.py", folder)
     (folder / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT}\nmarkers =\n slow\n sample\n processes\n")
     (folder / "test_suite.py").write_text(SUITE + more)
-    command = [sys.executable, "-m", "pytest", "-n", "1", "-v", "--complete", *options]
+    command = [sys.executable, "-m", "pytest", "-n", "1", "-v", *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
 
 
@@ -56,20 +56,20 @@ def test_the_commit_is_read_from_loose_and_packed_references(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_second_half_completes_the_first(tmp_path):
-    first = run(tmp_path, "--half", "0")
+def test_ci_leaves_out_only_long_tests_with_real_processes(tmp_path):
+    first = run(tmp_path, "--ci")
     assert first.returncode == 0, first.stdout
-    assert "of 4 test functions, left out: 1\n  1: real processes of the other half" in first.stdout
+    assert "of 4 test functions, left out: 1\n  1: long tests with real processes" in first.stdout
     assert "PASSED test_suite.py::test_family[7]" in first.stdout
     assert " 5 passed" in first.stdout
-    second = run(tmp_path, "--half", "1", "--rest")
-    assert "left out: none" in second.stdout
+    second = run(tmp_path, "--rest")
+    assert "PASSED test_suite.py::test_long" in second.stdout
     assert " 1 passed" in second.stdout
 
 
 @pytest.mark.slow
-def test_a_lack_of_time_is_counted_and_any_other_skip_fails(tmp_path):
-    ran = run(tmp_path, "--until", "1", more="\ndef test_lazy(): pytest.skip('no mood')\n")
-    assert "  3: the time is up" in ran.stdout
+def test_a_skip_fails_ci(tmp_path):
+    ran = run(tmp_path, "--ci", more="\ndef test_lazy(): pytest.skip('no mood')\n")
+    assert "  1: no mood" in ran.stdout
     assert "not allowed: no mood\n" in ran.stdout
     assert ran.returncode == 1

@@ -14,7 +14,7 @@ import pytest
 from gridaccord_base.release import PACKAGES, VERSION, release
 from tests.test_foundation import ROOT, tracked_files
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes(half=1)]
+pytestmark = [pytest.mark.slow, pytest.mark.processes(ci="wheel")]
 
 
 @pytest.fixture(scope="module")

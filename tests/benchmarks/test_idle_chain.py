@@ -7,7 +7,7 @@ import pytest
 from benchmarks.idle_chain import DAILY_BYTES_MAX, measure
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_an_idle_chain_grows_slowly() -> None:
     row = measure(timed_blocks=1, stored_blocks=800)

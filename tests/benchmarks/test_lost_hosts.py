@@ -20,7 +20,7 @@ from topology.csv_folder import write_csv_folder
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.processes(half=1),
+    pytest.mark.processes,
     pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="creates network namespaces"),
 ]
 GATE = """

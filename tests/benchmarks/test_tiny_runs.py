@@ -129,7 +129,7 @@ def test_each_command_of_the_manual_has_a_tiny_run_with_its_options():
     assert [(name, option) for name in shown for option in shown[name] - tried[name] - UNTRIED_OPTIONS] == []
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 @pytest.mark.parametrize("run", RUNS, ids=lambda run: run.command)
 def test_a_tiny_run(run, tmp_path_factory):

@@ -8,7 +8,7 @@ import pytest
 
 from tests.docs.pages import WALKS, walk
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes(half=0)]
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 
 @pytest.mark.parametrize("pages", WALKS, ids=lambda pages: pages[0])

@@ -34,7 +34,7 @@ ANNOUNCED = {
 METRIC = re.compile(r"gridaccord_[a-z_]+")
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_the_town_of_the_tree_owes_the_price_of_the_coast(walked: Path) -> None:
     """50 MW fit into the tie-lines, so steam sets the price everywhere."""

@@ -19,7 +19,7 @@ ANNOUNCED = {
 }
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("five_buses/contracts.yaml")
 def test_three_contracts_pay_their_terms(walked: Path) -> None:
     payments = table(walked / "watched", "contracts")

@@ -42,7 +42,7 @@ def test_a_member_needs_six_commands_and_three_files() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("consortium/devices.py")
 def test_each_owner_is_paid_for_its_metered_energy(walked: Path, tmp_path: Path) -> None:
     shown = re.search(r"(\S+) +valley +load-town .* 22\.00 +-1\.333 +-29", (walked / "bills.txt").read_text())

@@ -19,7 +19,7 @@ ANNOUNCED = {
 }
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("gateway")
 def test_the_wind_park_gets_its_price_for_the_metered_energy(walked: Path) -> None:
     """The town takes 20 of 30 MW, so the park's offer sets the price. Real meters are read a moment late."""

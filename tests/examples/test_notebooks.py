@@ -55,7 +55,7 @@ def test_strategies_reproduce_three_known_results() -> None:
         assert names[table]["simulated"].tolist() == pytest.approx(values, rel=0.01)
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("notebooks/sweep.ipynb", "rts_gmlc/storage.yaml")
 def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path: Path) -> None:
     path = NOTEBOOKS[1]

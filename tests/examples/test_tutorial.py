@@ -20,7 +20,7 @@ ANNOUNCED = {r"rest on only \d+ samples": "With only 50 samples, the commands wa
 TEXT = text_of(*WALK)
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("five_buses/day.yaml")
 def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(walked: Path) -> None:
     dispatch, prices = cleared()
@@ -41,7 +41,7 @@ def test_the_battery_and_wider_tie_lines_replace_diesel() -> None:
     assert f"[{cost_eur(cleared(0.5)[0]):.0f}.0, {cost_eur(cleared()[0]):.0f}.0," in TEXT
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 def test_diesel_fills_the_gap_of_the_failed_line(walked: Path) -> None:
     """At 9:00, the valley takes 128 + 48 MW. The wind gives 60, and the other line 70."""
     second_hour = by_interval(table(walked / "results/failures", "bills"), "credit_eur").iloc[1]
@@ -50,7 +50,7 @@ def test_diesel_fills_the_gap_of_the_failed_line(walked: Path) -> None:
     assert second_hour["load-town"] == pytest.approx(-64 * 128, abs=0.01)
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("strategies/learn_on_ray.py")
 def test_the_learned_profit_is_the_mark_up_on_what_steam_still_sells(walked: Path) -> None:
     """Steam now asks 35, after 350 MW of cheaper units. It sells the rest of the demand, up to its 150 MW."""
@@ -100,7 +100,7 @@ def shown_numbers(row: str, count: int) -> list[float]:
     return [float(number.replace(",", "")) for number in numbers]
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("tie_line/base.yaml", "tie_line/line.yaml")
 def test_the_second_line_saves_what_two_merit_orders_give(walked: Path) -> None:
     base = pd.Series(two_regions(200))

@@ -67,7 +67,7 @@ def least_cost_eur() -> float:
     return program.getObjectiveValue()
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("wind/better_forecast.py")
 def test_a_perfect_forecast_costs_little_more_than_the_optimum(walked: Path) -> None:
     """The market plans day by day."""
@@ -78,7 +78,7 @@ def test_a_perfect_forecast_costs_little_more_than_the_optimum(walked: Path) -> 
     assert f"saves {100 * (1 - perfect_eur / wrong_eur):.0f} %" in TEXT
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @proves("wind/morning.yaml")
 def test_the_park_sells_its_forecast_and_buys_back_what_it_lacks(walked: Path) -> None:
     run = walked / "late-wind"
@@ -96,7 +96,7 @@ def test_the_park_sells_its_forecast_and_buys_back_what_it_lacks(walked: Path) -
     assert list(by_interval(bills, "metered_mwh").filter(like="unit-").sum(axis=1)) == pytest.approx(list(demand_mw))
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @in_a_browser
 def test_the_report_draws_both_stages(walked: Path, tmp_path: Path) -> None:
     text, complaints = opened(walked / "late-wind/report.html", tmp_path)

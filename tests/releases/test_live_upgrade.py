@@ -112,8 +112,8 @@ def payments(pilot, name):
 @pytest.mark.parametrize(
     ("commit", "version"),
     [
-        *(pytest.param(*older, marks=pytest.mark.processes(half=1)) for older in OLDER_UPGRADES),
-        pytest.param(RELEASE_0_5, 5, marks=pytest.mark.processes),
+        *(pytest.param(*older, marks=pytest.mark.processes) for older in OLDER_UPGRADES),
+        pytest.param(RELEASE_0_5, 5, marks=pytest.mark.processes(ci="upgrade")),
     ],
 )
 def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):

@@ -55,7 +55,7 @@ def import_hydro(pilot):
     pilot.until(lambda: 7_000_000 in powers_w(), 300)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", [RELEASE_0_4])
 def test_a_region_joins_and_two_disks_are_lost(released, tmp_path):  # noqa: F811

@@ -53,24 +53,27 @@ def undrawn(items: Iterable[pytest.Item], commit: str) -> set[pytest.Item]:
     return left
 
 
-def other_half(items: Iterable[pytest.Item], half: int) -> set[pytest.Item]:
-    """Return the tests with real processes that belong to the other half. Those without a half run with both."""
-    marks = {item: item.get_closest_marker("processes") for item in items}
-    return {item for item, mark in marks.items() if mark and mark.kwargs.get("half", half) != half}
+def subject_of(item: pytest.Item) -> str | None:
+    """Return the subject for which CI runs a test with real processes, or None."""
+    mark = item.get_closest_marker("processes")
+    return mark.kwargs.get("ci") if mark else None
 
 
-def in_order(items: Sequence[pytest.Item], commit: str) -> list[pytest.Item]:
-    """Return the tests with real processes, those of earlier releases, other slow files, and then the quick files.
+def runs_in_ci(item: pytest.Item) -> bool:
+    """Return False only for a test with real processes that names no subject."""
+    return not item.get_closest_marker("processes") or subject_of(item) is not None
 
-    The commit's hash draws the slow file that comes first. So if time runs out, each commit leaves out other ones.
-    """
+
+def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:
+    """Return the tests with real processes, those of earlier releases, other slow files, and then the quick files."""
     slow_files = {item.path for item in items if item.get_closest_marker("slow")}
-    first = min(slow_files, key=lambda path: (_rank(commit, path.name), path), default=Path())
 
     def place(item: pytest.Item) -> tuple[bool, ...]:
-        is_real = bool(item.get_closest_marker("processes"))
-        is_quick = item.path not in slow_files
-        return not is_real, item.path.parent.name != "releases", is_quick, not is_quick and item.path < first
+        return (
+            not item.get_closest_marker("processes"),
+            item.path.parent.name != "releases",
+            item.path not in slow_files,
+        )
 
     return sorted(items, key=place)
 

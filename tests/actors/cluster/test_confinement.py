@@ -11,7 +11,7 @@ import pytest
 from tests.gridaccord.support import ROOT
 from tests.support.programs import needs
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes(half=1), needs("unshare", "ip", "strace")]
+pytestmark = [pytest.mark.slow, pytest.mark.processes, needs("unshare", "ip", "strace")]
 
 OF_THE_PRODUCT = """
 import os

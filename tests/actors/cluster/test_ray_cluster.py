@@ -26,7 +26,7 @@ from tests.actors.cluster.ray_nodes import ENVIRONMENT, WITHIN_S, ray_nodes
 from tests.gridaccord.runs.runner.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
 from tests.gridaccord.support import folder_that_hides_modules
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes(half=0)]
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 # A killed node refuses the checks at once. A node that is only slow has time to answer.
 _NOTICED_FAST = {"health_check_period_ms": 500, "health_check_timeout_ms": 30_000, "health_check_failure_threshold": 6}

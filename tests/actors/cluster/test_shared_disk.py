@@ -8,7 +8,7 @@ import pytest
 from tests.actors.cluster.ray_nodes import WITHIN_S, environment, ray_nodes
 from tests.gridaccord.support import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes(half=0)]
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 VISITS = """
 import sys

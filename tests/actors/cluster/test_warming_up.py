@@ -7,7 +7,7 @@ from actors.backends.ray_backend import RayBackend
 from actors.cluster.settings import Cluster
 
 
-@pytest.mark.processes(half=0)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_an_own_cluster_runs_until_the_end_of_the_block(tmp_path):
     with RayBackend(Cluster(address="local"), tmp_path).warming_up():

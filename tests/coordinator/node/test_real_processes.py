@@ -28,7 +28,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_long_transaction_becomes_final_and_its_block_can_be_read_often(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.ready()
@@ -49,7 +49,7 @@ def test_a_long_transaction_becomes_final_and_its_block_can_be_read_often(tmp_pa
         asyncio.run(scenario(cluster))
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="kill")
 def test_a_transaction_is_final_on_every_node_and_proven(running: Cluster) -> None:
     async def scenario() -> None:
         reply = await pay(running, "alpha", "beta", 5)
@@ -66,7 +66,7 @@ def test_a_transaction_is_final_on_every_node_and_proven(running: Cluster) -> No
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="kill")
 def test_a_killed_node_comes_back_and_no_final_payment_is_lost(running: Cluster) -> None:
     async def scenario() -> None:
         paid = [await pay(running, "beta", "gamma", 7)]
@@ -92,7 +92,7 @@ def test_a_killed_node_comes_back_and_no_final_payment_is_lost(running: Cluster)
     check_audits(running)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="kill")
 def test_a_node_exits_cleanly_on_sigterm(running: Cluster) -> None:
     running.kill("beta", signal.SIGTERM)
     assert running.processes["beta"].returncode == 0

@@ -157,7 +157,7 @@ def test_a_town_that_pays_its_statements_imports_three_times_its_limit(folder: P
         run("audit", ledger, "--quiet")
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_operator_sees_the_debts(tmp_path: Path) -> None:
     """The web server calls its node from a thread, so these nodes are real."""
     with opened_browser(tmp_path / "profile") as browser, running_nodes(tmp_path) as folder:

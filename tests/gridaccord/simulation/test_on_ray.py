@@ -25,7 +25,7 @@ print(json.dumps({
 """
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_example_has_equal_results_in_memory_and_on_ray(tmp_path):
     (example,) = (block for block in blocks("README") if block.language == "python")
     # The strategy changes the first hour already. A few meters are enough for their bills.

@@ -106,7 +106,7 @@ def test_a_permission_from_its_grant_to_its_end(street: Path, served: Served, tm
     assert b"battery" not in ledger_path(street).read_bytes()
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_the_same_works_on_a_live_consortium(tmp_path: Path) -> None:
     with Cluster(tmp_path, parameters={"late_limit_s": str(2**31)}) as cluster:

@@ -270,7 +270,7 @@ def test_the_operator_sees_held_readings_and_suspects(browser: Browser, served: 
     check_page(browser, width)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_operator_sees_a_peer_and_then_the_node_fail(browser: Browser, tmp_path: Path) -> None:
     with Cluster(tmp_path, pace={"delay_ms": 1000, "heartbeat_ms": 500}) as cluster:
         asyncio.run(cluster.wait_until(lambda chain: chain.healthy and chain.height > 0, ["alpha"], 300))

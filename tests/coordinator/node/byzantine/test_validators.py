@@ -101,7 +101,7 @@ def check_survival(running: Cluster, mode: str) -> None:
             assert f'"refused", "node": "{name}", "peer": "{CULPRIT}", "reason": ' in running.log(name)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_honest_validators_finalize_with_limited_memory(tmp_path: Path) -> None:
     with running_cluster(tmp_path) as running:
         for mode in MODES:

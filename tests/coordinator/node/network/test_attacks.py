@@ -172,7 +172,7 @@ async def open_tcp(cluster: Cluster) -> asyncio.StreamWriter:
     return (await asyncio.open_connection("127.0.0.1", cluster.ports[VICTIM]))[1]
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_slow_senders_and_readers_do_not_delay_others(quartet: Cluster) -> None:
     """200 calls send their request byte by byte and never finish it, and 100 streams of blocks are not read."""
 
@@ -207,7 +207,7 @@ def test_slow_senders_and_readers_do_not_delay_others(quartet: Cluster) -> None:
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) -> None:
     """Four connections begin calls and reset them ("rapid reset"), thousands of them a second."""
 
@@ -231,7 +231,7 @@ def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) 
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_peer_that_never_reads_uses_limited_memory_on_other_nodes(quartet: Cluster) -> None:
     """The peer's process is paused and its streams stay open. The others queue messages for it, and then drop them."""
     pid = quartet.processes["delta"].pid
@@ -263,7 +263,7 @@ async def refused(cluster: Cluster, who: str, method: str, data: bytes) -> grpc.
     return failed.value
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_invalid_messages_and_unknown_methods_are_refused(quartet: Cluster) -> None:
     async def scenario() -> None:
         broken = b"\x0a\xff\xff\xff\xff\x0fgarbage"
@@ -279,7 +279,7 @@ def test_invalid_messages_and_unknown_methods_are_refused(quartet: Cluster) -> N
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_many_refusals_write_a_limited_log(quartet: Cluster) -> None:
     def lines() -> list[dict[str, Any]]:
         return [json.loads(line) for line in quartet.log(VICTIM).splitlines() if '"event": "refused"' in line]
@@ -300,7 +300,7 @@ def test_many_refusals_write_a_limited_log(quartet: Cluster) -> None:
     assert 0 < len(lines()) - before <= 201 + 10 * (time.monotonic() - started_s), "a burst of 200, and 10 a second"
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_repeated_transaction_is_executed_once(quartet: Cluster) -> None:
     async def scenario() -> None:
         sequence = await next_sequence(quartet)
@@ -321,7 +321,7 @@ def test_a_repeated_transaction_is_executed_once(quartet: Cluster) -> None:
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_stream_of_blocks_ends_when_its_certificate_is_revoked(quartet: Cluster) -> None:
     """Regression: the certificate was checked only when the stream began."""
     folder, now = quartet.folder / "authority", datetime.datetime.now(datetime.UTC)
@@ -382,7 +382,7 @@ def send_as_peer(cluster: Cluster, dialer: str, dialed: str, data: bytes) -> tup
         return stream.code(), stream.details()
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_invalid_frames_end_the_stream_and_the_peer_must_wait(quartet: Cluster) -> None:
     """The peer must wait 1, 2 and then 4 seconds. The first frame does not count, because gRPC itself refuses it."""
     dialer, dialed = dialed_by(quartet)
@@ -403,7 +403,7 @@ def test_invalid_frames_end_the_stream_and_the_peer_must_wait(quartet: Cluster) 
         assert reason in log
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_peer_that_floods_a_node_with_invalid_transactions_delays_nobody(quartet: Cluster) -> None:
     """The peer sends 200 MiB of transactions as fast as the node reads them. All of them have wrong signatures."""
     dialed = dialed_by(quartet)[1]
@@ -466,7 +466,7 @@ def dialed_by(cluster: Cluster) -> tuple[str, str]:
     return ordered[0], ordered[-1]
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_an_answer_is_valid_for_one_challenge_and_one_dialer(quartet: Cluster) -> None:
     dialer, dialed = dialed_by(quartet)
     answer = asyncio.run(answer_of(quartet, dialer, dialed, bytes(32)))
@@ -483,7 +483,7 @@ def test_an_answer_is_valid_for_one_challenge_and_one_dialer(quartet: Cluster) -
     asyncio.run(quartet.connected(dialed, CONNECTED_WITHIN_S))
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_peer_that_opens_too_many_streams_is_refused(quartet: Cluster) -> None:
     """The attacker has a real peer's certificate. That peer loses its stream for a while, but the chain finalizes."""
     dialer, dialed = dialed_by(quartet)
@@ -508,7 +508,7 @@ def test_a_peer_that_opens_too_many_streams_is_refused(quartet: Cluster) -> None
     asyncio.run(quartet.connected(dialed, CONNECTED_WITHIN_S))
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_thousand_connections_use_limited_memory_and_do_not_delay_others(quartet: Cluster) -> None:
     """Half of them stay silent, the others have a valid certificate. Three attacks in a row would make leaks add up."""
     context, before_files = tls(quartet), files_of(quartet)

@@ -57,7 +57,7 @@ def with_gateway(cluster, work, **options):
     asyncio.run(go())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_calls_streams_and_peers_leave_a_frozen_node(real_cluster):
     """Only real connections show that gRPC's pings notice the silence."""
     cluster = real_cluster

@@ -78,7 +78,7 @@ async def final_header(cluster: Cluster, name: str, height: int) -> Header:
                 return headers[0]
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_checkpoint_is_signed_by_its_validator_and_changes_are_detected(quartet: Cluster) -> None:
     note = asyncio.run(checkpoint_note(quartet, "alpha"))
     found = verify_checkpoint(note, note_key(quartet, "alpha"), quartet.chain_id, SCHEME)
@@ -93,7 +93,7 @@ def test_a_checkpoint_is_signed_by_its_validator_and_changes_are_detected(quarte
         verify_checkpoint(changed, note_key(quartet, "alpha"), quartet.chain_id, SCHEME)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_checkpoint_is_a_prefix_of_the_later_history_on_another_node(quartet: Cluster) -> None:
     async def scenario() -> None:
         first = await checkpoint(quartet, "alpha")
@@ -109,7 +109,7 @@ def test_a_checkpoint_is_a_prefix_of_the_later_history_on_another_node(quartet: 
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_history_proves_that_it_contains_a_block(quartet: Cluster) -> None:
     async def scenario() -> None:
         header = await final_header(quartet, "beta", 2)
@@ -121,7 +121,7 @@ def test_the_history_proves_that_it_contains_a_block(quartet: Cluster) -> None:
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "request_",
     [{"size": 0}, {"size": 2**64 - 1}, {"size": 10**9}, {"height": 2**64 - 1, "inclusion": True}],
@@ -145,7 +145,7 @@ def until(condition: Callable[[], bool], what: str, within_s: float = 60.0) -> N
         time.sleep(0.1)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_chain_is_unhealthy_while_it_does_not_finalize(quartet: Cluster) -> None:
     serving, failing = health_pb2.HealthCheckResponse.SERVING, health_pb2.HealthCheckResponse.NOT_SERVING
     stopped = [quartet.processes[name].pid for name in ORGANIZATIONS[2:]]
@@ -174,7 +174,7 @@ def test_a_chain_is_unhealthy_while_it_does_not_finalize(quartet: Cluster) -> No
         assert next(watched).status == serving
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_reflection_describes_the_services(quartet: Cluster) -> None:
     with channel(quartet, "beta") as connection:
         database = ProtoReflectionDescriptorDatabase(connection)
@@ -199,7 +199,7 @@ def scrape(cluster: Cluster) -> dict[tuple[str, tuple[str, ...]], float]:
     }
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_prometheus_page_shows_the_activity_of_a_node(quartet: Cluster) -> None:
     before = scrape(quartet)
     height, refusals = ("gridaccord_height", (CHAIN,)), ("gridaccord_refusals_total", ("permission_denied",))
@@ -225,7 +225,7 @@ def test_the_prometheus_page_shows_the_activity_of_a_node(quartet: Cluster) -> N
     }
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_refused_transaction_may_become_final_only_if_it_was_sent_before(quartet: Cluster) -> None:
     async def refusal() -> str:
         home = Home(quartet.home("alpha"))
@@ -238,7 +238,7 @@ def test_a_refused_transaction_may_become_final_only_if_it_was_sent_before(quart
     assert "may still become final" in asyncio.run(refusal())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_closed_connection_fails_a_call_and_only_a_cancelled_task_is_cancelled(quartet: Cluster) -> None:
     async def stall(sending: asyncio.Event) -> AsyncIterator[pb.ReadingsPart]:
         yield pb.ReadingsPart(chain_id=quartet.chain_id, size=2, data=b"x")

@@ -101,25 +101,25 @@ def issued(authority: Authority, *roles: Role, start: datetime.datetime = NOW, d
     return issue(authority, SIGNER, "mallory", "mallory", roles, start, days)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_valid_certificate_is_accepted(node: Cluster, authority: Authority) -> None:
     assert asyncio.run(status(node, issued(authority, Role.AUDITOR))).node == "alpha"
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_certificate_of_another_authority_gets_no_connection(node: Cluster, authority: Authority) -> None:
     foreign = issued(make_authority("other", NOW, 1), Role.VALIDATOR)
     mixed = Credentials(foreign.key, foreign.certificate, issued(authority, Role.AUDITOR).authority)
     assert "unavailable" in refusal(node, mixed)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_an_expired_certificate_gets_no_connection(node: Cluster, authority: Authority) -> None:
     old = issued(authority, Role.AUDITOR, start=NOW - datetime.timedelta(days=9))
     assert "unavailable" in refusal(node, old)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_client_without_a_certificate_gets_no_connection(node: Cluster) -> None:
     async def call() -> None:
         trusted = Home(node.home("alpha")).credentials().authority
@@ -134,7 +134,7 @@ def test_a_client_without_a_certificate_gets_no_connection(node: Cluster) -> Non
     assert failed.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_role_limits_which_methods_can_be_called(node: Cluster, authority: Authority) -> None:
     async def submit() -> None:
         async with Client(f"127.0.0.1:{node.ports['alpha']}", issued(authority, Role.AUDITOR)) as client:
@@ -147,14 +147,14 @@ def test_a_role_limits_which_methods_can_be_called(node: Cluster, authority: Aut
     assert "mallory has the roles gateway" in node.log("alpha")
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_validator_that_is_not_a_peer_is_refused(node: Cluster, authority: Authority) -> None:
     ended = asyncio.run(connect(node, issued(authority, Role.VALIDATOR)))
     assert ended.code() is grpc.StatusCode.PERMISSION_DENIED
     assert "not a peer of this node" in str(ended.details())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_certificate_that_is_not_bound_to_its_key_is_refused(node: Cluster, authority: Authority) -> None:
     class Thief(Ed25519Signer):
         """Claims a public key without holding the private key."""
@@ -167,7 +167,7 @@ def test_a_certificate_that_is_not_bound_to_its_key_is_refused(node: Cluster, au
     assert "not bound to its consensus key" in refusal(node, stolen)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_revoked_certificate_is_refused_without_a_restart(node: Cluster, authority: Authority) -> None:
     mine = issued(authority, Role.AUDITOR)
     assert asyncio.run(status(node, mine)).node == "alpha"
@@ -187,7 +187,7 @@ def test_a_revoked_certificate_is_refused_without_a_restart(node: Cluster, autho
     assert "of mallory is revoked" in asyncio.run(until_refused())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
     tls = node.home("alpha") / "tls"
     before = (tls / "node.pem").read_bytes()
@@ -224,7 +224,7 @@ def replace_and_wait(node: Cluster, name: str, content: bytes, logged: str) -> N
         time.sleep(0.05)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_an_expired_authority_is_extended_without_a_restart(node: Cluster) -> None:
     home = Home(node.home("alpha"))
     earlier = home.credentials("auditor")
@@ -236,7 +236,7 @@ def test_an_expired_authority_is_extended_without_a_restart(node: Cluster) -> No
         assert "authority" not in str(asyncio.run(status(node, credentials)).alerts)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_broken_file_is_an_alert_and_is_logged_once(node: Cluster) -> None:
     home, before = Home(node.home("alpha")), len(node.log("alpha"))
     settings, certificate = (home.path / "node.yaml").read_bytes(), home.credentials().certificate
@@ -249,7 +249,7 @@ def test_a_broken_file_is_an_alert_and_is_logged_once(node: Cluster) -> None:
     assert node.log("alpha")[before:].count("cannot reload") == 2
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_a_node_that_cannot_start_logs_the_reason_as_json(node: Cluster, tmp_path: Path) -> None:
     for name in ("authority", "beta"):
         shutil.copytree(node.folder / name, tmp_path / name)
@@ -262,7 +262,7 @@ def test_a_node_that_cannot_start_logs_the_reason_as_json(node: Cluster, tmp_pat
         assert remedy in line["reason"]
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 @pytest.mark.parametrize(("version", "works"), [(ssl.TLSVersion.TLSv1_2, False), (ssl.TLSVersion.TLSv1_3, True)])
 def test_only_tls_1_3_is_accepted(node: Cluster, version: ssl.TLSVersion, works: bool) -> None:
     tls = node.home("alpha") / "tls"
@@ -284,7 +284,7 @@ def test_only_tls_1_3_is_accepted(node: Cluster, version: ssl.TLSVersion, works:
             handshake()
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_an_oversize_message_is_refused_before_it_is_read(node: Cluster) -> None:
     async def submit() -> None:
         async with Client(
@@ -299,7 +299,7 @@ def test_an_oversize_message_is_refused_before_it_is_read(node: Cluster) -> None
     assert asyncio.run(status(node, Home(node.home("alpha")).credentials("auditor"))).node == "alpha"
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 def test_unfinished_long_requests_of_one_caller_get_limited_room(node: Cluster) -> None:
     async def scenario() -> None:
         async with node.client("alpha") as client, asyncio.timeout(60):
@@ -318,13 +318,13 @@ def test_unfinished_long_requests_of_one_caller_get_limited_room(node: Cluster) 
     asyncio.run(scenario())
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_silent_connection_is_closed(node: Cluster) -> None:
     with socket.create_connection(("127.0.0.1", node.ports["alpha"]), 60) as connection:  # Half of gRPC's default.
         assert connection.recv(1) == b""
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="tls")
 @pytest.mark.parametrize(
     ("change", "reason"),
     [

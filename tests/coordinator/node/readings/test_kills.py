@@ -38,7 +38,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(2))
 def test_final_readings_survive_kills(running: Cluster, seed: int) -> None:
@@ -78,7 +78,7 @@ def test_final_readings_survive_kills(running: Cluster, seed: int) -> None:
     assert readings(running) - before == final, f"seed {seed}"
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_all_nodes_recover_after_being_killed_at_once(running: Cluster) -> None:
     """After the restart, each batch is either final or can be submitted again. The chain never lacks a batch."""
     before = readings(running)

@@ -37,7 +37,7 @@ def cluster():
             cluster.do("down")
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 @needs("unshare", "ip", "pgrep")
 def test_nobody_receives_the_private_data_of_others(cluster, tmp_path):

@@ -84,7 +84,7 @@ def catch_up(home, leader):
         time.sleep(0.1)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serve):
     start_consortium(tmp_path, serve)
     street, folder, grid = Street.draw(LAST_MONTH, 3, 1, step_s=3600), tmp_path / "street", tmp_path / "nodes/grid"
@@ -121,7 +121,7 @@ async def clear_market(home, interval, per_mwh, count):
     wait_for_bills(home.with_name("werk"), lambda billed_wh: len(billed_wh) == count)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_an_invoice_at_the_markets_price_has_a_proof(tmp_path, serve):
     times = hours(f"{LAST_MONTH}-01", str(FIRST_OF_MONTH))[-3:]
     start_consortium(tmp_path, serve, opens=times[0].isoformat(), duration_s=3600, collateral=10**9)
@@ -142,7 +142,7 @@ def test_an_invoice_at_the_markets_price_has_a_proof(tmp_path, serve):
     assert_books_add_up(folder)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_ledger_of_a_folder_admits_another_validator(tmp_path, serve, monkeypatch):
     monkeypatch.setattr(ledger, "_EPOCH_BLOCKS", 5)
     street, folder, town = Street.draw("2025-06", 3, 1, months=2, step_s=3600), tmp_path / "street", tmp_path / "town"

@@ -58,7 +58,7 @@ async def refusal_of(home, column):
     return failure.value.refusal
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_load_without_an_offer_pays_the_price_of_its_bus(home, tmp_path):
     file = tmp_path / "ridge.csv"
     file.write_text(f"time,register MWh\n{TIMES[0]},50\n{TIMES[1]},999999\n{TIMES[2]},54\n")

@@ -176,7 +176,7 @@ def test_a_run_resumes_without_its_files_but_not_with_changed_ones():
     assert moved.has_chains(ga.read_scenario("moved/scenario.yaml"))
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.slow
 def test_a_sweep_sends_each_variant_its_own_series():
     plan = ga.make_sweep("growth", ga.Study("study.yaml"), {"series.0.scale": [1, 2]})

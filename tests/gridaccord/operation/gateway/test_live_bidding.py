@@ -112,14 +112,14 @@ def pilot(tmp_path):
         yield Pilot(tmp_path, stack)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="gateway")
 def test_a_solar_park_behind_a_full_line_is_curtailed_at_its_own_price(pilot):
     (pilot.folder / "sun.csv").write_text(hourly([0.6, 0]))
     pilot.start_gateway({"unit-solar": {"offer": {"forecast": "sun.csv"}}})
     assert pilot.bills("unit-solar")["unit-solar"] == pytest.approx((0.5, 0), abs=1e-4)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="gateway")
 def test_sealed_offers_count_although_the_node_was_killed(pilot):
     pilot.start_gateway({"load-square": {"offer": {"fixed_w": -36_000}}})
     pilot.node.kill()
@@ -128,7 +128,7 @@ def test_sealed_offers_count_although_the_node_was_killed(pilot):
     assert pilot.bills("load-square")["load-square"] == pytest.approx((-0.036, 50))
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_offers_that_were_sealed_before_the_plan_are_replaced_and_follow_it(pilot):
     control = {"csv": {"file": "battery.csv"}, "lowest_w": -300_000, "highest_w": 300_000, "safe_w": 0}
     engine = {"offer": {"steps": [{"power_w": 2_000_000, "price_per_mwh": 200}]}}
@@ -150,7 +150,7 @@ def sealed_w(pilot, resource):
     return curves[resource].highest_w if resource in curves else 0
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_an_ended_forecast_and_an_orderly_stop_are_alerts_and_cost_nothing(pilot):
     (pilot.folder / "load.csv").write_text(hourly([-0.036, -0.036], first=-72))
     gateway = pilot.start_gateway({"load-square": {"offer": {"forecast": "load.csv"}}})

@@ -115,7 +115,7 @@ def test_the_days_before_one_that_cannot_be_planned_get_all_their_bills(tmp_path
     assert paid["amount_eur"].tolist()[1:] == pytest.approx([24 * (100 + 20 * 30)], abs=0.01)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_week_on_ray_resumes_after_a_kill_on_its_fourth_day(tmp_path):
     scenario, folder = week(tmp_path), tmp_path / "run"
     first = start_run(scenario, folder)

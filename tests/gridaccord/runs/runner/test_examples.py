@@ -74,7 +74,7 @@ def test_outages_and_islanding_stop_pipelines_and_mains(tmp_path: Path) -> None:
     assert list(map(bool, main)) == [True, True, False]
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_own_store_of_the_guide_acts_on_ray_as_in_memory_and_reports_run_none_of_its_code(tmp_path: Path) -> None:
     page = (ROOT / "docs/guides/python.md").read_text(encoding="utf-8")
     for name in ("freezer.py", "bidding.py", "cold.yaml"):

@@ -62,7 +62,7 @@ def test_a_tree_goes_on_without_a_silent_region(tmp_path):
     assert rows(tmp_path / "tree", "intervals", "excluded") == [([],), ([],), (["west"],)]
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_tree_on_ray_goes_on_after_a_kill(tmp_path):
     faults = [{"kind": "kill_validators", "interval": 0, "validators": "bravo"}]
     assert finished(tmp_path / "tree", intervals=1, faults=faults, groups=NESTED, market=PATIENT) == [[]]

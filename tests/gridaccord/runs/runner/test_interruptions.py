@@ -16,7 +16,7 @@ _INTERRUPTIONS = 2
 """The first is SIGTERM, and the second SIGKILL."""
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(12, 32))
 def test_interruptions_at_random_moments_change_nothing(seed, tmp_path, monkeypatch):

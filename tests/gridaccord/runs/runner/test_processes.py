@@ -51,7 +51,7 @@ def test_divided_chains_give_the_results_of_one_node(tmp_path: Path) -> None:
     assert not list(tmp_path.glob("run3/consortium/*/processes"))
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_an_organization_uses_two_machines_and_survives_kills(tmp_path: Path) -> None:
     """Alpha gets the fifth machine. Its processes are killed, then the run is killed and resumed."""
     folder, disk = tmp_path / "run", tmp_path / "disk"

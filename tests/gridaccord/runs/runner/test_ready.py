@@ -16,7 +16,7 @@ from coordinator.node.network.node_calls import NodeCalls
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_chain_is_ready_without_one_node_and_names_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression: a run with three of four validators of each chain gave no warning."""
 
@@ -34,7 +34,7 @@ def test_a_chain_is_ready_without_one_node_and_names_it(tmp_path: Path, monkeypa
         assert asyncio.run(absent(cluster)) == ("delta",)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_log_of_a_node_names_a_port_that_is_in_use(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster, socket.socket() as taken:
         asyncio.run(cluster.ready())

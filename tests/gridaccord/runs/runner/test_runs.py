@@ -75,7 +75,7 @@ def ray_run(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / "run"
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="ray")
 def test_offers_and_readings_on_ray_equal_those_in_one_process(ray_run: Path, tmp_path: Path) -> None:
     assert len(of_kind(run(learning_scenario(tmp_path), tmp_path / "one", "--in-process"), "interval_ended")) == 2
     local, on_ray = read_run(tmp_path / "one"), read_run(ray_run)
@@ -97,7 +97,7 @@ def test_offers_and_readings_on_ray_equal_those_in_one_process(ray_run: Path, tm
     assert objectives(local) == pytest.approx(objectives(on_ray), rel=1e-6)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes(ci="ray")
 def test_a_run_continues_while_actors_are_killed(ray_run: Path) -> None:
     log = events(ray_run)
     assert isinstance(json.loads(ray_run.with_suffix(".out").read_text(encoding="utf-8")), dict), (
@@ -273,7 +273,7 @@ def test_an_outage_of_another_regions_line_is_refused_before_anything_starts(tmp
     assert not (tmp_path / "run").exists()
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_an_interrupted_run_continues_where_it_was(tmp_path: Path) -> None:
     scenario, folder = scenario_file(tmp_path, intervals=3, market=PATIENT), tmp_path / "run"
     first = start_run(scenario, folder)

@@ -79,7 +79,7 @@ def test_a_run_pays_what_a_simulation_pays(name, tmp_path):
     assert resumed.plans[0]["north"].priced
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_run_on_ray_that_is_interrupted_pays_what_an_unbroken_one_pays(tmp_path):
     study = ga.Study(with_quick_start(), day_ahead=True, devices={"meters": 14}, market=support.PATIENT)
     whole, output = study.run(output=tmp_path / "whole", in_process=True), tmp_path / "broken"

@@ -45,7 +45,7 @@ def test_a_folder_resumes_only_the_same_study(tmp_path):
     assert resumed.summary() == read_adequacy(tmp_path).summary() == adequacy(study, 50).summary()
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_command_on_ray_gives_the_samples_of_one_process(tmp_path):
     case = tmp_path / "case"
     write_csv_folder(Study(two_towns()).case, case)

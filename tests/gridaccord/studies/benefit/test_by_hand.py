@@ -208,7 +208,7 @@ def test_compare_lists_a_default_and_an_edited_file():
     assert not ga.read_study("base").notes
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_ray_gives_the_same_benefit():
     study = ga.Study(scenario(LINK, STORE))
     assert (

@@ -72,7 +72,7 @@ def test_results_of_other_inputs_are_never_mixed(scenario, tmp_path):
             study.simulate(**options, **{key: value})
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_the_number_of_workers_changes_nothing(scenario):
     study = ga.Study(scenario, batteries=[BATTERY, BATTERY | {"name": "dale"}])
     assert_same(*(study.simulate({"battery-dale": Seller}, workers=count) for count in (1, 2)))
@@ -105,7 +105,7 @@ def test_a_sweep_resumes_within_a_combination(scenario, first_days, tmp_path):
     assert swept()[0]["demand_mwh"] == pytest.approx(rows[0]["demand_mwh"] + 6 * 24)
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_finished_sweep_gains_hourly_results_with_the_same_rows(scenario, tmp_path):
     plan = ga.make_sweep("buses", ga.Study(scenario, part_days=None, hours=24), {"batteries.hill.bus": ["e", "x"]})
     plain = ga.sweep(plan, tmp_path / "sweep", workers=1)

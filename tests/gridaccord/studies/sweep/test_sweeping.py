@@ -74,7 +74,7 @@ def ended(process: subprocess.Popen[str]) -> dict[str, object]:
     return document
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_sweep_goes_on_without_a_node_that_is_killed_and_then_with_new_seeds(nodes: RayNodes, tmp_path: Path) -> None:
     file, results = sweep_file(tmp_path, intervals=HOURS), tmp_path / "results"
     second = nodes.add()
@@ -106,7 +106,7 @@ def test_a_sweep_goes_on_without_a_node_that_is_killed_and_then_with_new_seeds(n
         assert {key: there[key] for key in here if key != "seconds"} == {k: here[k] for k in here if k != "seconds"}
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: RayNodes, tmp_path: Path) -> None:
     file, results = sweep_file(tmp_path, intervals=4, parameters={}, seeds=[1, 2]), tmp_path / "results"
     running = start_sweep(nodes, file, results)
@@ -130,7 +130,7 @@ def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: Ray
     assert len(killed) == 3
 
 
-@pytest.mark.processes(half=1)
+@pytest.mark.processes
 def test_python_warns_of_failed_combinations(nodes: RayNodes, tmp_path: Path) -> None:
     """The program has had a local Ray before, whose token it must not demand from the workers of this cluster."""
     file = sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1])
