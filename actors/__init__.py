@@ -3,6 +3,7 @@
 fleet/       the model of a region's devices: offers, dispatch, readings
 look_ahead/  one linear program that plans all stores together
 cluster/     the machines and processes on which the actors run
+simulated/   a clock and a network for many nodes in one thread
 devices/     the actors of devices, each with some fleets
 regions/     the actors of regions, between their devices and their chain
 validators/  the actors of validators, honest or Byzantine

@@ -2,6 +2,7 @@
 
 Each package imports only the packages listed above it.
 
+runtime      the clock, randomness and threads of a real or simulated computer
 consensus/   agreement on the order of blocks, even if some validators are Byzantine
 ledger/      blocks, the state that follows from them, storage, proofs and audits
 market/      offers, clearing, and the coupling of regions

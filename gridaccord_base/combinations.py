@@ -55,6 +55,8 @@ class Option(StrEnum):
     HELD_FALLBACK = "`fallback: held`"
     TIE_METER_FAULTS = "the faults `slow_tie_meter` and `false_bills`"
     OUTAGE_FAULTS = "the faults `line_outage` and `islanded`"
+    KILL_FAULTS = "the faults `kill_validators` and `kill_fleet`"
+    SIMULATED_NETWORK = "`cluster.network: simulated`"
     CHANGING_GRID = "series that change the grid of a run"
 
 
@@ -145,6 +147,12 @@ REFUSALS = (
         (Option.CHANGING_GRID,),
         "the grid of a tree cannot change",
         "list the series of ratings and outages under `ignore_series`, or run without groups",
+    ),
+    Refusal(
+        Option.SIMULATED_NETWORK,
+        (Option.KILL_FAULTS,),
+        "there is no process to kill",
+        "use the real network, or a fault such as `partition` or `late_readings`",
     ),
 )
 

@@ -1,6 +1,6 @@
 """Runs all nodes, gateways and fleets of a scenario in one process, without Ray.
 
-This is for small runs and for comparisons. It cannot simulate faults that kill a process.
+This is for small runs and for the simulated network. It cannot simulate faults that kill a process.
 """
 
 from __future__ import annotations
@@ -16,22 +16,29 @@ from actors.devices.fleet_handle import LocalFleet
 from actors.fleet.fleet import Fleet
 from actors.regions.part import Part
 from actors.regions.region_gateway import RegionGateway
+from actors.validators.node_task import NodeTask
 from actors.validators.node_thread import NodeThread
+from actors.validators.running_node import RunningNode
 from coordinator.ledger.machine.genesis import decode_genesis
+from coordinator.node.node import allow_files
+from coordinator.node.setup.home import Home
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 
 _NEEDS_RAY = "this fault needs separate processes; run the scenario on Ray"
+_FILES_PER_CHAIN = 20
+"""A validator keeps its journal open, and several connections to its ledger, its indexes and its readings."""
 
 
 class LocalBackend:
-    """A `Backend` for this process. Each node has its own thread."""
+    """A `Backend` for this process. Each node has its own thread, or is a task of the simulated computer."""
 
     def __init__(self, logs: Path, cluster: Cluster | None = None) -> None:
         """Each organization has one node, unless `cluster.processes` asks for more."""
         self._logs = logs
         self._cluster = cluster or Cluster()
         self._division = Division({}, ())
-        self._nodes: dict[ProcessId, NodeThread] = {}
+        self._nodes: dict[ProcessId, RunningNode] = {}
         self._gateways: list[RegionGateway] = []
         self._failures: list[BaseException] = []
 
@@ -45,10 +52,14 @@ class LocalBackend:
         homes, loads = {name: home.absolute() for name, home in homes.items()}, {one.region: one.load for one in parts}
         self._division = division = Division.of(homes, loads, 1, self._cluster.processes)
         division.write(self._cluster, {})
+        start_node: type[RunningNode] = NodeThread
+        if runtime().is_simulated:
+            start_node = NodeTask
+            allow_files(_FILES_PER_CHAIN * len(homes) * len(Home(parts[0].home).settings.chains))
         for name, number in division.processes:
             if name in here:
                 log = self._logs / f"{name}.log"
-                self._nodes[name, number] = NodeThread(division.home(name, number), log, self._failures.append)
+                self._nodes[name, number] = start_node(division.home(name, number), log, self._failures.append)
         found: dict[str, RegionGateway] = {}
         for part in (one.within(division) for one in parts):
             gateway = RegionGateway(part.home, part.region, _fleets(part), part.meter_keys, part.hub_home)
@@ -60,7 +71,7 @@ class LocalBackend:
         """Return one region of each node among which an organization has divided its regions."""
         return self._division.first_regions
 
-    def _nodes_of(self, organization: str) -> list[NodeThread]:
+    def _nodes_of(self, organization: str) -> list[RunningNode]:
         return [node for (name, _), node in self._nodes.items() if name == organization]
 
     async def kill_validators(self, organization: str) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field, model_validator
 
@@ -43,12 +43,34 @@ class Cluster(Strict):
     """Folder on a local disk of each other machine. Nodes keep their files there until the run collects them."""
     delay_ms: Annotated[int, Field(ge=0, le=10_000)] = 0
     """Simulated one-way delay of every message between two organizations. Keep `pace.delay_ms` above it."""
+    network: Literal["real", "simulated"] = "real"
+    """`real`: nodes use gRPC, TLS and the machine's clock.
+
+    `simulated`: the same nodes run in one process and in virtual time, where computing takes no time. The scenario and
+    its seed then decide all counts and times.
+    """
 
     @model_validator(mode="after")
     def _has_one_placement(self) -> Cluster:
         if self.hosts and self.spread:
             raise ValueError("with `hosts`, leave out `spread`")
         return self
+
+    @model_validator(mode="after")
+    def _simulation_has_no_machines(self) -> Cluster:
+        keys = [*self.placing_keys, *(["processes"] if self.processes not in (None, 1) else [])]
+        if self.is_simulated and keys:
+            raise ValueError(f"`network: simulated` has one process and no addresses; leave out `{keys[0]}`")
+        return self
+
+    @property
+    def is_simulated(self) -> bool:
+        return self.network == "simulated"
+
+    @property
+    def placing_keys(self) -> list[str]:
+        """The keys in use that tie a run to certain machines or ports."""
+        return [*self.model_dump(include={"address", "host", "hosts", "port", "spread"}, exclude_defaults=True)]
 
     def host_of(self, organization: str) -> str:
         """Return the address of the machine with an organization's validators."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from coordinator.ledger.formats.meter_batch import decode_batch_arrays
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker, ReadingIntake, RefusedReading
 from coordinator.node.setup.errors import CallFailed, ServiceError
+from coordinator.runtime import runtime
 
 _LARGE_BYTES, _LARGE_AT_ONCE = 2**20, 4
 """The gateways of a process deliver only a few large batches at once. More would need memory, but save no time."""
@@ -50,12 +50,12 @@ class ReadingDelivery:
 
         Raises IntervalRefused, CallFailed.
         """
-        started, count, refused = time.monotonic(), 0, list[RefusedReading]()
+        started, count, refused = runtime().monotonic_s(), 0, list[RefusedReading]()
         for batch in batches:
             async with _turn(batch):
                 delivered, left_out = await self._deliver_in_parts(batch, from_height)
             count, refused = count + delivered, refused + left_out
-        return Delivered(count, tuple(refused), time.monotonic() - started)
+        return Delivered(count, tuple(refused), runtime().monotonic_s() - started)
 
     async def _deliver_in_parts(self, batch: bytes, from_height: int) -> tuple[int, list[RefusedReading]]:
         count, (columns, refused) = 0, self._intake.sift_arrays(decode_batch_arrays(batch).arrays)

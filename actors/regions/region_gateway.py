@@ -7,7 +7,6 @@ devices verify it. Every step is safe to repeat, so an interrupted gateway simpl
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
@@ -42,6 +41,7 @@ from coordinator.node.network.day_ahead_calls import instruct, read_day_ahead, r
 from coordinator.node.network.node_calls import NodeCalls, event_proof
 from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.region_files import read_region
 from topology.regions import link_name, tie_name
@@ -256,16 +256,16 @@ class RegionGateway:
 
     async def trade(self, interval: Interval, from_height: int) -> RegionInterval:
         """Run an interval like `run_interval`, but return its readings instead of delivering them."""
-        marks = [time.monotonic()]
+        marks = [runtime().monotonic_s()]
         await self._submit_offers(interval, from_height)
-        marks.append(time.monotonic())
+        marks.append(runtime().monotonic_s())
         agreed = await self._signed_schedule(interval, from_height)
-        marks.append(time.monotonic())
+        marks.append(runtime().monotonic_s())
         not_obeyed = await self._dispatch(agreed)
         ties_w = {} if self._tie_flows is None else await self._tie_flows.scheduled_w(agreed.topic)
         batches = await asyncio.gather(*(fleet.operate(interval, ties_w) for fleet in self._fleets))
         snapshots = tuple(fleet.snapshot for fleet in self._fleets)
-        marks.append(time.monotonic())
+        marks.append(runtime().monotonic_s())
         is_alone, rows = agreed.topic.attempt == ALONE, agreed.schedule.rows
         area = scheduled_lmp(rows, self._electric_shares, self._identities)
         return RegionInterval(
@@ -352,8 +352,8 @@ class RegionGateway:
         """Wait until the hubs have ended an interval. Then give the payments between regions some time to arrive."""
         while min((hub.ended_until_s for hub in _hubs(await self._calls.status())), default=0) < interval.end_s:
             await asyncio.sleep(_LOOK_S)
-        deadline, transactions, busy_heights = time.monotonic() + _REST_S, -1, dict[str, int]()
-        while time.monotonic() < deadline:
+        deadline, transactions, busy_heights = runtime().monotonic_s() + _REST_S, -1, dict[str, int]()
+        while runtime().monotonic_s() < deadline:
             status = await self._calls.status()
             chains, hubs = status.chains, _hubs(status)
             before, transactions = transactions, sum(chain.transactions for chain in chains)

@@ -2,6 +2,8 @@
 
 equivocator     validators that break the rules on purpose
 measuring       records the work of a node
+running_node    a node that measures itself and commits faults
+node_task       a node on the simulated network
 node_thread     a node in a thread with its own event loop
 validator_host  the validators of an organization as a Ray actor
 """

@@ -20,6 +20,7 @@ from actors.cluster.measurements import ChainWork, FinalBlock, Period, Sent, Usa
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.network.traffic import Channel
 from coordinator.node.node import Node
+from coordinator.runtime import runtime
 
 _PERIOD_S = 1.0
 _MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
@@ -34,7 +35,7 @@ class Recorder:
         self._node = node
         self._file = file
         self._has_process = has_process
-        self._start_s = time.time()
+        self._start_s = runtime().time_s()
         self._cpu_s = time.process_time()
         self._messages = Counter[Channel]()
         self._size_bytes = Counter[Channel]()
@@ -74,7 +75,7 @@ class Recorder:
 
     def _end_period(self, work: list[ChainWork]) -> None:
         start_s = self._start_s
-        self._start_s = time.time()
+        self._start_s = runtime().time_s()
         self._unwritten.append(Period(start_s, self._start_s, work, list(self._new_messages()), self._new_usage()))
 
     def _new_messages(self) -> Iterator[Sent]:

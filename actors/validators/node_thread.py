@@ -4,80 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Mapping
-from pathlib import Path
 
-from actors.cluster.measurements import SUFFIX
-from actors.validators.equivocator import EquivocatingCore, FalseBilling
-from actors.validators.measuring import Recorder
-from coordinator.ledger.storage.keys import load_key
-from coordinator.node.node import Node
-from coordinator.node.setup.home import Home
-from coordinator.node.setup.log import Log
+from actors.validators.running_node import RunningNode
 
 _STOP_S = 60.0
-_WATCH_S = 10.0
-"""The nodes of a run have no page of metrics, and nobody changes their files."""
 
 
-class NodeThread:
-    """A running node. If it ends because of an error, the thread calls `failed` with the error."""
-
-    def __init__(
-        self,
-        home: Path,
-        log: Path,
-        failed: Callable[[BaseException], None],
-        *,
-        has_process: bool = False,
-        syncs_votes: bool = True,
-    ) -> None:
-        """Start the node. With `has_process`, nothing else runs in this process, so its CPU time is the node's.
-
-        Raises ConfigurationError if the node's folder is not usable.
-        """
-        self._has_process = has_process
-        self._syncs_votes = syncs_votes
-        self._home = Home(home)
-        self._log = log
-        self._failed = failed
-        self._started = threading.Event()
-        self._loop: asyncio.AbstractEventLoop
-        self._node: Node
-        self._stopping: asyncio.Event
-        self.start()
+class NodeThread(RunningNode):
+    """A node on the real network."""
 
     def start(self) -> None:
         """Run `serve` in a new thread, and wait until the node exists."""
         self._thread = threading.Thread(target=self._run, name=f"node-{self._home.settings.name}", daemon=True)
         self._thread.start()
         self._started.wait()
-
-    @property
-    def is_serving(self) -> bool:
-        """True once the node has opened its ledgers and listens."""
-        return self._node.is_serving
-
-    def equivocate(self) -> None:
-        """Make the node's validators break the protocol from now on, on every chain."""
-        self._loop.call_soon_threadsafe(self._turn_byzantine)
-
-    def _turn_byzantine(self) -> None:
-        signer = load_key(self._home.validator_key)
-        for chain_id, host in self._node.hosts.items():
-            host.core = EquivocatingCore(host.core, signer, chain_id)  # type: ignore[assignment]
-
-    def collude(self, region: str, factor: float) -> None:
-        """Make this node's validator for a region cheat: with `factor` 0.8, it bills 80% of consumption."""
-        self._loop.call_soon_threadsafe(self._falsify, region, factor)
-
-    def _falsify(self, region: str, factor: float) -> None:
-        seat = self._node.seats[region]
-        seat.billing = FalseBilling(seat.billing, factor)  # type: ignore[assignment]
-
-    def impair(self, delays_s: Mapping[str, float]) -> None:
-        """Delay the node's messages to these organizations. An infinite delay cuts the link."""
-        self._loop.call_soon_threadsafe(self._node.impair, delays_s)
 
     def stop(self) -> None:
         """Stop the node and wait until its files are closed."""
@@ -86,7 +26,6 @@ class NodeThread:
         self._thread.join(_STOP_S)
 
     async def close(self) -> None:
-        """Stop the node as `stop` does, while the caller's event loop goes on."""
         await asyncio.to_thread(self.stop)
 
     def _run(self) -> None:
@@ -96,12 +35,3 @@ class NodeThread:
             self._failed(error)
         finally:
             self._started.set()
-
-    async def serve(self) -> None:
-        """Run the node in the current event loop, until it is stopped."""
-        self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
-        with self._log.open("a", encoding="utf-8") as stream:
-            self._node = Node(self._home, Log(stream), watch_s=_WATCH_S, syncs_votes=self._syncs_votes)
-            self._started.set()
-            with Recorder(self._node, self._log.with_suffix(SUFFIX), has_process=self._has_process).recording():
-                await self._node.run(stopping=self._stopping)

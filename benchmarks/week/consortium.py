@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TextIO
 from unittest.mock import patch
 
-from benchmarks.week.network import Network
-from benchmarks.week.processes import PROCESS, Process
+from actors.simulated.network import Network
+from actors.simulated.processes import PROCESS, Process
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
@@ -58,7 +58,7 @@ class SimulatedConsortium:
     @contextmanager
     def connected(self) -> Iterator[None]:
         """Lead gRPC to the simulated network, and Modbus to the simulated devices."""
-        with self.network.installed(), patch.object(Endpoint, "exchange", self._use_device):
+        with self.network.in_use(), patch.object(Endpoint, "exchange", self._use_device):
             yield
 
     def _use_device(self, device_id: int, work: Callable[[Device], object]) -> object:

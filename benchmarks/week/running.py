@@ -8,19 +8,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import yaml
-from nacl.bindings import crypto_sign_open
 
+from actors.simulated.clock import Clock
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.disks import abandon_recovery, back_up, go_on_from_backup
+from benchmarks.week.global_clock import simulated_time
 from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, Week
-from benchmarks.week.processes import Clock, simulated_time
 from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert
 from coordinator.node.setup.consortium import Consortium, create_consortium
@@ -180,10 +179,7 @@ def run_week(week: Week, folder: Path, version: int) -> Observed:
     clock = Clock(week.starts_s.start - 2 * _PLAN_LEAD_S)
     chance = random.Random(week.seed)
     with (
-        simulated_time(clock) as loop,
-        patch("coordinator.consensus.signing.crypto_sign_open", lru_cache(1024)(crypto_sign_open)),  # For all nodes.
-        patch("coordinator.node.node.shorten_pauses"),  # It would keep the nodes of earlier weeks in memory.
-        patch("os.fsync", lambda _: None),  # No mishap loses the cache of a disk.
+        simulated_time(clock, week.seed) as loop,
         patch("os.urandom", chance.randbytes),
         patch.multiple("random", _urandom=chance.randbytes, uniform=chance.uniform),
         (folder / "log.jsonl").open("w", encoding="utf-8") as log,

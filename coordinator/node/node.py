@@ -62,6 +62,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
+from coordinator.node.network.sockets import sockets
 from coordinator.node.network.traffic import Traffic
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
@@ -74,6 +75,7 @@ from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics, metrics_page
 from coordinator.node.setup.pauses import return_free_memory, shorten_pauses
 from coordinator.node.transactions.signatures import RememberedSignatures, RememberingSigner
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -128,6 +130,16 @@ async def serve_folder(path: Path, log: Log, force_rejoin: bool = False) -> None
         force_rejoin = False
 
 
+def allow_files(count: int) -> None:
+    """Raise this process's limit of open files to at least `count`. Raises ConfigurationError."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard != resource.RLIM_INFINITY and hard < count:
+        raise ConfigurationError(
+            f"open files are limited to {hard}, but this process needs {count}; raise `ulimit -Hn`"
+        )
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, count), hard))
+
+
 def _stop_signal() -> asyncio.Event:
     stopping = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -157,7 +169,7 @@ class Node:
         self._settings = settings
         self._home = home
         self._log = (log or Log()).bind(node=settings.name)
-        scheme = RememberedSignatures(Ed25519Scheme(), _SHARED_SIGNATURES)
+        scheme = RememberedSignatures(runtime().shared_scheme(Ed25519Scheme()), _SHARED_SIGNATURES)
         self._signer = RememberingSigner(load_key(home.validator_key), scheme)
         self._trust = Trust(home)
         self._metrics = NodeMetrics()
@@ -269,11 +281,12 @@ class Node:
         Raises the error that ends the node. Pass `stopping` if the node runs outside the main thread, because only the
         main thread receives signals.
         """
-        shorten_pauses()
+        if not runtime().is_simulated:
+            shorten_pauses()
         if stopping is None:
             stopping = _stop_signal()
         with logged_failure(self._log):
-            self._allow_files()
+            allow_files(_FILES_MIN)
             await self._serve(force_rejoin, stopping)
         self._log.info("stopped")
 
@@ -294,16 +307,6 @@ class Node:
             for chain in self._followed.values():
                 await chain.close()
 
-    def _allow_files(self) -> None:
-        """Raise the limit of open files, so that connections cannot use up the descriptors that the ledger needs."""
-        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        allowed = max(soft, min(hard, _FILES_MIN)) if hard != resource.RLIM_INFINITY else max(soft, _FILES_MIN)
-        if allowed < _FILES_MIN:
-            raise ConfigurationError(
-                f"open files are limited to {hard}, but a node needs {_FILES_MIN}; raise `ulimit -Hn`"
-            )
-        resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
-
     def _close_page(self) -> None:
         if self._page is not None:
             self._page.shutdown()
@@ -317,7 +320,7 @@ class Node:
         for chain in self._followed.values():
             await chain.open()
         await self._interregional.open()
-        server = grpc.aio.server(interceptors=(self._gate,), options=_SERVER_OPTIONS)
+        server = sockets().server(_SERVER_OPTIONS, self._gate)
         ledger = LedgerService(
             self._settings,
             self._signer.public_key,
@@ -343,7 +346,7 @@ class Node:
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
         try:
-            port = server.add_secure_port(self._settings.listen, self._trust.server_credentials())
+            port = sockets().bind(server, self._settings.listen, lambda: self._trust.credentials)
         except RuntimeError as error:
             raise ServiceError(f"cannot listen on {self._settings.listen}: {error}; is another node running?") from None
         if self._settings.parties:
@@ -362,7 +365,9 @@ class Node:
         tasks += [loop.create_task(chain.run()) for chain in self._followed.values()]
         tasks += [loop.create_task(self._accuse(host)) for host in self._hosts.values()]
         tasks += [loop.create_task(self._watch()), loop.create_task(_until(stopping))]
-        tasks += [loop.create_task(self._interregional.run()), loop.create_task(return_free_memory())]
+        tasks += [loop.create_task(self._interregional.run())]
+        if not runtime().is_simulated:  # Simulated nodes share their process, and leave its memory alone.
+            tasks += [loop.create_task(return_free_memory())]
         tasks += [loop.create_task(report_forks(self._watched(), self._peers, self._trust, self._log))]
         if self._seats is not None:
             tasks += [loop.create_task(self._seats.run(self._hosts.values(), self._followed.values()))]
@@ -437,7 +442,7 @@ class Node:
             self._has_other_chains.set()
 
     def _alerts(self) -> list[Alert]:
-        now = datetime.datetime.now(datetime.UTC)
+        now = runtime().utc_now()
         return [
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,

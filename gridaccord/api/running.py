@@ -15,6 +15,7 @@ from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+from coordinator.runtime import runtime
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
 from gridaccord.ledgers.errors import RunError
 from gridaccord.locking import locked_folder
@@ -108,8 +109,8 @@ def run(
     """Run a scenario from offers to payments, verify the result, and write tables and a report.
 
     `output` is a new folder, by default one in `results/`. With `resume`, the run in that folder continues.
-    `in_process` runs without Ray. A failed check raises no error: look at `verified` of the result.
-    `ac` adds the AC check to the tables and the report.
+    `in_process` runs without Ray, as `cluster.network: simulated` always does. A failed check raises no error: look at
+    `verified` of the result. `ac` adds the AC check to the tables and the report.
     """
     if resume and output is None:
         raise ConfigurationError("resume needs `output`, the folder of the run to continue")
@@ -128,7 +129,9 @@ def run(
         check_ac_inputs(given.case)
     folder = RunFolder(new_results_folder(given.name) if output is None else Path(output))
     listener = listener or RunListener()
-    with locked_folder(folder.path, create=not resume), closing(Auditors()) as auditors:
+    is_simulated = given.cluster.is_simulated
+    in_process = in_process or is_simulated
+    with locked_folder(folder.path, create=not resume), closing(Auditors(in_process=is_simulated)) as auditors:
         doing = "continuing the run" if resume else "creating keys, ledgers and devices"
         listener.say(f"{given.name}: {doing} in {folder.path}")
         is_old = resume and is_of_first_release(folder, given)
@@ -154,6 +157,7 @@ def _run_intervals(
     scenario: Scenario, folder: RunFolder, resume: bool, in_process: bool, listener: RunListener, auditors: Auditors
 ) -> None:
     from gridaccord.runs.runner.prepare import prepare
+    from gridaccord.runs.runner.simulated import simulating
 
     with ExitStack() as stack:
         if in_process:
@@ -173,18 +177,14 @@ def _run_intervals(
             return lambda line: listener.say(f"  {line}")
 
         prepared = prepare(scenario, folder, resume=resume, begin_planning=begin_planning)
-        drive(prepared, backend, listener, auditors, _run_in_thread if _has_event_loop() else asyncio.run)
+        if scenario.cluster.is_simulated:
+            stack.enter_context(simulating(prepared))
+        drive(prepared, backend, listener, auditors)
     folder.complete(prepared.scenario)
 
 
-def drive(
-    prepared: Run,
-    backend: Backend,
-    listener: RunListener,
-    auditors: Auditors,
-    run_in_loop: Callable[[Coroutine[None, None, None]], None],
-) -> None:
-    """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
+def drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Auditors) -> None:
+    """Run the remaining intervals, and write their events."""
     from gridaccord.ledgers.run_ledgers import chain_files
     from gridaccord.runs.runner.driver import Driver
     from gridaccord.runs.runner.events import Events
@@ -221,7 +221,11 @@ def drive(
     # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
     with Events(prepared.folder.events, on_event) as events, redirect_stdout(sys.stderr):
         events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
-        run_in_loop(go())
+        if _has_event_loop():
+            _run_in_thread(go())
+        else:
+            with asyncio.Runner(loop_factory=runtime().new_event_loop) as runner:
+                runner.run(go())
         events.add("run_ended", seconds=round(events.elapsed_s, 1))
 
 
@@ -233,7 +237,7 @@ def _has_event_loop() -> bool:
 
 def _run_in_thread(work: Coroutine[None, None, None]) -> None:
     """Do the work beside a notebook's event loop. If the user interrupts it, wait until the nodes have stopped."""
-    loop = asyncio.new_event_loop()
+    loop = runtime().new_event_loop()
     task = loop.create_task(work)
 
     def finish() -> None:

@@ -239,6 +239,7 @@ _TARGETS = {
     FaultKind.SLOW_TIE_METER: ("region", "line", "factor"),
     FaultKind.LATE_READINGS: ("share",),
 }
+_KILLS = (FaultKind.KILL_VALIDATORS, FaultKind.KILL_FLEET)
 OUTAGES = (FaultKind.ISLANDED, FaultKind.LINE_OUTAGE)
 """Faults that take tie-lines out of service. The region announces them one interval ahead."""
 LASTING = (
@@ -520,6 +521,13 @@ class Scenario(Strict):
         if self.cluster.hosts and set(self.cluster.hosts) != set(self.organizations):
             names = ", ".join(self.organizations)
             raise ValueError(f"cluster.hosts: give an address for each of {names}, or leave this key out")
+        return self
+
+    @model_validator(mode="after")
+    def _simulation_kills_no_process(self) -> Scenario:
+        for number, fault in enumerate(self.faults):
+            used = {Option.SIMULATED_NETWORK: self.cluster.is_simulated, Option.KILL_FAULTS: fault.kind in _KILLS}
+            check_combination(ValueError, used, {Option.KILL_FAULTS: f"`faults[{number}]` ({fault.kind})"})
         return self
 
     @property

@@ -11,9 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from actors.simulated.clock import Clock
 from benchmarks.week.books import chain_folder, read_books
 from benchmarks.week.consortium import Program, SimulatedConsortium
-from benchmarks.week.processes import Clock, simulated_time
+from benchmarks.week.global_clock import simulated_time
 from coordinator.day_ahead.books import DayAhead
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.node.setup.consortium import Consortium, create_consortium

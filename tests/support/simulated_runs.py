@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from unittest.mock import patch
 
 from gridaccord.api import running
@@ -15,13 +15,11 @@ def simulated_runs() -> AbstractContextManager[object]:
     return patch.object(running, "drive", _drive_simulated)
 
 
-def _drive_simulated(prepared, backend, listener, auditors, run_in_loop) -> None:
+def _drive_simulated(prepared, backend, listener, auditors) -> None:
     # These imports take seconds, and most tests make no run.
     from actors.backends.local_backend import LocalBackend
-    from tests.support.simulated_backend import simulated_nodes
+    from gridaccord.runs.runner.simulated import simulating
 
-    if not isinstance(backend, LocalBackend):
-        _drive(prepared, backend, listener, auditors, run_in_loop)
-        return
-    with simulated_nodes(prepared.folder) as run_in_simulated_loop:
-        _drive(prepared, backend, listener, auditors, run_in_simulated_loop)
+    needs_simulation = isinstance(backend, LocalBackend) and not prepared.scenario.cluster.is_simulated
+    with simulating(prepared) if needs_simulation else nullcontext():
+        _drive(prepared, backend, listener, auditors)

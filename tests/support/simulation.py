@@ -1,4 +1,4 @@
-"""Runs the nodes and gateways of a test as simulated processes, on the clock and the network of `benchmarks.week`.
+"""Runs the nodes and gateways of a test as simulated processes, on the clock and the network of `actors.simulated`.
 
 Inside `simulated()`, a test reads as one with real processes. Programs run whenever the test waits: in `asyncio.run`,
 in `time.sleep`, in a command of `tests.gridaccord.support.gridaccord`, or for the end of a program. Work takes no time.
@@ -30,9 +30,11 @@ from urllib.parse import urlsplit
 
 from prometheus_client import generate_latest
 
+from actors.simulated.clock import Clock
+from actors.simulated.network import Network
+from actors.simulated.processes import PROCESS, Process
 from benchmarks.processes import SERVE, Forked
-from benchmarks.week.network import Network
-from benchmarks.week.processes import PROCESS, Clock, Process, simulated_time
+from benchmarks.week.global_clock import simulated_time
 from coordinator.node.node import serve_folder
 from coordinator.node.setup.log import Log
 from gridaccord_base.settings import read_settings
@@ -294,10 +296,10 @@ def simulated(seed: int = 0) -> Iterator[Simulation]:
     with ExitStack() as patches:
         patches.callback(random.setstate, random.getstate())
         random.seed(seed)
-        simulation = Simulation(patches.enter_context(simulated_time(clock)), patches)
+        simulation = Simulation(patches.enter_context(simulated_time(clock, seed)), patches)
         for replacement in (
             shortcuts(),
-            simulation.network.installed(),
+            simulation.network.in_use(),
             patch.object(Simulation, "current", simulation),
             patch("asyncio.events.new_event_loop", partial(_LoopOfTest, simulation)),
             patch("time.sleep", simulation.sleep),
@@ -308,7 +310,6 @@ def simulated(seed: int = 0) -> Iterator[Simulation]:
             patch("benchmarks.cluster.Forked", launch),
             patch("coordinator.node.setup.log.sys", _System()),
             patch("coordinator.node.node.metrics_page", simulation.serve_page),
-            patch("coordinator.node.node.return_free_memory", lambda: asyncio.Event().wait()),
         ):
             patches.enter_context(replacement)
         simulation.loop.create_task(simulation.network.end_silent_calls())

@@ -14,6 +14,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull, UnsupportedSystem
+from coordinator.runtime import runtime
 
 FORMAT = b"gridaccord-ledger-4"
 _FORMAT_2, _FORMAT_3 = b"gridaccord-ledger-2", b"gridaccord-ledger-3"
@@ -180,13 +181,21 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
             connection.text_factory = bytes.decode
             connection.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
             if mode != "ro":
-                _demand(connection, path, "journal_mode", "WAL", "wal")
-                _demand(connection, path, "synchronous", "FULL", 2)
-                _demand(connection, path, "fullfsync", "ON", 1)  # See `files.sync_file`.
+                make_durable(connection, path)
     except StoreError:
         connection.close()
         raise
     return connection
+
+
+def make_durable(connection: sqlite3.Connection, path: Path) -> None:
+    """Let each commit wait for the disk, if the runtime syncs files. Raises StoreError, sqlite3.Error."""
+    if runtime().syncs_files:
+        _demand(connection, path, "synchronous", "FULL", 2)
+        _demand(connection, path, "fullfsync", "ON", 1)  # See `files.sync_file`.
+    else:
+        _demand(connection, path, "synchronous", "OFF", 0)
+    _demand(connection, path, "journal_mode", "WAL", "wal")
 
 
 def open_sqlite(path: Path, options: str = "mode=rwc") -> sqlite3.Connection:

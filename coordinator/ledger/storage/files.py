@@ -12,6 +12,7 @@ from types import ModuleType, TracebackType
 from typing import Self
 
 from coordinator.ledger.errors import UnsupportedSystem
+from coordinator.runtime import runtime
 
 CHECKSUM_SIZE = 16
 SECTOR_SIZE = 512
@@ -88,6 +89,8 @@ def sync_file(handle: int) -> None:
 
     On macOS, `fsync` leaves the data in the drive's cache. Only `F_FULLFSYNC` empties that cache.
     """
+    if not runtime().syncs_files:
+        return
     fcntl = _fcntl()
     if (full_sync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
         try:

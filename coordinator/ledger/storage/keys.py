@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import os
-import secrets
 import stat
 from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.files import create_private
+from coordinator.runtime import runtime
 
 _SEED_SIZE = 32
 
 
 def create_key(path: Path) -> Ed25519Signer:
     """Create a key in a new file with mode 0600, and sync it to disk. Raises KeyFileError if the file exists."""
-    seed = secrets.token_bytes(_SEED_SIZE)
+    seed = runtime().random.randbytes(_SEED_SIZE)
     try:
         create_private(path, seed.hex().encode() + b"\n")
     except FileExistsError:

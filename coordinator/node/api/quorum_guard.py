@@ -7,7 +7,6 @@ chain, and a client can force the change. Hyperledger Fabric has the same check,
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Container
 
 from coordinator.ledger.errors import InvalidTransaction
@@ -19,6 +18,7 @@ from coordinator.ledger.machine.registry import CURRENT, PENDING, VALIDATORS, co
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.view import View
 from coordinator.node.chain.host import ChainHost
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 _PATIENCE_S = 8.0
@@ -33,13 +33,13 @@ async def check_quorum(host: ChainHost, transaction: Transaction, connected: Con
     """Raise InvalidTransaction if a transaction asks for validators of which too few run. Raises DecodeError."""
     if transaction.kind not in (SIGNAL, "rotate_key"):
         return
-    deadline_s = time.monotonic() + _PATIENCE_S
+    deadline_s = runtime().monotonic_s() + _PATIENCE_S
     while wanted := wanted_committee(host.execution.delivered.view, transaction):
         current = committee(host.execution.delivered.view, CURRENT)
         problem = lack_of_quorum(current, wanted, host.present(wanted.public_keys, connected()))
         if not problem:
             return
-        if time.monotonic() >= deadline_s:
+        if runtime().monotonic_s() >= deadline_s:
             raise InvalidTransaction(f"this change would stop chain {host.genesis.name}: {problem}")
         host.stir()
         await asyncio.sleep(_LOOK_S)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -29,6 +28,7 @@ from coordinator.node.setup.home import NodeSettings
 from coordinator.node.setup.identity import Identity
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import percentile
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER_SERVICE, LEDGER_SERVICE = "gridaccord.v1.Peer", "gridaccord.v1.Ledger"
@@ -320,7 +320,7 @@ def followed_status(chain: FollowedChain) -> pb.ChainStatus:
 
 def _is_old(chain: ChainHost | FollowedChain) -> bool:
     """Return whether a running chain would have made a later block by now."""
-    age_s = time.time() - chain.durable_state.header.time_ms / 1000
+    age_s = runtime().time_s() - chain.durable_state.header.time_ms / 1000
     return age_s > chain.idleness.rest_s + chain.pace.stalled_after_s + _CLOCKS_S
 
 

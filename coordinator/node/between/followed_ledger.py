@@ -9,7 +9,7 @@ node never votes on this chain, so it keeps no record of votes.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from pathlib import Path
 from typing import TypeVar
 
@@ -25,6 +25,7 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.setup.errors import PeerRefused
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -111,7 +112,7 @@ class FollowedLedger:
         self._path = folder / "ledger.sqlite"
         self._genesis = genesis
         self._machine = machine
-        self._thread = ThreadPoolExecutor(1, f"follow-{genesis.name}")
+        self._thread = runtime().new_thread(f"follow-{genesis.name}")
 
     def submit(self, call: Callable[..., _T], *arguments: object) -> Future[_T]:
         """Run a method in the thread."""

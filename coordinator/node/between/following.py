@@ -11,8 +11,6 @@ If another node of the organization validates the chain with the same key, that 
 from __future__ import annotations
 
 import asyncio
-import random
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from dataclasses import replace
@@ -44,6 +42,7 @@ from coordinator.node.setup.modules import MODULES
 from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.outcomes import Outcome, Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
+from coordinator.runtime import runtime
 from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -122,7 +121,7 @@ class _Peer:
         self.is_active = False
         self.source: Source | None = None
         self.run: list[Claim] = []
-        self.tried_at = -random.random()
+        self.tried_at = -runtime().random.random()
         """Time of the last attempt. The first value is random, so that not all nodes begin with the same validators."""
         self.rests_until = 0.0
         self._pause_s = _FIRST_PAUSE_S
@@ -132,7 +131,7 @@ class _Peer:
         """Do not use the source for a while. The pause grows if the source keeps failing or lying."""
         self._lies += lied
         pause_s = max(self._pause_s, _FIRST_PAUSE_S * 2.0 ** min(self._lies, 10))
-        self.rests_until = time.monotonic() + min(_LAST_PAUSE_S, pause_s)
+        self.rests_until = runtime().monotonic_s() + min(_LAST_PAUSE_S, pause_s)
         self._pause_s = min(_LAST_PAUSE_S, 2 * self._pause_s)
 
     def helped(self) -> None:
@@ -171,13 +170,15 @@ class FollowedChain:
         self.metrics = metrics
         self._connect = connect
         self._log = log.bind(chain=genesis.name)
-        self.machine = machine_of(genesis, MODULES, RememberedSignatures(Ed25519Scheme(), _SIGNATURES_KEPT))
+        self.machine = machine_of(
+            genesis, MODULES, RememberedSignatures(runtime().shared_scheme(Ed25519Scheme()), _SIGNATURES_KEPT)
+        )
         self.ledger = FollowedLedger(folder, genesis, self.machine)
         self.outcomes = Outcomes()
         self.new_block: asyncio.Event = Notice()
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
-        self.final_at = time.monotonic()
+        self.final_at = runtime().monotonic_s()
         self.fault = ""
         """The reason why the chain is no longer followed; empty while it is followed."""
         self._peers = {bytes.fromhex(peer.public_key): _Peer(peer) for peer in ([own_node] if own_node else peers)}
@@ -204,12 +205,12 @@ class FollowedChain:
     @property
     def is_healthy(self) -> bool:
         """True if the chain is followed and had a final block recently."""
-        return not self.fault and time.monotonic() - self.final_at < self._silent_s
+        return not self.fault and runtime().monotonic_s() - self.final_at < self._silent_s
 
     @property
     def is_idle(self) -> bool:
         """True if the chain's state lets it rest. Only its validators know whether transactions are waiting."""
-        return self.idleness.idle_for_s(time.time()) > 0
+        return self.idleness.idle_for_s(runtime().time_s()) > 0
 
     @property
     def _silent_s(self) -> float:
@@ -246,7 +247,7 @@ class FollowedChain:
 
     def _start_sources(self, tasks: asyncio.TaskGroup) -> None:
         """Add sources until the node reads from f + 1 peers. Prefer the peers that it tried longest ago."""
-        now, seated = time.monotonic(), self._seated()
+        now, seated = runtime().monotonic_s(), self._seated()
         in_vain = now - self.final_at > _IN_VAIN * self.pace.stalled_after_s
         candidates = self._peers.values() if in_vain or not seated else seated
         free = 1 + max_faulty(len(committee(self.durable_state.view, CURRENT).members))
@@ -333,7 +334,7 @@ class FollowedChain:
         except StopAsyncIteration:
             raise CallFailed("it closed the stream") from None
         except TimeoutError:
-            if time.monotonic() - self.final_at < patience_s:
+            if runtime().monotonic_s() - self.final_at < patience_s:
                 raise _Withholds(f"it sent no block for {patience_s:.0f} s, but others did") from None
             raise CallFailed(f"no final block for {patience_s:.0f} s") from None
 
@@ -394,7 +395,7 @@ class FollowedChain:
 
     def _finalized(self, finalized: Sequence[Finalized]) -> None:
         """Update the durable state and notify followers and callers."""
-        self.final_at = time.monotonic()
+        self.final_at = runtime().monotonic_s()
         for entry in finalized:
             header = entry.block.header
             self._digests[header.height] = header.digest

@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 from typing import NamedTuple
 
@@ -50,6 +48,7 @@ from coordinator.node.between.turns import Absent, Moment
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
+from coordinator.runtime import runtime
 
 SIGNATURE_CHANNEL = hashlib.sha256(b"gridaccord/v1/letters").digest()
 """A reserved chain id for signature messages. The id lets these messages share the connections that the chains use."""
@@ -188,7 +187,7 @@ class IntervalEngine:
         self._under_way: set[tuple[int, Topic, bytes]] = set()
         self.fault = ""
         """The reason why this node cannot sign statements now, or an empty string."""
-        self._thread = ThreadPoolExecutor(1, "intervals")
+        self._thread = runtime().new_thread("intervals")
         hub.host.followers.append(self._log_unbilled)
         for seat in self.seats:
             seat.state = seat.side.host.durable_state
@@ -236,7 +235,7 @@ class IntervalEngine:
 
     def _round(self, received: _Messages) -> tuple[_Messages, list[_Submission]]:
         """Process new blocks and messages. Return the messages to send and the statements to submit."""
-        self._round_began_s = time.monotonic()
+        self._round_began_s = runtime().monotonic_s()
         is_new, duty = False, self._duty
         for statements in self._hub.take():
             is_new = True
@@ -260,7 +259,7 @@ class IntervalEngine:
             if key in self._signers:
                 self._signers[key].receive(peer, message)
         outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items() if signer.has_work}
-        self._computed_s += max(0.0, time.monotonic() - self._round_began_s - _IDLE_S)
+        self._computed_s += max(0.0, runtime().monotonic_s() - self._round_began_s - _IDLE_S)
         return self._combined(outputs)
 
     def _has_news_for_regions(self) -> bool:

@@ -5,7 +5,6 @@ The escrow protocol calls this proposal an OPEN. The owner of the paying account
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
@@ -33,6 +32,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis, machine_of, start
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -92,7 +92,7 @@ def sign_payment(wanted: Payment, hub: Genesis, height: int, signer: Signer, win
         Leg(wanted.target, wanted.account.encode(), wanted.asset, wanted.amount),
     )
     deadline = height + (window_blocks or _window_blocks(_parameters(hub)))
-    body = Open(hub.chain_id, secrets.token_bytes(32), Kind.PAYMENT, deadline, tuple(sorted(legs)))
+    body = Open(hub.chain_id, runtime().random.randbytes(32), Kind.PAYMENT, deadline, tuple(sorted(legs)))
     signature = signer.sign(authorisation_bytes(seal(body).body_digest))
     authorisation = Authorisation(wanted.source, wanted.owner.encode(), signature)
     return seal(replace(body, authorisations=(authorisation,)))

@@ -7,7 +7,6 @@ delay. After `gridaccord recover --accept-loss`, each validator signals the chan
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TypeVar
@@ -38,6 +37,7 @@ from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.relay import Side
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
+from coordinator.runtime import runtime
 
 LASTING_S = 60
 _LOOK_S = 10
@@ -66,7 +66,7 @@ class Reconciler:
         """The differences that have lasted."""
         self.is_restoring = self._may_restore
         """True while the node may still have to apply settlements again."""
-        self._progress_s = time.monotonic()
+        self._progress_s = runtime().monotonic_s()
         self._hub_height = 0
         if seat is not None:
             seat.is_held = self._must_resume(region.host.durable_state)
@@ -91,9 +91,9 @@ class Reconciler:
             return
         hub_height = self._hub.host.durable_state.header.height
         if self._is_hub_behind and hub_height != self._hub_height:
-            self._progress_s = time.monotonic()
+            self._progress_s = runtime().monotonic_s()
         self._hub_height = hub_height
-        is_patient = time.monotonic() - self._progress_s < _HELD_S
+        is_patient = runtime().monotonic_s() - self._progress_s < _HELD_S
         self._seat.is_held = is_patient and self._must_resume(self._region.host.durable_state)
 
     @property
@@ -119,8 +119,8 @@ class Reconciler:
                 await asyncio.sleep(_HURRY_S)
                 continue
             # The time of day also counts the time for which the machine was suspended.
-            looked_s = time.time()
-            while abs(time.time() - looked_s) < (_SLEEP_S if self._since_s else _LOOK_S):
+            looked_s = runtime().time_s()
+            while abs(runtime().time_s() - looked_s) < (_SLEEP_S if self._since_s else _LOOK_S):
                 await asyncio.sleep(_SLEEP_S)
 
     def _find(self) -> Iterator[Difference]:
@@ -133,7 +133,7 @@ class Reconciler:
                 yield unbilled(region, bill)
 
     def _note(self, found: Sequence[Difference]) -> None:
-        now_s = time.time()
+        now_s = runtime().time_s()
         self._since_s = {(one.cause, one.topic): self._since_s.get((one.cause, one.topic), now_s) for one in found}
         self.differences = [one for one in found if now_s - self._since_s[one.cause, one.topic] >= LASTING_S]
 
@@ -147,7 +147,7 @@ class Reconciler:
         for change in new:
             await self._signal(change)
         if is_comparing:
-            self._progress_s = time.monotonic()
+            self._progress_s = runtime().monotonic_s()
         return bool(new)
 
     async def _signal(self, change: Change) -> None:
@@ -158,7 +158,7 @@ class Reconciler:
             await asyncio.sleep(_LOOK_S)
             return
         self._signalled[change.kind] = change
-        self._progress_s = time.monotonic()
+        self._progress_s = runtime().monotonic_s()
         self._log.info("restoring signalled", kind=change.kind, height=outcome.height, code=outcome.receipt.code)
 
     def _next_resumption(self, region: LedgerState) -> Change | None:

@@ -11,7 +11,6 @@ two nodes submit the same item, the second submission changes nothing.
 from __future__ import annotations
 
 import asyncio
-import time
 from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.finalized import hub_books, member_module, region_books
@@ -27,6 +26,7 @@ from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
+from coordinator.runtime import runtime
 
 _UNDER_WAY_MAX = 32
 _ROUND_S, _REST = 0.02, 4
@@ -68,13 +68,13 @@ class Relay:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as self._tasks:
             while True:
-                started_s = time.monotonic()
+                started_s = runtime().monotonic_s()
                 blocks = [self._hub.host.new_block, self._region.host.new_block]
                 await self._find_missing()
                 self._submit_due()
-                took_s = time.monotonic() - started_s
+                took_s = runtime().monotonic_s() - started_s
                 at_s = self._turns.next_s(self._now())
-                await first_of(blocks, None if at_s is None else max(0.0, at_s - time.monotonic()))
+                await first_of(blocks, None if at_s is None else max(0.0, at_s - runtime().monotonic_s()))
                 await asyncio.sleep(max(_ROUND_S, _REST * took_s))
 
     def _submit_due(self) -> None:
@@ -104,7 +104,7 @@ class Relay:
     def _now(self) -> Moment:
         hub, region = self._hub.host, self._region.host
         heights = hub.durable_state.header.height, region.durable_state.header.height
-        return Moment(time.monotonic(), *heights, self._absent(), hub.is_idle, region.is_idle)
+        return Moment(runtime().monotonic_s(), *heights, self._absent(), hub.is_idle, region.is_idle)
 
     async def _carry_and_forget(self, item: Item, target: Side) -> None:
         try:
@@ -116,7 +116,7 @@ class Relay:
         """Prove an item and submit it to its target."""
         content = await self._prove(item, target)
         if content is None:
-            self._turns.postpone(item, time.monotonic() + _UNPROVABLE_S)
+            self._turns.postpone(item, runtime().monotonic_s() + _UNPROVABLE_S)
             return
 
         async def is_still_missing() -> None:

@@ -10,7 +10,6 @@ not on the chain yet, but the log and other nodes still have it.
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Awaitable, Callable
 
 from coordinator.consensus.effects import PeerFault
@@ -23,6 +22,7 @@ from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.transactions.outcomes import Outcome
+from coordinator.runtime import runtime
 
 _EVIDENCE_MAX = 64
 _WAIT_DELAYS = 20
@@ -62,7 +62,7 @@ class Accusations:
         """Submit evidence to the chain as it arrives, until cancelled. `state` returns the last final state."""
         while True:
             evidence = await self._evidence.get()
-            await asyncio.sleep(random.uniform(0.0, self._wait_s))
+            await asyncio.sleep(runtime().random.uniform(0.0, self._wait_s))
             if is_needed(state(), evidence):
                 await self._bring(evidence, submit)
 

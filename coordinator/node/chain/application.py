@@ -7,9 +7,7 @@ hashes. This node approves such a block only after it has received and verified 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Coroutine, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from coordinator.consensus.effects import Build, Certify, TimerKind
@@ -24,6 +22,7 @@ from coordinator.node.chain.slow_blocks import SlowBlocks
 from coordinator.node.readings.batches import Batches, committed_roots
 from coordinator.node.setup.log import Log
 from coordinator.node.transactions.mempool import Mempool
+from coordinator.runtime import runtime
 
 _INLINE_PAYLOAD_BYTES = 4096
 _PROPOSED_MAX = 256
@@ -55,7 +54,7 @@ class Application:
         self._spawn = spawn
         self._log = log
         self._proposed: dict[bytes, float] = {}
-        self._thread = ThreadPoolExecutor(1, "execute")
+        self._thread = runtime().new_thread("execute")
         self._slow_blocks = SlowBlocks()
 
     def close(self) -> None:
@@ -63,7 +62,7 @@ class Application:
         self._thread.shutdown()
 
     def take_build_start(self, digest: bytes) -> float | None:
-        """Return when this node began to build a block, in seconds of `time.monotonic`, and forget that time."""
+        """Return when this node began to build a block, in seconds of `monotonic_s`, and forget that time."""
         return self._proposed.pop(digest, None)
 
     def grace_ns(self, kind: TimerKind) -> int:
@@ -77,7 +76,7 @@ class Application:
 
     def build(self, effect: Build) -> None:
         """Build a block, and answer with `Built`."""
-        started = time.monotonic()
+        started = runtime().monotonic_s()
         parent = self._execution.parent_of(effect)
         candidates = self._mempool.candidates(parent, self._block_transactions)
         if not _batches_of(candidates) and not _are_large(candidates):

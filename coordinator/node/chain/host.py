@@ -13,8 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import secrets
-import time
 from collections import deque
 from collections.abc import Callable, Container, Coroutine, Iterable, Sequence
 from pathlib import Path
@@ -89,6 +87,7 @@ from coordinator.node.transactions.lingering import Lingering
 from coordinator.node.transactions.mempool import Mempool
 from coordinator.node.transactions.outcomes import Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
+from coordinator.runtime import runtime
 from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -132,7 +131,7 @@ class ChainHost:
         self.machine = machine_of(genesis, MODULES, self.scheme)
         self.writer = Writer(folder, genesis, self.machine, signer.public_key, syncs_votes=syncs_votes)
         self.mempool = Mempool(genesis.chain_id, self.scheme, self.machine.kinds, self._report_waiting)
-        self.final_at = time.monotonic()
+        self.final_at = runtime().monotonic_s()
         self.new_block: asyncio.Event = Notice()
         self._config = pace.config(genesis.epoch_length, self.machine.versions)
         self._answers: deque[Input] = deque()
@@ -167,7 +166,7 @@ class ChainHost:
         self._attendance = Attendance(self._config)
         self.idleness: Idleness
         self._woke_at = self.final_at
-        """The time (`time.monotonic`) at which the chain stopped being idle, or infinity while it is idle."""
+        """The time (`monotonic_s`) at which the chain stopped being idle, or infinity while it is idle."""
         self._wake_up: asyncio.TimerHandle | None = None
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
@@ -227,7 +226,7 @@ class ChainHost:
             self._log.info("ledger begins with a snapshot", height=snapshot_height)
         if not recovered.is_new:
             self._step(Recovered(recovered.records))
-        self._step(Start(secrets.randbits(63) if must_rejoin else None))
+        self._step(Start(runtime().random.getrandbits(63) if must_rejoin else None))
         # A node that may have lost its record of votes must rejoin: it follows the chain without voting for a while.
         # The journal must record the start of the rejoin before any new block is written.
         self._commits.flush()
@@ -262,7 +261,7 @@ class ChainHost:
     def is_healthy(self) -> bool:
         """True if the chain has finalized a block recently. The time for which it was idle does not count."""
         due_at = max(self.final_at, min(self._woke_at, self.final_at + self.idleness.rest_s))
-        return not self.fault and time.monotonic() - due_at < self.pace.stalled_after_s
+        return not self.fault and runtime().monotonic_s() - due_at < self.pace.stalled_after_s
 
     @property
     def is_idle(self) -> bool:
@@ -272,7 +271,7 @@ class ChainHost:
     @property
     def clock_ahead_s(self) -> float:
         """The seconds by which this node's clock is ahead of the timestamps in its peers' recent proposals."""
-        since_s = time.monotonic() - len(self._seated) * (self.pace.stalled_after_s + self.idleness.rest_s)
+        since_s = runtime().monotonic_s() - len(self._seated) * (self.pace.stalled_after_s + self.idleness.rest_s)
         return self._attendance.clock_ahead_s(self._seated, since_s)
 
     def present(self, keys: Iterable[bytes], connected: Container[bytes]) -> set[bytes]:
@@ -318,7 +317,9 @@ class ChainHost:
         message = decode(data)
         if isinstance(message, Payload) and len(message.payload) > self.execution.delivered.view.sizes.block_bytes:
             return  # Nodes of earlier releases could not fetch it. After an upgrade, consensus asks for it again.
-        self._attendance.note(peer, message, self.execution.delivered.header.height, time.monotonic(), time.time())
+        self._attendance.note(
+            peer, message, self.execution.delivered.header.height, runtime().monotonic_s(), runtime().time_s()
+        )
         if isinstance(message, Proposal):
             self.batches.note_proposer(message.header.digest, peer)
         await self._intake.put(peer, message)
@@ -381,7 +382,7 @@ class ChainHost:
     def _step(self, event: Input) -> None:
         if self.fault:
             return
-        self._now_ns = max(self._now_ns, time.time_ns())
+        self._now_ns = max(self._now_ns, runtime().time_ns())
         try:
             effects = self.core.step(self._now_ns, event)
         except SafetyViolation as error:
@@ -415,7 +416,7 @@ class ChainHost:
     def _report_waiting(self) -> None:
         """Check whether the waiting transactions need a block now. Tell consensus if the answer has changed."""
         state = self.execution.delivered
-        wait_s = self._lingering.wait_s(state.view, self.mempool.waiting(state), time.time())
+        wait_s = self._lingering.wait_s(state.view, self.mempool.waiting(state), runtime().time_s())
         if self._reminder is not None:
             self._reminder.cancel()
         self._reminder = asyncio.get_running_loop().call_later(wait_s, self._report_waiting) if wait_s else None
@@ -431,13 +432,13 @@ class ChainHost:
         A node that has lost records counts as faulty until the next epoch, so it keeps the chain awake until then.
         """
         is_busy = bool(len(self.mempool)) or self.core.is_recovering
-        idle_s = 0.0 if is_busy else self.idleness.idle_for_s(time.time())
+        idle_s = 0.0 if is_busy else self.idleness.idle_for_s(runtime().time_s())
         if self._wake_up is not None:
             self._wake_up.cancel()
         look_s = min(idle_s, _LOOK_S)
         self._wake_up = asyncio.get_running_loop().call_later(look_s, self._report_idle) if idle_s else None
         if bool(idle_s) != self.is_idle:
-            self._woke_at = math.inf if idle_s else time.monotonic()
+            self._woke_at = math.inf if idle_s else runtime().monotonic_s()
             self.add_input(Idle(self.is_idle))
 
     def _grace_ns(self, timer: Timer) -> int:
@@ -449,7 +450,7 @@ class ChainHost:
         return timer.epoch == state.epoch and 0 < timer.view < state.view
 
     def _fire_timers(self) -> None:
-        self._now_ns = max(self._now_ns, time.time_ns())
+        self._now_ns = max(self._now_ns, runtime().time_ns())
         self._answers.extend(TimerFired(timer) for timer in self._alarms.due(self._now_ns))
 
     # Background tasks.
@@ -504,7 +505,7 @@ class ChainHost:
         self.mempool.finalized(applied.state, applied.touched)
         started = self._application.take_build_start(header.digest)
         if started is not None:
-            self.metrics.finalized_own(time.monotonic() - started)
+            self.metrics.finalized_own(runtime().monotonic_s() - started)
         if header.height % _FORGET_BLOCKS == 0 and not self._commits.is_expecting:
             self._forget()
         self._age_signatures(header.height)
@@ -549,7 +550,7 @@ class ChainHost:
 
     def _finalized(self, finalized: Sequence[Finalized]) -> None:
         """Notify everything that waits for these blocks, which are now durable."""
-        self.final_at = time.monotonic()
+        self.final_at = runtime().monotonic_s()
         for entry in finalized:
             self.metrics.finalized(entry.block.header.height, len(entry.applied.receipts) - 1)
         self.durable_state = finalized[-1].applied.state

@@ -7,12 +7,12 @@ a faulty leader gains only a multiple of the time that real blocks have taken.
 
 from __future__ import annotations
 
-import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from coordinator.consensus.effects import TimerKind
+from coordinator.runtime import runtime
 
 _REMEMBERED_BLOCKS = 16
 _EXECUTIONS = {TimerKind.LEADER: 2, TimerKind.ADVANCE: 4}
@@ -22,8 +22,8 @@ _EXECUTIONS = {TimerKind.LEADER: 2, TimerKind.ADVANCE: 4}
 class SlowBlocks:
     """The durations of this node's latest large blocks."""
 
-    def __init__(self, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
-        self._clock_ns = clock_ns
+    def __init__(self, clock_ns: Callable[[], int] | None = None) -> None:
+        self._clock_ns = clock_ns or runtime().monotonic_ns
         self._durations_ns: deque[int] = deque(maxlen=_REMEMBERED_BLOCKS)
         self._starts_ns: list[int] = []
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from typing import Generic, Protocol, TypeVar
 
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.store import Store
 from coordinator.node.chain.final_chain import Ledger
+from coordinator.runtime import runtime
 
 
 class Index(Protocol):
@@ -32,7 +33,7 @@ class StoreThread(Generic[_Index]):
     def __init__(self, ledger: Ledger, name: str, make_index: Callable[[Store], _Index]) -> None:
         self._ledger = ledger
         self._make_index = make_index
-        self._thread = ThreadPoolExecutor(1, name)
+        self._thread = runtime().new_thread(name)
 
     def submit(self, call: Callable[..., _T], *arguments: object) -> Future[_T]:
         """Run a method in the thread."""

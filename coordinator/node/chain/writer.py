@@ -25,7 +25,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
@@ -47,6 +47,7 @@ from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.sign_guard import SignGuard, Vote
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.transactions.transaction_index import TransactionIndex
+from coordinator.runtime import runtime
 
 _T = TypeVar("_T")
 _SHORT_BYTES = 2**16
@@ -108,8 +109,8 @@ class Writer:
         self._genesis = genesis
         self._machine = machine
         self._public_key = public_key
-        self._disk = ThreadPoolExecutor(1, f"disk-{genesis.name}")
-        self._journaling = ThreadPoolExecutor(1, f"journal-{genesis.name}")
+        self._disk = runtime().new_thread(f"disk-{genesis.name}")
+        self._journaling = runtime().new_thread(f"journal-{genesis.name}")
 
     store: Store
     guard: SignGuard

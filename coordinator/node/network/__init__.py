@@ -2,6 +2,7 @@
 
 waiting         waits for the first of several events
 keepalive       connects without a web proxy, and notices silent connections
+sockets         opens channels and servers, with TLS
 frames          packs consensus messages into the frames of a stream
 traffic         counts the messages that a node sends
 access          decides who may call which method, how often and for how long

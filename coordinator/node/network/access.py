@@ -6,8 +6,6 @@ When the node refuses a call, it tells the caller why and logs the reason.
 from __future__ import annotations
 
 import asyncio
-import datetime
-import time
 from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
 from contextlib import ExitStack
@@ -32,6 +30,7 @@ from coordinator.node.setup.identity import (
 )
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -105,39 +104,15 @@ class Trust:
         """Raise PeerRefused unless a certificate is valid now."""
         if identity.issuer not in self._issuers:
             raise PeerRefused(f"the authority that certified {identity.name} is not trusted any more")
-        check_current(identity, self.revoked, datetime.datetime.now(datetime.UTC))
+        check_current(identity, self.revoked, runtime().utc_now())
 
     def credentials_for(self, organization: str) -> Credentials:
         """Return credentials for a call to one organization. No other member's authority can then pose as it."""
         return replace(self.credentials, authority=authorities_for(self.credentials.authority, organization))
 
-    def server_credentials(self, needs_certificate: bool = True) -> grpc.ServerCredentials:
-        """Return server credentials. Each handshake uses the current certificate. By default, clients need one too."""
-        served = self.credentials
-
-        def changed() -> Any:
-            nonlocal served
-            if served is self.credentials:
-                return None
-            served = self.credentials
-            return _configuration(served)
-
-        return grpc.dynamic_ssl_server_credentials(
-            _configuration(served), changed, require_client_authentication=needs_certificate
-        )
-
-    def channel_credentials(self) -> grpc.ChannelCredentials:
-        """Return credentials for a client."""
-        mine = self.credentials
-        return grpc.ssl_channel_credentials(mine.authority, mine.key, mine.certificate)
-
 
 def _issuers(mine: Credentials) -> set[bytes]:
     return {issuer_id(one) for one in x509.load_pem_x509_certificates(mine.authority)}
-
-
-def _configuration(mine: Credentials) -> grpc.ServerCertificateConfiguration:
-    return grpc.ssl_server_certificate_configuration([(mine.key, mine.certificate)], mine.authority)
 
 
 class Malformed:
@@ -166,11 +141,11 @@ class Bucket:
         self._rate = rate
         self._burst = burst
         self._left = burst
-        self._at = time.monotonic()
+        self._at = runtime().monotonic_s()
 
     def take(self, amount: float = 1.0) -> float:
         """Take tokens. Return 0 if they were available, else the seconds to wait for them."""
-        now = time.monotonic()
+        now = runtime().monotonic_s()
         self._left = min(self._burst, self._left + (now - self._at) * self._rate)
         self._at = now
         self._left -= amount

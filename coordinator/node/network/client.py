@@ -17,6 +17,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES, REPLY_BYTES, TRANSACTIONS_BYTES, chunks_of
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
+from coordinator.node.network.sockets import sockets
 from coordinator.node.setup.errors import CallFailed, ServiceError
 from coordinator.node.setup.home import PeerSettings
 from coordinator.node.setup.identity import ANY_NODE, Credentials, server_name
@@ -39,9 +40,6 @@ class Client:
     """A connection to one node. `credentials` identify the caller. The node's certificate must contain `name`."""
 
     def __init__(self, address: str, credentials: Credentials, name: str = ANY_NODE) -> None:
-        mine = grpc.ssl_channel_credentials(
-            credentials.authority, credentials.key or None, credentials.certificate or None
-        )
         options = (
             ("grpc.ssl_target_name_override", name),
             ("grpc.max_receive_message_length", REPLY_BYTES),
@@ -51,7 +49,7 @@ class Client:
             proxy_option(),
         )
         self.address = address
-        self._channel = grpc.aio.secure_channel(address, mine, options=options)
+        self._channel = sockets().channel(address, credentials, options)
         self._calls: dict[str, Callable[..., Awaitable[Any]]] = {}
 
     async def __aenter__(self) -> Self:

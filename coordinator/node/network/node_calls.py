@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -30,6 +29,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from coordinator.runtime import runtime
 from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -90,18 +90,18 @@ class NodeCalls:
         `_PATIENCE_S` seconds of retries, or at once if a retry cannot help.
         """
         attempt_s = self._stalled_s + work_s
-        deadline = time.monotonic() + attempt_s + _PATIENCE_S
+        deadline = runtime().monotonic_s() + attempt_s + _PATIENCE_S
         while True:
             client = self._connected()
             try:
                 async with asyncio.timeout(attempt_s):
                     return await call(client)
             except TimeoutError:
-                if time.monotonic() > deadline:
+                if runtime().monotonic_s() > deadline:
                     raise self._standstill() from None
                 attempt_s += self._stalled_s
             except CallFailed as error:
-                if not error.is_transient or time.monotonic() > deadline:
+                if not error.is_transient or runtime().monotonic_s() > deadline:
                     raise
             await self._next_node(client)
 
@@ -127,14 +127,14 @@ class NodeCalls:
         After `_GATHER_S` seconds, stop waiting for nodes to connect. Return the names of the nodes that are not
         connected.
         """
-        deadline = time.monotonic() + _GATHER_S
+        deadline = runtime().monotonic_s() + _GATHER_S
         while True:
             reply = await self.status()
             height = min(chain.height for chain in reply.chains if all_chains or chain.name == self.genesis.name)
             absent = tuple(peer.name for peer in reply.peers if not peer.connected)
-            if height >= 1 and (not absent or time.monotonic() > deadline):
+            if height >= 1 and (not absent or runtime().monotonic_s() > deadline):
                 return absent
-            if time.monotonic() > deadline + self._stalled_s + self._standstill_s:
+            if runtime().monotonic_s() > deadline + self._stalled_s + self._standstill_s:
                 raise self._standstill()
             await asyncio.sleep(_PAUSE_S)
 
@@ -281,8 +281,8 @@ class NodeCalls:
 
     async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
         """Yield final blocks as they arrive. If a node fails or sends nothing, continue with the next node."""
-        height, waiting_since = max(1, from_height), time.monotonic()
-        while time.monotonic() - waiting_since < self._silent_s + self._standstill_s:
+        height, waiting_since = max(1, from_height), runtime().monotonic_s()
+        while runtime().monotonic_s() - waiting_since < self._silent_s + self._standstill_s:
             client = self._connected()
             replies = client.stream(pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height))
             try:
@@ -290,7 +290,7 @@ class NodeCalls:
                     async with asyncio.timeout(self._silent_s):
                         reply = await anext(replies)
                     yield reply.block
-                    height, waiting_since = height + 1, time.monotonic()
+                    height, waiting_since = height + 1, runtime().monotonic_s()
             except (CallFailed, TimeoutError, StopAsyncIteration):
                 await self._next_node(client)
         raise self._standstill()

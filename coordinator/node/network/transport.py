@@ -11,9 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import random
-import secrets
-import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
@@ -25,12 +22,14 @@ from coordinator.consensus.messages import kind_of
 from coordinator.node.network.access import CONNECT, Bucket, Gate, Malformed, Trust, tolerant
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES, Assembly, Outbox, messages_of, transactions_in
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
+from coordinator.node.network.sockets import sockets
 from coordinator.node.network.traffic import READINGS, TRANSACTION, Traffic
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import PeerSettings
 from coordinator.node.setup.identity import Identity, Role, answer_challenge, check_answer, server_name
 from coordinator.node.setup.log import Log
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _FIRST_DELAY_S, _LAST_DELAY_S = 0.1, 5.0
@@ -96,14 +95,14 @@ class Link:
     @property
     def barred_s(self) -> float:
         """The seconds left until the peer may reconnect after a protocol violation."""
-        return max(0.0, self._barred_until - time.monotonic())
+        return max(0.0, self._barred_until - runtime().monotonic_s())
 
     def bar(self) -> None:
         """Refuse the peer's streams for a while.
 
         The pause grows each time, so repeated faults cost this node little.
         """
-        now = time.monotonic()
+        now = runtime().monotonic_s()
         is_habit = now - self._barred_until < _FORGIVEN_S
         self._pause_s = min(_LAST_PAUSE_S, 2 * self._pause_s) if self._pause_s and is_habit else _FIRST_PAUSE_S
         self._barred_until = now + self._pause_s
@@ -239,19 +238,18 @@ class Transport:
                 raise error
             if asyncio.get_running_loop().time() - started > _LAST_DELAY_S:
                 delay_s = _FIRST_DELAY_S
-            await asyncio.sleep(max(link.barred_s, delay_s * random.uniform(0.5, 1.0)))
+            await asyncio.sleep(max(link.barred_s, delay_s * runtime().random.uniform(0.5, 1.0)))
             delay_s = min(_LAST_DELAY_S, 2 * delay_s)
 
     async def _dial(self, link: Link) -> None:
         options = (*CHANNEL_OPTIONS, proxy_option(), ("grpc.ssl_target_name_override", server_name(link.key)))
-        credentials = self._trust.channel_credentials()
-        async with grpc.aio.secure_channel(link.peer.address, credentials, options=options) as channel:
+        async with sockets().channel(link.peer.address, self._trust.credentials, options) as channel:
             call = channel.stream_stream(
                 CONNECT,
                 request_serializer=pb.Frame.SerializeToString,
                 response_deserializer=tolerant(pb.Frame.FromString),
             )()
-            nonce = secrets.token_bytes(_NONCE_SIZE)
+            nonce = runtime().random.randbytes(_NONCE_SIZE)
             async with asyncio.timeout(_GREETING_S):
                 await call.write(pb.Frame(challenge=pb.Challenge(nonce=nonce)))
                 first = await call.read()

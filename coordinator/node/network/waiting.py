@@ -12,7 +12,8 @@ class Notice(asyncio.Event):
 
     def __init__(self) -> None:
         super().__init__()
-        self.listeners: set[asyncio.Future[None]] = set()
+        self.listeners: dict[asyncio.Future[None], None] = {}
+        """In the order of their arrival. The order of a set would differ between two simulations."""
 
     def set(self) -> None:
         super().set()
@@ -31,8 +32,8 @@ async def first_of(events: Sequence[asyncio.Event], timeout_s: float | None) -> 
             stack.callback(loop.call_later(timeout_s, _wake, woken).cancel)
         for event in events:
             if isinstance(event, Notice):
-                event.listeners.add(woken)
-                stack.callback(event.listeners.discard, woken)
+                event.listeners[woken] = None
+                stack.callback(event.listeners.pop, woken)
             else:
                 task = loop.create_task(event.wait())
                 task.add_done_callback(lambda _: _wake(woken))

@@ -6,7 +6,6 @@ out, because a proof of absence would show the entries of neighbours.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -34,6 +33,7 @@ from coordinator.ledger.verification.proof_file import (
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.entries import own_keys
 from coordinator.node.parties.requests import Page
+from coordinator.runtime import runtime
 
 _KIND = "excerpt"
 _PAGE_BYTES, _PAGE_S = 2**19, 0.2
@@ -54,7 +54,7 @@ def make_page(
 
 
 def _entries(state: LedgerState, parts: Iterable[list[bytes]], page: Page) -> tuple[list[Entry], Page | None]:
-    entries, size_bytes, until_s = list[Entry](), 0, time.monotonic() + _PAGE_S
+    entries, size_bytes, until_s = list[Entry](), 0, runtime().monotonic_s() + _PAGE_S
     for part, keys in enumerate(parts, page.part):
         for place in range(page.place if part == page.part else 0, len(keys)):
             if size_bytes >= _PAGE_BYTES:
@@ -62,7 +62,7 @@ def _entries(state: LedgerState, parts: Iterable[list[bytes]], page: Page) -> tu
             entry = proven_entry(state.tree, keys[place], state.tree.get(keys[place]) or b"")
             entries.append(entry)
             size_bytes += sum(map(len, (entry.key, entry.value, *entry.siblings)))
-        if time.monotonic() > until_s:
+        if runtime().monotonic_s() > until_s:
             return entries, replace(page, part=part + 1, place=0)
     return entries, None
 

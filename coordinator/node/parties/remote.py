@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
@@ -20,6 +19,7 @@ from coordinator.node.parties.excerpts import Excerpt, join_pages
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, sign_request
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.identity import Credentials, server_name
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
 ALL_INTERVALS = 2**32 - 1
@@ -84,7 +84,7 @@ class RemoteRegion:
             ) from None
 
     def _request(self, node: bytes, content: bytes) -> pb.PartyRequest:
-        signed = sign_request(self.signer, self.chain_id, node, int(time.time()), content)
+        signed = sign_request(self.signer, self.chain_id, node, int(runtime().time_s()), content)
         return pb.PartyRequest(chain_id=self.chain_id, signed=signed)
 
     async def _first_answer(self, ask: Callable[[Client, bytes], Awaitable[_T]]) -> _T:

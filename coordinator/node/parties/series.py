@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Iterator, Sequence
 
 from coordinator.ledger.errors import InvalidProof
@@ -11,6 +10,7 @@ from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Reading
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, Range
+from coordinator.runtime import runtime
 
 
 def ranges_of(store: Store, readings: Sequence[Reading], within_s: float = math.inf) -> Iterator[tuple[Found, int]]:
@@ -18,11 +18,15 @@ def ranges_of(store: Store, readings: Sequence[Reading], within_s: float = math.
 
     A large batch takes a second to rebuild. After `within_s`, stop before the next one. Raises InvalidProof.
     """
-    batches, done, end_s = dict[tuple[int, int], tuple[MerkleTree, list[bytes]]](), 0, time.monotonic() + within_s
+    batches, done, end_s = (
+        dict[tuple[int, int], tuple[MerkleTree, list[bytes]]](),
+        0,
+        runtime().monotonic_s() + within_s,
+    )
     while done < len(readings):
         height, place, first = store.readings.place_of(readings[done])
         if (height, place) not in batches:
-            if done and time.monotonic() > end_s:
+            if done and runtime().monotonic_s() > end_s:
                 return
             if (batch := store.readings.batch_arrays(height, place)) is None:
                 raise InvalidProof(f"the readings of block {height} were deleted")

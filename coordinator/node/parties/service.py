@@ -7,7 +7,6 @@ client certificate.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
@@ -28,9 +27,11 @@ from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, LedgerService
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Bucket, Malformed, Trust, tolerant
+from coordinator.node.network.sockets import sockets
 from coordinator.node.parties.excerpts import make_page
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, authenticate
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
+from coordinator.runtime import runtime
 from coordinator.treasury.bank import BANK_PAYMENT
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -77,9 +78,10 @@ class PartyService:
 
     async def listen(self, address: str, trust: Trust) -> grpc.aio.Server:
         """Start a server for parties without a certificate. Raises ServiceError."""
-        server = grpc.aio.server(handlers=(self.handler(),), options=_OPTIONS)
+        server = sockets().server(_OPTIONS)
+        server.add_generic_rpc_handlers((self.handler(),))
         try:
-            server.add_secure_port(address, trust.server_credentials(needs_certificate=False))
+            sockets().bind(server, address, lambda: trust.credentials, needs_certificate=False)
         except RuntimeError:
             raise ServiceError(f"cannot listen on {address}; set `parties` in node.yaml to a free HOST:PORT") from None
         await server.start()
@@ -117,7 +119,7 @@ class PartyService:
         host = self._hosts.get(request.chain_id)
         if host is None or not host.durable_state.header.height:
             raise ServiceError("this node has no block of this region; ask one of its validators")
-        view, now_s = host.durable_state.view, int(time.time())
+        view, now_s = host.durable_state.view, int(runtime().time_s())
         party, content = authenticate(request.signed, view, request.chain_id, self._key, now_s, host.machine.scheme)
         _count(self._calls_of.setdefault(party, Bucket(PARTY_CALLS_PER_S, PARTY_CALLS_PER_S * _BURST_S)))
         return host, party, content

@@ -10,9 +10,7 @@ because of missing or wrong readings, since other validators may have a correct 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,6 +36,7 @@ from coordinator.node.readings.exchange import BatchNotFound, Fetches, PostFrame
 from coordinator.node.readings.serving import Serving
 from coordinator.node.setup.log import Log
 from coordinator.node.transactions.mempool import Mempool
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
 KEPT_BYTES_MAX = 512 * 2**20
@@ -100,7 +99,7 @@ class Batches:
         self._fetches = Fetches(chain_id, post)
         self._serving = Serving(chain_id, post, spawn)
         self._checks = BatchChecks()
-        self._thread = ThreadPoolExecutor(1, "check-readings")
+        self._thread = runtime().new_thread("check-readings")
         self._sizes: dict[bytes, int] = {}
         self._above: dict[bytes, _Above] = {}
         self._proposers: FIFOCache[bytes, bytes] = FIFOCache(_PROPOSERS_MAX)
@@ -172,7 +171,7 @@ class Batches:
         state = self._delivered()
         above = await self._ancestors(state.header.digest)
         coming = Above(2**63, tuple(root for root in under_way if root in self._sizes))
-        now_s = int(time.time())
+        now_s = int(runtime().time_s())
         wanted = await self._in_thread(self._checks.accept, encoded, state, (*above, coming), now_s)
         self._sizes[wanted.root] = len(encoded)
         return wanted
@@ -181,7 +180,7 @@ class Batches:
         """Raise InvalidReadings unless a block could still include this stored batch."""
         state = self._delivered()
         above = await self._ancestors(state.header.digest)
-        await self._in_thread(self._checks.check_kept, wanted, state, above, int(time.time()))
+        await self._in_thread(self._checks.check_kept, wanted, state, above, int(runtime().time_s()))
 
     # Blocks.
 
@@ -351,7 +350,7 @@ class Batches:
                     return batch
             asked = await self._ask(wanted, before, None)
             late_ms = reading_rules(self._delivered().view).late_limit_s * 1000
-            if asked is False and header.time_ms < time.time() * 1000 - late_ms:
+            if asked is False and header.time_ms < runtime().time_s() * 1000 - late_ms:
                 self._log.info("readings pruned by all", height=wanted.height, place=wanted.place)
                 return None
             if asked is None:

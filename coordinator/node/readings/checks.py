@@ -51,6 +51,7 @@ from coordinator.ledger.storage.database import open_database, snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.node.readings.exchange import Wanted
 from coordinator.node.readings.file import BatchFile
+from coordinator.runtime import runtime
 
 _ANOTHER = "the batch does not match the commitment in the transaction"
 _PROPOSED_READINGS = 2**17
@@ -140,7 +141,7 @@ class BatchChecks:
     """Stores and checks batches. All methods except the constructor must be called from the same thread."""
 
     def __init__(self) -> None:
-        self._scheme = Ed25519Scheme()
+        self._scheme = runtime().shared_scheme(Ed25519Scheme())
         self._refused: FIFOCache[bytes, bytes | None] = FIFOCache(BATCH_COLUMNS_MAX)
         """The keys of verified columns in refused batches, by `_digest`. Gateways send these columns again."""
         self._decoded: LRUCache[bytes, _Copy] = LRUCache(BATCH_READINGS_MAX, lambda copy: copy.commitment.size)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from coordinator.ledger.storage.database import open_sqlite, transaction, translate_errors
+from coordinator.ledger.storage.database import make_durable, open_sqlite, transaction, translate_errors
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("batches")
@@ -25,10 +25,8 @@ class BatchFile:
             self._connection = open_sqlite(path)
             _FORMAT.stamp_database(self._connection, path)
             path.chmod(0o600)
+            make_durable(self._connection, path)
             for statement in (
-                "PRAGMA journal_mode = WAL",
-                "PRAGMA synchronous = FULL",
-                "PRAGMA fullfsync = ON",
                 "PRAGMA cache_size = 16",
                 "CREATE TABLE IF NOT EXISTS batches"
                 " (root BLOB PRIMARY KEY, height INTEGER NOT NULL, encoded BLOB NOT NULL) STRICT",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +16,7 @@ from coordinator.ledger.storage.store import Store
 from coordinator.node.network.frames import CHUNK_BYTES
 from coordinator.node.readings.exchange import WINDOW_BYTES, PostFrame
 from coordinator.node.readings.file import BatchFile
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _REQUESTS_PER_PEER = 2
@@ -29,7 +29,7 @@ class Serving:
         self._chain_id = chain_id
         self._post = post
         self._spawn = spawn
-        self._thread = ThreadPoolExecutor(1, "serve-readings")
+        self._thread = runtime().new_thread("serve-readings")
         self._open_requests: dict[bytes, int] = {}
         self._last: tuple[bytes, bytes] = b"", b""
         """The root and bytes of the batch sent last. They are cached because the next request probably needs them."""

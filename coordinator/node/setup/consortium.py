@@ -35,7 +35,6 @@ In a tree of groups (`sections/tree.py`), the same holds between each chain and 
 from __future__ import annotations
 
 import datetime
-import secrets
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -59,6 +58,7 @@ from coordinator.node.setup.interval_genesis import CutGrid, contract_warnings, 
 from coordinator.node.setup.members import Member, Organization, certify_member, create_member
 from coordinator.node.setup.roles import members_by_hub
 from coordinator.node.setup.tree_genesis import public_tree
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from topology.grid import Case
@@ -154,10 +154,10 @@ def _write(
         group_equivalents={name: data.hex() for name, data in tree.equivalents.items()} if tree else None,
         time_ms=int(now.timestamp() * 1000),
         version=NEWEST_VERSION,
-        seed=secrets.token_hex(32),
+        seed=runtime().random.randbytes(32).hex(),
     )
     private = {
-        name: PrivatePart(RegionBooks.of(chain), secrets.token_hex(16), grid.own(name) if grid else None)
+        name: PrivatePart(RegionBooks.of(chain), runtime().random.randbytes(16).hex(), grid.own(name) if grid else None)
         for name, chain in consortium.regions.items()
     }
     documents = Documents(charter, private)

@@ -8,7 +8,6 @@ and switches the tie-lines, and agrees to new connections.
 from __future__ import annotations
 
 import datetime
-import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -34,6 +33,7 @@ from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECR
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.interval_settings import Connection, ExtraResource, IntervalSettings
 from coordinator.node.setup.roles import Sections
+from coordinator.runtime import runtime
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import PENALTY_KEYS, monitoring_of
 from gridaccord_base.errors import ConfigurationError
@@ -297,7 +297,7 @@ def cut_grid(
     check_named_regions(settings, regions)
     resources = resources_of(case, case.grid.region_of_site(region_of_bus), settings, first)
     check_sizes(resources, len(cut.interconnection.tie_names))
-    keys = tuple(secrets.token_bytes(SECRET_BYTES) for _ in cut.regions)
+    keys = tuple(runtime().random.randbytes(SECRET_BYTES) for _ in cut.regions)
     equivalents = [equivalent_of(own, key, settings) for own, key in zip(cut.regions, keys, strict=True)]
     check_contracts(settings.contracts, resources)
     PublicNetwork(cut.interconnection, equivalents)  # Refuses what the nodes could not use.

@@ -6,10 +6,11 @@ import json
 import logging
 import sys
 import threading
-import time
 from contextlib import suppress
 from traceback import format_exception
 from typing import TextIO
+
+from coordinator.runtime import runtime
 
 Value = str | int | float | bool | None
 
@@ -43,7 +44,7 @@ class Log:
         self.error(event, reason=f"{type(error).__name__}: {error}", traceback=trace)
 
     def _write(self, level: str, event: str, fields: dict[str, Value]) -> None:
-        record = {"time": round(time.time(), 6), "level": level, "event": event, **self._fields, **fields}
+        record = {"time": round(runtime().time_s(), 6), "level": level, "event": event, **self._fields, **fields}
         # If the disk is full, the program must continue without a log.
         with suppress(OSError):
             self._stream.write(json.dumps(record) + "\n")

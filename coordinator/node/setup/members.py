@@ -52,6 +52,7 @@ from coordinator.node.setup.identity import (
     read_identity,
     request_certificate,
 )
+from coordinator.runtime import runtime
 from gridaccord_base.setting_errors import PROOF_FORM
 from gridaccord_base.settings import Name, Strict, read_settings
 
@@ -140,7 +141,7 @@ def create_member(home: Path, organization: Organization, *, has_authority: bool
     signers = {key: create_key(home / "keys" / f"{key}.key") for key in ("validator", "participant")}
     member = _new_member(home, organization, signers, ".key")
     write_settings(home / MEMBER, member)
-    return with_authority(home, member, datetime.datetime.now(datetime.UTC)) if has_authority else member
+    return with_authority(home, member, runtime().utc_now()) if has_authority else member
 
 
 def with_authority(home: Path, member: Member, now: datetime.datetime) -> Member:

@@ -36,6 +36,7 @@ from coordinator.node.setup.interval_settings import (
 )
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
+from coordinator.runtime import runtime
 from coordinator.settings.amounts import agreed_spread
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import SECURITY_KEYS
@@ -296,4 +297,4 @@ def write_consortium(
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )
-    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case, warn=warn)
+    create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn)

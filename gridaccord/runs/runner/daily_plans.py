@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from itertools import chain, pairwise
 
@@ -16,6 +15,7 @@ from actors.fleet.plan import Target
 from coordinator.commitment.stage import Say, quiet
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
+from coordinator.runtime import runtime
 from gridaccord.runs.runner.day_ahead import check_sizes, store_plans, stored_plans
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.run_folder import RunFolder
@@ -105,7 +105,7 @@ class PlanningThread:
         self._daily = daily
         self._events = events
         self._loop = asyncio.get_running_loop()
-        self._thread = ThreadPoolExecutor(1, "planning")
+        self._thread = runtime().new_thread("planning")
         self._is_awaited = daily.planned_intervals == first
         self._is_stopped = False
         self._first = 0
@@ -139,7 +139,14 @@ class PlanningThread:
     def _say(self, step: str) -> None:
         if self._is_stopped:
             raise _Stopped
-        self._loop.call_soon_threadsafe(self._report, step)
+        if not runtime().is_simulated:
+            self._loop.call_soon_threadsafe(self._report, step)
+            return
+        # A simulated computer plans within the driver's task, so the market waits, and cannot call `stop`.
+        driver = asyncio.current_task()
+        if driver is not None and driver.cancelling():
+            raise _Stopped
+        self._events.add("planning", step=step)
 
     def _report(self, step: str) -> None:
         if self._is_awaited and not self._is_stopped:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -17,6 +16,7 @@ from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ServiceError
+from coordinator.runtime import runtime
 from gridaccord.runs.runner.daily_plans import DailyPlans, NextDay, PlanningThread
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.network import Network
@@ -80,7 +80,7 @@ class Driver:
         heights = dict(progress.heights) or {part.region: 1 for part in run.parts}
         try:
             await self._start_and_plan(progress.next_interval)
-            opens = time.monotonic()
+            opens = runtime().monotonic_s()
             for number in range(progress.next_interval, len(run.intervals)):
                 try:
                     day = await self._next_day(number)
@@ -89,7 +89,7 @@ class Driver:
                     await self._finish(number, heights)
                     raise
                 await self._follow(day)
-                await asyncio.sleep(max(0.0, opens - time.monotonic()))
+                await asyncio.sleep(max(0.0, opens - runtime().monotonic_s()))
                 opens += self._pace_s()
                 heights = await self._interval(number, heights)
             await self._finish(len(run.intervals), heights)
@@ -139,7 +139,7 @@ class Driver:
 
     async def _start(self) -> tuple[float, list[str]]:
         """Start the backend. Return the seconds that this took, and the organizations whose nodes do not answer."""
-        run, started = self._run, time.monotonic()
+        run, started = self._run, runtime().monotonic_s()
         # An earlier part of the run may have used other machines.
         for home in self._homes.values():
             set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
@@ -148,10 +148,10 @@ class Driver:
         # A resumed run announces changes of the grid again, which must happen before their gate has closed.
         is_steady = not (run.outages or run.grid_changes)
         self._overlaps = is_steady and all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
-        return round(time.monotonic() - started, 3), sorted({name for names in absent for name in names})
+        return round(runtime().monotonic_s() - started, 3), sorted({name for names in absent for name in names})
 
     async def _interval(self, number: int, heights: Mapping[str, int]) -> dict[str, int]:
-        run, started = self._run, time.monotonic()
+        run, started = self._run, runtime().monotonic_s()
         interval, silent = run.intervals[number], self._silent(number)
         self._events.add("interval_opened", interval=run.times[number], number=number, silent=[*silent])
         self._report_lasting_faults(number)
@@ -191,7 +191,7 @@ class Driver:
         self._lacks_readings |= any(one.refused for one in done)
         reached, snapshots = {one.region: one.height for one in done}, {one.region: one.snapshots for one in done}
         self._run.folder.save_interval(number, reached, snapshots)
-        self._report_interval(number, done, time.monotonic() - started)
+        self._report_interval(number, done, runtime().monotonic_s() - started)
 
     async def _set_plans(self, interval: Interval) -> None:
         """Put the plans that begin with this interval on the regions' chains."""
@@ -297,7 +297,7 @@ class Driver:
 
     async def _bills(self, last: Interval, heights: Mapping[str, int]) -> None:
         """Wait, with a timeout, until every region has billed the last interval."""
-        started = time.monotonic()
+        started = runtime().monotonic_s()
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
         longest_s += _BILLS_S_PER_METER * sum(len(part.meter_keys) for part in self._run.parts)
         longest_s += _BILLS_S_PER_RESOURCE * sum(
@@ -316,7 +316,7 @@ class Driver:
                 self._events.add("bills_open", region=name, reason=f"no bill came within {longest_s:.0f} s{hint}")
             else:
                 task.result()
-        self._events.add("bills_made", seconds=round(time.monotonic() - started, 3))
+        self._events.add("bills_made", seconds=round(runtime().monotonic_s() - started, 3))
 
 
 @contextmanager

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime
 from pathlib import Path
 from types import TracebackType
 from typing import Self, TextIO
+
+from coordinator.runtime import runtime
 
 Value = str | int | float | bool | None | Mapping[str, object] | list[object]
 
@@ -20,7 +20,7 @@ class Events:
         self._path = path
         self._listener = listener
         self._file: TextIO
-        self._started = time.monotonic()
+        self._started = runtime().monotonic_s()
 
     def __enter__(self) -> Self:
         self._file = self._path.open("a", encoding="utf-8")
@@ -34,11 +34,11 @@ class Events:
     @property
     def elapsed_s(self) -> float:
         """Seconds since the run was started or resumed."""
-        return time.monotonic() - self._started
+        return runtime().monotonic_s() - self._started
 
     def add(self, kind: str, **fields: Value) -> None:
         """Write an event with the current time."""
-        record = {"at": datetime.now(UTC).isoformat(timespec="milliseconds"), "elapsed_s": round(self.elapsed_s, 3)}
+        record = {"at": runtime().utc_now().isoformat(timespec="milliseconds"), "elapsed_s": round(self.elapsed_s, 3)}
         self._file.write(json.dumps({**record, "kind": kind, **fields}, ensure_ascii=False) + "\n")
         self._file.flush()
         self._listener(kind, fields)

@@ -40,6 +40,7 @@ from gridaccord.runs.runner.real_time import (
 )
 from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
+from gridaccord.runs.runner.simulated import founding
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.day_ahead.planning import plan_warnings
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
@@ -125,20 +126,21 @@ def prepare(
             store for store in stores_of(scenario, market.case, market.intervals) if store.resource not in with_grid
         ]
         ports, tree = _ports(scenario), groups if is_tree else None
-        write_consortium(
-            with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses)),
-            market.region_of_site,
-            market.intervals,
-            stores,
-            meters,
-            ports,
-            folder.consortium,
-            tree,
-            load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
-            ratings_w=anchor_ratings_w(market),
-            case=case,
-            warn=about_contracts.append,
-        )
+        with founding(scenario):
+            write_consortium(
+                with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses)),
+                market.region_of_site,
+                market.intervals,
+                stores,
+                meters,
+                ports,
+                folder.consortium,
+                tree,
+                load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
+                ratings_w=anchor_ratings_w(market),
+                case=case,
+                warn=about_contracts.append,
+            )
     parts = [_part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()]
     daily = DailyPlans(folder, market) if is_daily else None
     if daily is not None:
@@ -251,7 +253,9 @@ def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: 
 
 def _ports(scenario: Scenario) -> Sequence[int]:
     """Return a port for each organization. Pick free ports if the scenario sets none. Raises ConfigurationError."""
-    count, first = len(scenario.organizations), scenario.cluster.port
+    count = len(scenario.organizations)
+    # Simulated nodes bind no port, but their addresses must be the same in each run.
+    first = 1 if scenario.cluster.is_simulated else scenario.cluster.port
     if first is not None:
         return range(first, first + count)
     try:

@@ -15,7 +15,6 @@ import base64
 import datetime
 import hashlib
 import json
-import secrets
 import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -50,6 +49,7 @@ from coordinator.node.setup.interval_files import SECRET_BYTES, kept_parts
 from coordinator.node.setup.interval_genesis import OwnMarket, check_named_regions, check_sizes
 from coordinator.node.setup.members import MEMBER, Member, with_authority
 from coordinator.node.setup.roles import ChainRole
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Name, Strict, read_settings
 from gridaccord_base.stamps import Format, FormatError
@@ -266,7 +266,7 @@ def _secret(home: Path, region: str) -> bytes:
     """Return the secret that a region has already, or a new one."""
     kept, in_use = _secret_files(home, region)
     if not kept.exists():
-        create_private(kept, in_use.read_bytes() if in_use.exists() else secrets.token_bytes(SECRET_BYTES))
+        create_private(kept, in_use.read_bytes() if in_use.exists() else runtime().random.randbytes(SECRET_BYTES))
     return kept.read_bytes()
 
 
@@ -277,7 +277,7 @@ def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
         grid = encode_region(own.grid).decode()
         market = _Market(grid=grid, secret=own.secret.hex(), resources=own.resources, contracts=own.contracts)
     plain = _Private(books=part.private.books, salt=part.private.salt, market=market).model_dump_json().encode()
-    key = secrets.token_bytes(SecretBox.KEY_SIZE)
+    key = runtime().random.randbytes(SecretBox.KEY_SIZE)
     keys = {}
     for name in terms.consortium.seats(terms.consortium.regions[region]):
         try:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import product
@@ -27,6 +26,7 @@ from coordinator.node.setup.home import (
     PeerSettings,
 )
 from coordinator.node.setup.members import MEMBER, Member, certify_self, write_settings
+from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 
@@ -100,7 +100,7 @@ def merge_first_files(
             replace_file(home / "chains" / hub / OUTLINES, encode_outlines(regions))
     for revoked in filter(Path.exists, (folder / REVOKED for folder in folders)):
         add_revocations(home, revoked.read_bytes())
-    certify_self(home, name, datetime.datetime.now(datetime.UTC))
+    certify_self(home, name, runtime().utc_now())
     # A node that follows a chain already takes its seat there by itself, when the time has come.
     followed = {one.name for one in parts[0].follows if (home / "chains" / one.name / "ledger.sqlite").exists()}
     chains = _first_by_name(chain for part in parts for chain in part.chains if chain.name not in followed)

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.storage.database import open_database
@@ -46,7 +47,7 @@ class _Worker:
         if self._process.returncode:
             problem = f"the audit ended with exit code {self._process.returncode}: {errors.strip()}"
             return {path: RunError(f"{path}: {problem}") for path in self.files}
-        return dict(zip(self.files, map(_report, output.splitlines()), strict=True))
+        return dict(zip(self.files, (_report(json.loads(line)) for line in output.splitlines()), strict=True))
 
     def kill(self) -> None:
         """End the process."""
@@ -70,8 +71,7 @@ def _stat(path: Path) -> os.stat_result:
         raise RunError(f"{path}: {error.strerror}; restore the ledger") from None
 
 
-def _report(line: str) -> AuditReport | RunError:
-    document = json.loads(line)
+def _report(document: dict[str, Any]) -> AuditReport | RunError:
     if "error" in document:
         return RunError(document["error"])
     finding = document.pop("finding")
@@ -81,13 +81,16 @@ def _report(line: str) -> AuditReport | RunError:
 class Auditors:
     """The processes that audit the ledgers of one run."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, in_process: bool = False) -> None:
+        """With `in_process`, there are no processes, and `finish` does all the work."""
+        self._in_process = in_process
         self._workers: list[_Worker] = []
         self._waiting = ThreadPoolExecutor(2 * (os.cpu_count() or 1), "audit")
 
     def follow(self, chains: Sequence[ChainFile]) -> None:
         """Begin to audit ledgers that may still grow."""
-        self._start(chains, audit_worker.FOLLOW)
+        if not self._in_process:
+            self._start(chains, audit_worker.FOLLOW)
 
     def _start(self, chains: Sequence[ChainFile], mode: str) -> None:
         new = [chain for chain in chains if not any(worker.has(chain) for worker in self._workers)]
@@ -96,6 +99,8 @@ class Auditors:
 
     def finish(self, chains: Sequence[ChainFile]) -> Audits:
         """Audit these ledgers up to their last blocks."""
+        if self._in_process:
+            return {chain.name: _audit_here(chain) for chain in chains}
         self._start(chains, audit_worker.ONCE)
         found: Audits = {chain.name: Future() for chain in chains}
         for worker in self._workers:
@@ -120,11 +125,21 @@ def _hand_over(worker: _Worker, futures: dict[Path, Future[AuditReport]]) -> Non
     except (OSError, ValueError) as error:
         reports = {path: RunError(f"{path}: the audit gave no result: {error}") for path in futures}
     for path, future in futures.items():
-        report = reports[path]
-        if isinstance(report, RunError):
-            future.set_exception(report)
-        else:
-            future.set_result(report)
+        _resolve(future, reports[path])
+
+
+def _audit_here(chain: ChainFile) -> Future[AuditReport]:
+    future = Future[AuditReport]()
+    _stat(chain.path)  # Raises the same error for a lost ledger as a process would.
+    _resolve(future, _report(audit_worker.report(str(chain.path), chain.genesis.chain_id.hex())))
+    return future
+
+
+def _resolve(future: Future[AuditReport], report: AuditReport | RunError) -> None:
+    if isinstance(report, RunError):
+        future.set_exception(report)
+    else:
+        future.set_result(report)
 
 
 @contextmanager

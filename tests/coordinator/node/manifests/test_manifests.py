@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from actors.simulated.network import Network
 from benchmarks.cluster import Cluster
-from benchmarks.week.network import Network
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.ledger.formats.records import Account
 from gridaccord.ledgers.run_ledgers import chain_file

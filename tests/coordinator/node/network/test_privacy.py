@@ -11,7 +11,6 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
-import grpc
 import pytest
 import yaml
 
@@ -21,6 +20,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.access import CONNECT
 from coordinator.node.network.client import Client
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.network.sockets import sockets
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Role, issue, load_authority, server_name
@@ -148,9 +148,8 @@ def test_a_node_without_a_seat_gets_no_transactions_blocks_or_readings(consortiu
 
     async def listen() -> None:
         mine = Home(consortium.home(spy)).credentials("node")
-        credentials = grpc.ssl_channel_credentials(mine.authority, mine.key, mine.certificate)
         options = (("grpc.ssl_target_name_override", server_name(key_of(consortium, OWNER))),)
-        async with grpc.aio.secure_channel(f"127.0.0.1:{consortium.ports[OWNER]}", credentials, options) as channel:
+        async with sockets().channel(f"127.0.0.1:{consortium.ports[OWNER]}", mine, options) as channel:
             call = channel.stream_stream(CONNECT, pb.Frame.SerializeToString, pb.Frame.FromString)()
             await call.write(pb.Frame(challenge=pb.Challenge(nonce=secrets.token_bytes(32))))
             first = await call.read()

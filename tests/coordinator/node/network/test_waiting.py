@@ -22,6 +22,6 @@ def test_each_ending_leaves_no_listener_and_no_task(ending):
         await asyncio.wait([task], timeout=10)
         await asyncio.sleep(0)
         assert (task.done(), task.cancelled()) == (True, ending == "cancel")
-        assert (notice.listeners, len(asyncio.all_tasks())) == (set(), 1)
+        assert (notice.listeners, len(asyncio.all_tasks())) == ({}, 1)
 
     asyncio.run(wait())

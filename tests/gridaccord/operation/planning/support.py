@@ -16,8 +16,10 @@ from zoneinfo import ZoneInfo
 
 import yaml
 
+from actors.simulated.clock import Clock
+from actors.simulated.processes import Process
 from benchmarks.week.consortium import Program, SimulatedConsortium
-from benchmarks.week.processes import Clock, Process, simulated_time
+from benchmarks.week.global_clock import simulated_time
 from coordinator.day_ahead.board import Board
 from coordinator.day_ahead.books import DayAhead
 from coordinator.interval.statements.schedules import Offers

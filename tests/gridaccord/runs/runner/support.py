@@ -15,7 +15,6 @@ import pytest
 import yaml
 
 import gridaccord as ga
-from benchmarks.week.processes import PROCESS
 from coordinator.ledger.machine.misconduct import offences
 from gridaccord.runs.results.run_grid import open_run
 from tests.actors.cluster.ray_nodes import descendants, end, environment
@@ -109,7 +108,7 @@ def interrupt(scenario: Path, folder: Path, *, in_interval: int) -> None:
     class Interrupting(ga.RunListener):
         def event(self, kind, fields):
             if kind == "interval_opened" and fields["number"] == in_interval:
-                PROCESS.get().signal_handlers[signal.SIGTERM]()
+                signal.raise_signal(signal.SIGTERM)
 
     with pytest.raises(asyncio.CancelledError):
         ga.run(scenario, folder, in_process=True, listener=Interrupting())

@@ -6,19 +6,19 @@ Messages are serialized, and a server sees its caller's certificate, so nodes ch
 from __future__ import annotations
 
 import asyncio
-import time
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from functools import lru_cache, partial
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from functools import partial
 from types import SimpleNamespace
 from typing import Any, NoReturn, Self
-from unittest.mock import patch
 
 import grpc
 from cryptography import x509
 from grpc.aio import AbortError, AioRpcError, Metadata
 
-from benchmarks.week.processes import PROCESS, Process
+from actors.simulated.processes import PROCESS, Process
+from coordinator.node.network.sockets import Options, Sockets
+from coordinator.node.setup.identity import Credentials
+from coordinator.runtime import runtime
 
 _Codec = Callable[[Any], Any]
 _LOOK_S = 0.1
@@ -26,7 +26,7 @@ _KEEPALIVE_S = 7
 """After so many seconds of silence, gRPC's pings have ended a connection."""
 
 
-class Network:
+class Network(Sockets):
     """The servers by address, and the calls in progress. Each message takes `latency_s`.
 
     The organizations in `cut_off` reach only each other. The messages from and to those in `silent` wait. Neither
@@ -64,37 +64,35 @@ class Network:
             if not self.connects(call.channel.process, call.channel.address):
                 call.end(grpc.StatusCode.UNAVAILABLE, "the connection is lost")
 
-    @contextmanager
-    def installed(self) -> Iterator[None]:
-        """Let gRPC's servers and channels use this network."""
-        with (
-            patch.multiple("grpc.aio", server=partial(_Server, self), secure_channel=partial(_Channel, self)),
-            patch.multiple(
-                "grpc",
-                ssl_channel_credentials=lambda authority, key, certificate: certificate,
-                ssl_server_certificate_configuration=lambda pairs, authority: pairs[0][1],
-                dynamic_ssl_server_credentials=lambda certificate, *_, **__: certificate,
-            ),
-        ):
-            yield
+    def channel(self, address: str, credentials: Credentials, options: Options) -> Any:
+        return _Channel(self, address, credentials.certificate, options)
+
+    def server(self, options: Options, gate: grpc.aio.ServerInterceptor | None = None) -> Any:
+        return _Server(self, gate)
+
+    def bind(
+        self, server: Any, address: str, credentials: Callable[[], Credentials], *, needs_certificate: bool = True
+    ) -> int:
+        server.names = _names_in(credentials().certificate)
+        server.address = address
+        return int(address.rpartition(":")[2])
 
 
-@lru_cache(64)
 def _names_in(certificate: bytes) -> list[str]:
     names = x509.load_pem_x509_certificate(certificate).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     return names.value.get_values_for_type(x509.DNSName)
 
 
 class _Server:
-    def __init__(
-        self, network: Network, options: object, interceptors: Sequence[Any] = (), handlers: Sequence[Any] = ()
-    ) -> None:
+    """Stands for `grpc.aio.Server`. `names` are those in its certificate."""
+
+    def __init__(self, network: Network, gate: Any) -> None:
         self.process = PROCESS.get()
         self.names: list[str] = []
+        self.address = ""
         self._network = network
-        self._gate: Any = interceptors[0] if interceptors else None
-        self._services = list(handlers)
-        self._address = ""
+        self._gate = gate
+        self._services: list[Any] = []
 
     def add_generic_rpc_handlers(self, services: Sequence[Any]) -> None:
         self._services += services
@@ -102,16 +100,11 @@ class _Server:
     def add_registered_method_handlers(self, service: str, handlers: object) -> None:
         """Do nothing, because generated code also adds these as generic handlers."""
 
-    def add_secure_port(self, address: str, certificate: bytes) -> int:
-        self.names = _names_in(certificate)
-        self._address = address
-        return int(address.rpartition(":")[2])
-
     async def start(self) -> None:
-        self._network.servers[self._address] = self
+        self._network.servers[self.address] = self
 
     async def stop(self, grace_s: float) -> None:
-        del self._network.servers[self._address]
+        del self._network.servers[self.address]
         self._network.end_broken_calls()
 
     async def _handler(self, details: object) -> Any:
@@ -179,11 +172,11 @@ class _Line:
         self._on_the_way = asyncio.Queue[tuple[float, Any]]()
 
     def put(self, message: object) -> None:
-        self._on_the_way.put_nowait((time.monotonic() + self._call.channel.network.latency_s, message))
+        self._on_the_way.put_nowait((runtime().monotonic_s() + self._call.channel.network.latency_s, message))
 
     async def take(self) -> Any:
         arrival_s, message = await self._on_the_way.get()
-        if (early_s := arrival_s - time.monotonic()) > 0:
+        if (early_s := arrival_s - runtime().monotonic_s()) > 0:
             await asyncio.sleep(early_s)
         while self._call.is_silent:
             await asyncio.sleep(_LOOK_S)
@@ -260,7 +253,9 @@ class _Call:
 
 
 class _Channel:
-    def __init__(self, network: Network, address: str, certificate: bytes, options: Iterable[tuple[str, Any]]) -> None:
+    """Stands for `grpc.aio.Channel`."""
+
+    def __init__(self, network: Network, address: str, certificate: bytes, options: Options) -> None:
         self.process = PROCESS.get(None)
         self.server_name = dict(options)["grpc.ssl_target_name_override"]
         self.network = network

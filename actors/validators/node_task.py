@@ -1,0 +1,20 @@
+"""Runs a node as a simulated process, in the event loop of its caller."""
+
+from __future__ import annotations
+
+from actors.simulated.processes import Process
+from actors.validators.running_node import RunningNode
+
+
+class NodeTask(RunningNode):
+    """A node on the simulated network."""
+
+    def start(self) -> None:
+        self._process = Process(self._home.settings.organization, self.serve)
+
+    async def close(self) -> None:
+        self._stopping.set()
+        try:
+            await self._process.main
+        except Exception as error:
+            self._failed(error)

@@ -1,0 +1,79 @@
+"""Opens the gRPC channels and servers of nodes and clients. A simulated network can take the place of the sockets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any
+
+import grpc
+
+from coordinator.node.setup.identity import Credentials
+
+Options = Sequence[tuple[str, Any]]
+
+
+class Sockets:
+    """gRPC over TCP and TLS."""
+
+    def channel(self, address: str, credentials: Credentials, options: Options) -> grpc.aio.Channel:
+        """Return a channel. A caller without a key or a certificate stays anonymous."""
+        tls = grpc.ssl_channel_credentials(
+            credentials.authority, credentials.key or None, credentials.certificate or None
+        )
+        return grpc.aio.secure_channel(address, tls, options=options)
+
+    def server(self, options: Options, gate: grpc.aio.ServerInterceptor | None = None) -> grpc.aio.Server:
+        """Return a server without services. Each call must pass the `gate`."""
+        return grpc.aio.server(interceptors=(gate,) if gate else (), options=options)
+
+    def bind(
+        self,
+        server: grpc.aio.Server,
+        address: str,
+        credentials: Callable[[], Credentials],
+        *,
+        needs_certificate: bool = True,
+    ) -> int:
+        """Give a server its address, and return the port. Raises RuntimeError if the address is taken.
+
+        Each handshake uses the current `credentials`. By default, clients need a certificate too.
+        """
+        served = credentials()
+
+        def changed() -> Any:
+            nonlocal served
+            if served is credentials():
+                return None
+            served = credentials()
+            return _configuration(served)
+
+        tls = grpc.dynamic_ssl_server_credentials(
+            _configuration(served), changed, require_client_authentication=needs_certificate
+        )
+        return server.add_secure_port(address, tls)
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Let `sockets()` return this network within a `with` block, and in the tasks that the block creates."""
+        token = _CURRENT.set(self)
+        try:
+            yield
+        finally:
+            _CURRENT.reset(token)
+
+
+_REAL = Sockets()
+_CURRENT = ContextVar("sockets", default=_REAL)
+
+
+def sockets() -> Sockets:
+    """Return the caller's network."""
+    return _CURRENT.get()
+
+
+def _configuration(credentials: Credentials) -> grpc.ServerCertificateConfiguration:
+    return grpc.ssl_server_certificate_configuration(
+        [(credentials.key, credentials.certificate)], credentials.authority
+    )

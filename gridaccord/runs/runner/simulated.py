@@ -1,0 +1,52 @@
+"""Puts a run on the simulated computer and network, so that its scenario and seed decide every count and time."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from math import ceil
+from typing import cast
+
+from actors.cluster.measurements import SUFFIX, read_periods
+from actors.simulated.clock import Clock
+from actors.simulated.computer import SimulatedComputer
+from actors.simulated.network import Network
+from coordinator.ledger.machine.genesis import decode_genesis
+from gridaccord.runs.runner.driver import Run
+from gridaccord.scenario.scenario import Scenario
+
+_FOUNDED_S = 946_684_800
+"""2000-01-01T00:00Z. Anybody can derive the keys from the seed, so their certificates must never be valid for real."""
+_PAUSE_S = 5
+"""The time before the nodes start. It exceeds the last second of a killed node, which has no measurements."""
+_YOUNG_OBJECTS = 50_000
+"""New objects between two garbage collections. At Python's 700, the collector would take a seventh of the time."""
+
+
+def founding(scenario: Scenario) -> AbstractContextManager[None]:
+    """Return the context in which a run creates its keys and genesis documents. These decide the order of leaders."""
+    if not scenario.cluster.is_simulated:
+        return nullcontext()
+    return SimulatedComputer(Clock(_FOUNDED_S), scenario.seed).in_use()
+
+
+@contextmanager
+def simulating(run: Run) -> Iterator[None]:
+    """Simulate the nodes and the driver that a `with` block starts."""
+    meters = sum(len(part.meter_keys) for part in run.parts)
+    computer = SimulatedComputer(Clock(_start_s(run)), run.scenario.seed, meters)
+    thresholds = gc.get_threshold()
+    gc.set_threshold(_YOUNG_OBJECTS)
+    try:
+        with computer.in_use(), Network().in_use():
+            yield
+    finally:
+        gc.set_threshold(*thresholds)
+
+
+def _start_s(run: Run) -> int:
+    """Return a time after the founding, and after all earlier parts of the run."""
+    founded_s = cast(int, decode_genesis(run.parts[0].genesis).content["time_ms"]) / 1000
+    ends_s = (period.end_s for file in run.folder.logs.glob(f"*{SUFFIX}") for period in read_periods(file))
+    return ceil(max(ends_s, default=founded_s)) + _PAUSE_S
