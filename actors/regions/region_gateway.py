@@ -224,6 +224,11 @@ class RegionGateway:
             finally:
                 await hub.close()
 
+    async def has_closed_gate(self, interval: Interval, from_height: int) -> bool:
+        """Return whether a block from `from_height` on has closed the gate of an interval. Raises CallFailed."""
+        gates = self._statements(Step.GATE, interval, from_height, await self._calls.last_height())
+        return bool([gate async for gate in gates])
+
     async def open_ties(self, from_s: int, until_s: int | None, only: str | None) -> None:
         """Announce an outage of tie-lines. It starts at `from_s` and ends at `until_s`, if that is given.
 
@@ -322,10 +327,12 @@ class RegionGateway:
         raise AssertionError("the stream of blocks never ends")
 
     def _statements(
-        self, step: Step, interval: Interval, from_height: int
+        self, step: Step, interval: Interval, from_height: int, until_height: int | None = None
     ) -> AsyncIterator[tuple[Statement, pb.ReceiptProof, int]]:
         """Yield the accepted statements of a step, each with the proof of its receipt and the height of its block."""
-        return self._calls.statements(lambda topic: (topic.step, topic.interval) == (step, interval), from_height)
+        return self._calls.statements(
+            lambda topic: (topic.step, topic.interval) == (step, interval), from_height, until_height
+        )
 
     async def _dispatch(self, agreed: _SignedSchedule) -> tuple[Refusal, ...]:
         """Send the schedule and its proof to all devices. Return the refusals."""

@@ -90,6 +90,8 @@ class Devices(Strict):
     """Number of fleets into which the devices of each region are divided, so that they can use several processes."""
     gateway_batches: bool = False
     """Whether a region's gateway verifies its meters' signatures and signs each batch, so that validators need not."""
+    tie_meters: bool = False
+    """Whether both ends of each tie-line have a meter. The faults `slow_tie_meter` and `false_bills` imply this key."""
 
     @property
     def notes_on_defaults(self) -> list[str]:
@@ -479,6 +481,8 @@ class Scenario(Strict):
     """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
     part_days: Annotated[int, Field(ge=1)] | None = None
     """Divides a study, or each combination of a sweep, into parts of this many days, which run side by side."""
+    overlap: bool = True
+    """Whether the next interval of a run trades while the readings of the previous interval are delivered."""
     _held: HeldCase | None = PrivateAttr(None)
 
     @field_validator("organizations", mode="before")
@@ -534,6 +538,10 @@ class Scenario(Strict):
     def stores(self) -> dict[str, Store]:
         """All stores, keyed by their place in the scenario file, such as `batteries[0]`."""
         return {f"{key}[{number}]": one for key in STORE_KEYS for number, one in enumerate(getattr(self, key))}
+
+    @property
+    def has_tie_meters(self) -> bool:
+        return self.devices.tie_meters or meters_ties(self.faults)
 
     @property
     def held_case(self) -> Case | None:

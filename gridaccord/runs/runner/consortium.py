@@ -43,7 +43,7 @@ from coordinator.settings.security import SECURITY_KEYS
 from gridaccord.runs.runner.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
-from gridaccord.scenario.scenario import Scenario, meters_ties, owner_of
+from gridaccord.scenario.scenario import Scenario, owner_of
 from gridaccord.scenario.stores import Store
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
@@ -118,7 +118,7 @@ def _interval_settings(
         fallback=market.fallback,
         suspects=market.suspects,
         contracts=contracts,
-        tie_meters=TieMeters() if meters_ties(scenario.faults) else None,
+        tie_meters=TieMeters() if scenario.has_tie_meters else None,
         price_seed=price_seed(scenario.seed).hex(),
         imbalance_spread=agreed_spread(market.imbalance_spread_per_mwh),
     )
@@ -146,13 +146,10 @@ def _devices(
 
 
 def _choices(scenario: Scenario) -> dict[str, str]:
-    """Return the parameters that a scenario chooses for the chains of its regions.
-
-    Readings may arrive while the next interval trades, unless there are faults. The bills of a faulty interval change
-    scores and suspects, so the next market must not overtake them.
-    """
+    """Return the parameters that a scenario chooses for the chains of its regions."""
     batches = {GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}
-    return batches if scenario.faults else batches | {GATES_FOR_READINGS: "2"}
+    # With an overlap, readings arrive while the next interval trades, so a bill must wait for one more gate.
+    return batches | {GATES_FOR_READINGS: "2"} if scenario.overlap else batches
 
 
 def with_patience(scenario: Scenario, resources: int) -> Scenario:
@@ -174,7 +171,7 @@ def with_patience(scenario: Scenario, resources: int) -> Scenario:
             delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, _DELAY_MAX_MS)
             # The hub's waits count at most a second for each block.
             heartbeat_ms = max(pace.heartbeat_ms, 2 * delay_ms) if key == "pace" else pace.heartbeat_ms
-            if key == "pace" and not scenario.faults:
+            if key == "pace":
                 heartbeat_ms = max(heartbeat_ms, min(_HEARTBEAT_MS_PER_RESOURCE * resources, _QUIET_MS))
             changes[key] = pace.model_copy(update={"delay_ms": delay_ms, "heartbeat_ms": heartbeat_ms})
     return scenario.model_copy(update=changes)

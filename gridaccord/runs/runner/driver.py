@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
+from functools import partial
 from typing import TypeVar
 
 from actors.backends.backend import Backend
@@ -33,6 +34,8 @@ _BILLS_S_PER_METER = 0.001
 _BILLS_S_PER_RESOURCE = 0.05
 _HUB_S = 180.0
 _Result = TypeVar("_Result")
+_Announcement = tuple[str, Callable[[], Awaitable[None]]]
+"""A region, and the call with which it announces a change of its grid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,9 +148,7 @@ class Driver:
             set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
         self._regions = await self._backend.start(self._homes, run.parts)
         absent = await asyncio.gather(*(self._regions[name].ready() for name in self._backend.first_regions()))
-        # A resumed run announces changes of the grid again, which must happen before their gate has closed.
-        is_steady = not (run.outages or run.grid_changes)
-        self._overlaps = is_steady and all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
+        self._overlaps = all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
         return round(runtime().monotonic_s() - started, 3), sorted({name for names in absent for name in names})
 
     async def _interval(self, number: int, heights: Mapping[str, int]) -> dict[str, int]:
@@ -157,15 +158,13 @@ class Driver:
         self._report_lasting_faults(number)
         await self._set_plans(interval)
         await self._network.enter(number)
-        await self._announce_outages(number + 1)
-        await self._announce_grid_changes(number)
-        active = {name: region for name, region in self._regions.items() if name not in silent}
-        steps = {name: region.trade if self._overlaps else region.run_interval for name, region in active.items()}
-        with _started(step(interval, heights[name]) for name, step in steps.items()) as work:
+        await self._announce(number, heights)
+        steps = {name: one.trade if self._overlaps else one.run_interval for name, one in self._regions.items()}
+        with _started(step(interval, heights[name]) for name, step in steps.items() if name not in silent) as work:
             await self._inject(faults_at(run.scenario.faults, number))
             done = list(await asyncio.gather(*work))
         for name in silent:
-            done.append(await self._regions[name].run_interval(interval, heights[name]))
+            done.append(await steps[name](interval, heights[name]))
         await self._end_previous()
         self._ending = asyncio.ensure_future(self._end(number, done, started))
         if not self._overlaps:
@@ -213,20 +212,30 @@ class Driver:
         }
         return [region for region in self._regions if region in named]
 
-    async def _announce_outages(self, number: int) -> None:
-        """Announce the outages that begin in interval `number`. Each cuts one tie-line or isolates a whole region."""
+    async def _announce(self, number: int, heights: Mapping[str, int]) -> None:
+        """Announce the outages and other changes of the grid that begin in the interval after this one.
+
+        A region announces them before it closes this interval's gate. If a resumed run finds that gate closed, it must
+        not repeat them: the next gate may be closed too, and the chain would move them to a later interval.
+        """
+        for name, announce in (*self._outages(number + 1), *self._grid_changes(number)):
+            if not await self._regions[name].has_closed_gate(self._run.intervals[number], heights[name]):
+                await announce()
+
+    def _outages(self, number: int) -> Iterator[_Announcement]:
+        """Yield the outages that begin in interval `number`. Each cuts one tie-line or isolates a whole region."""
         starts = dict(enumerate(interval.start_s for interval in self._run.intervals))
         for fault in faults_at((*self._run.scenario.faults, *self._run.outages), number):
             if fault.kind in OUTAGES and fault.region is not None and number in starts:
                 until_s = starts.get(number + fault.intervals)
-                await self._regions[fault.region].open_ties(starts[number], until_s, fault.line)
+                yield fault.region, partial(self._regions[fault.region].open_ties, starts[number], until_s, fault.line)
 
-    async def _announce_grid_changes(self, number: int) -> None:
-        """Announce the changes that begin in the next interval. Those of the first interval cannot come earlier."""
+    def _grid_changes(self, number: int) -> Iterator[_Announcement]:
+        """Yield the changes that begin in the next interval. Those of the first interval cannot come earlier."""
         starts_s = [one.start_s for one in self._run.intervals[number + 1 if number else 0 : number + 2]]
         for region, change in self._run.grid_changes:
             if change.from_s in starts_s:
-                await self._regions[region].change_grid(change)
+                yield region, partial(self._regions[region].change_grid, change)
 
     def _report_lasting_faults(self, number: int) -> None:
         for fault in self._run.scenario.faults:

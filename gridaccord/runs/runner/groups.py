@@ -59,6 +59,7 @@ def _check_fits_tree(scenario: Scenario, has_changes: bool) -> None:
         check_combination(ConfigurationError, {Option.GROUPS: True, **kinds}, names)
     used = {
         Option.GROUPS: True,
+        Option.TIE_METERS: scenario.devices.tie_meters,
         Option.HELD_FALLBACK: scenario.market.fallback == HELD,
         Option.CHANGING_GRID: has_changes,
     }

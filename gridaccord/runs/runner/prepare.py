@@ -44,7 +44,7 @@ from gridaccord.runs.runner.simulated import founding
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.day_ahead.planning import plan_warnings
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
-from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
+from gridaccord.scenario.scenario import FaultKind, Scenario
 from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
@@ -214,12 +214,12 @@ def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch 
 
 
 def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
-    """Return a region's tie-line meters. A run has such meters only if one of its faults needs them."""
+    """Return a region's tie-line meters, if the run has any."""
     faults = [one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER and one.region == region]
     slow = {one.line: one for one in faults}
     if len(slow) < len(faults):
         raise ConfigurationError(f"faults: region {region} has two `slow_tie_meter` faults on one line; remove one")
-    if not meters_ties(scenario.faults):
+    if not scenario.has_tie_meters:
         return ()
     starts, found = [*(interval.start_s for interval in market.intervals), market.intervals[-1].end_s], []
     for line in _joining(market, region, market.case.grid.branches):
