@@ -8,12 +8,12 @@ real_time      the rehearsal of a run with two stages, and what its devices take
 day_ahead      makes and keeps the day-ahead plans of a run
 daily_plans    plans each day while the day before trades
 audit_worker   a process that audits the ledgers of a run, also while they grow
-driver         runs the intervals one after another, and causes the faults
-simulated      puts a run on the simulated computer and network
 groups         the tree of groups that a scenario's regions form
 grid_changes   the changes of the grid that regions announce in a run
 agreements     the contracts of households, communities and events
 consortium     the chains, and the organizations that validate them
+driver         runs the intervals one after another, and causes the faults
+simulated      puts a run on the simulated computer and network
 prepare        creates the consortium and the fleets
 first_release  resumes a run with ledgers of format 2
 """

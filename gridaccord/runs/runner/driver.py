@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TypeVar
@@ -18,6 +18,7 @@ from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ServiceError
 from coordinator.runtime import runtime
+from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.runs.runner.daily_plans import DailyPlans, NextDay, PlanningThread
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.network import Network
@@ -33,6 +34,8 @@ If a chain has refused readings, the bills may never come. The run then uses the
 _BILLS_S_PER_METER = 0.001
 _BILLS_S_PER_RESOURCE = 0.05
 _HUB_S = 180.0
+_STUCK_BLOCKS = 1_000
+"""An interval takes some tens of blocks."""
 _Result = TypeVar("_Result")
 _Announcement = tuple[str, Callable[[], Awaitable[None]]]
 """A region, and the call with which it announces a change of its grid."""
@@ -94,7 +97,8 @@ class Driver:
                 await self._follow(day)
                 await asyncio.sleep(max(0.0, opens - runtime().monotonic_s()))
                 opens += self._pace_s()
-                heights = await self._interval(number, heights)
+                async with self._unless_stuck(number):
+                    heights = await self._interval(number, heights)
             await self._finish(len(run.intervals), heights)
         finally:
             if self._ending is not None:
@@ -106,6 +110,20 @@ class Driver:
         for name, home in self._homes.items():
             if place := elsewhere(home):
                 self._events.add("ledgers_left", organization=name, place=str(place))
+
+    @asynccontextmanager
+    async def _unless_stuck(self, number: int) -> AsyncIterator[None]:
+        """Raise ServiceError if a simulated interval does not end. Its empty blocks would soon fill the disk."""
+        longest_s = _longest_interval_s(self._run)
+        deadline = asyncio.timeout(longest_s if runtime().is_simulated else None)
+        try:
+            async with deadline:
+                yield
+        except TimeoutError:
+            if not deadline.expired():
+                raise
+            problem = f"interval {number} has not ended after {longest_s:,.0f} simulated seconds"
+            raise ServiceError(f"{problem}; see the logs of the nodes in {self._run.folder.logs}") from None
 
     def _pace_s(self) -> float:
         """Return the shortest time in seconds between the openings of two intervals."""
@@ -326,6 +344,16 @@ class Driver:
             else:
                 task.result()
         self._events.add("bills_made", seconds=round(runtime().monotonic_s() - started, 3))
+
+
+def _longest_interval_s(run: Run) -> float:
+    """Return a time within which an interval ends, also if the hub must wait for each region in turn."""
+    scenario = with_patience(run.scenario, sum(len(fleet.entries) for part in run.parts for fleet in part.fleets))
+    paces = (scenario.pace, scenario.hub_pace)
+    block_ms = max(max(pace.heartbeat_ms, pace.minimum_interval_ms) + pace.delay_ms for pace in paces)
+    waits_s = len(run.parts) * max(scenario.market.step_s, scenario.market.absent_s)
+    # The hub's waits count at most a second for each block.
+    return (_STUCK_BLOCKS + waits_s) * max(1.0, block_ms / 1000)
 
 
 @contextmanager
