@@ -8,6 +8,8 @@ from pydantic import Field, model_validator
 
 from gridaccord_base.settings import Name, Strict
 
+SIMULATED_NOTE = "the network was simulated, so times are virtual, and computing takes no time"
+
 
 class Cluster(Strict):
     """The machines on which the actors run."""

@@ -93,6 +93,7 @@ class _Progress(running.RunListener):
     def __init__(self, quiet: bool) -> None:
         self._quiet = quiet
         self._columns = ""
+        self._unit_of_time = "s"
         self._done = 0
         self._count = 0
         self._pace: Progress | None = None
@@ -118,6 +119,7 @@ class _Progress(running.RunListener):
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"
+        self._unit_of_time = "simulated seconds" if prepared.scenario.cluster.is_simulated else "s"
         self._done = prepared.folder.progress().next_interval
         self._count = len(prepared.intervals)
         left = f"{self._count - self._done} of " if self._done else ""
@@ -135,7 +137,9 @@ class _Progress(running.RunListener):
             problem = f"cannot reach the ledgers of {fields['organization']} at {fields['place']}"
             echo(f"warning: {problem}; --resume collects them once that machine is back", err=True)
         show = {
-            "chains_ready": lambda: f"the chains are ready after {fields['seconds']} s\n{self._columns}",
+            "chains_ready": lambda: (
+                f"the chains are ready after {fields['seconds']} {self._unit_of_time}\n{self._columns}"
+            ),
             "interval_ended": lambda: _interval_line(fields),
             "fault": lambda: f"  fault begins: {fields['fault']} {fields['target']}",
             "recovered": lambda: f"  fault ends: {fields['fault']} {fields['target']}",

@@ -13,6 +13,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from actors.cluster.settings import SIMULATED_NOTE
 from coordinator.interval.chain.hub_books import HubIntervals
 from gridaccord.figures.overview import Overview
 from gridaccord.figures.totals import totals_of
@@ -41,9 +42,10 @@ def run_overview(run: Path) -> Overview:
 
 
 def notes_on_defaults(run: Path) -> list[str]:
-    """Return the defaults that have changed the results of a run, although the user may not know them."""
+    """Return the defaults and assumptions that have changed the results of a run, although users may not know them."""
     with suppress(GridAccordError):
-        return read_scenario(run / "scenario.yaml").devices.notes_on_defaults
+        scenario = read_scenario(run / "scenario.yaml")
+        return [*scenario.devices.notes_on_defaults, *([SIMULATED_NOTE] if scenario.cluster.is_simulated else [])]
     return []
 
 

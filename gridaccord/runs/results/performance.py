@@ -46,7 +46,8 @@ class _Tally:
 class _Measurements:
     """The measurements of all nodes of a run."""
 
-    def __init__(self, spans: Sequence[Span], payments_s: Mapping[str, Sequence[float]]) -> None:
+    def __init__(self, spans: Sequence[Span], payments_s: Mapping[str, Sequence[float]], *, is_simulated: bool) -> None:
+        self._is_simulated = is_simulated
         self._spans = spans
         self._seconds = sum(end_s - start_s for start_s, end_s in spans)
         self._final_s: dict[tuple[str | None, int], float] = {}
@@ -114,8 +115,8 @@ class _Measurements:
             "blocks": blocks,
             "transactions": transactions,
             "readings": readings,
-            "transactions_per_s": transactions / self._seconds,
-            "readings_per_s": readings / self._seconds,
+            "transactions_per_s": self._per_s(transactions),
+            "readings_per_s": self._per_s(readings),
             "messages": messages,
             "messages_per_block": messages / blocks if blocks else None,
             "votes_per_block": votes / blocks if blocks else None,
@@ -123,8 +124,13 @@ class _Measurements:
             "cpu_s": sum(cpu_s) if cpu_s else None,
             "memory_mb": sum(peak_bytes) / _BYTES_PER_MB if peak_bytes else None,
             "disk_mb": sum(tally.disk_bytes for tally in tallies) / _BYTES_PER_MB,
+            "network": "simulated" if self._is_simulated else "real",
         }
         return [cells[column.name] for column in PERFORMANCE.columns]
+
+    def _per_s(self, count: int) -> float | None:
+        """Return a rate. Where computing takes no time, a rate would only tell how much the scenario has sent."""
+        return None if self._is_simulated else count / self._seconds
 
     def message_rows(self) -> Iterator[Row]:
         for organization, chain in sorted(self.tallies, key=lambda key: (key[0], key[1] or "")):
@@ -144,7 +150,7 @@ def write_performance(run: Path) -> dict[str, int]:
     spans = _trading_spans(events)
     if not files or not spans:
         return {}
-    measured = _Measurements(spans, _payment_times_s(run, events))
+    measured = _Measurements(spans, _payment_times_s(run, events), is_simulated=folder.is_simulated())
     for file in files:
         for period in read_periods(file):
             measured.add(file.stem, period)
@@ -157,7 +163,7 @@ def write_performance(run: Path) -> dict[str, int]:
     return counts
 
 
-def run_performance(run: Path) -> dict[str, float | None]:
+def run_performance(run: Path) -> dict[str, float | str | None]:
     """Return the measurements of a whole run from its table. Raises OSError."""
     whole = pq.read_table(run / FOLDER / f"{PERFORMANCE.name}.parquet").to_pylist()[0]
     return {column.name: whole[column.name] for column in MEASURED}
@@ -172,7 +178,7 @@ def _trading_spans(events: Sequence[Event]) -> list[Span]:
             parts.append([])
         elif kind == "interval_opened" or (parts[-1] and kind in ("interval_ended", "bills_made")):
             parts[-1].append(milliseconds(event["at"]) / 1000)
-    return [(times_s[0], times_s[-1]) for times_s in parts if times_s and times_s[-1] > times_s[0]]
+    return [(times_s[0], times_s[-1]) for times_s in parts if len(times_s) > 1]
 
 
 def _payment_times_s(run: Path, events: Sequence[Event]) -> dict[str, list[float]]:

@@ -742,15 +742,16 @@ MEASURED = (
     Column("blocks", _WHOLE, "", "blocks that became final during trading_s"),
     Column("transactions", _WHOLE, "", "transactions in those blocks"),
     Column("readings", _WHOLE, "", "meter readings in those blocks"),
-    Column("transactions_per_s", _REAL, "1/s", "transactions / trading_s"),
-    Column("readings_per_s", _REAL, "1/s", "readings / trading_s"),
+    Column("transactions_per_s", _REAL, "1/s", "transactions / trading_s; null on the simulated network"),
+    Column("readings_per_s", _REAL, "1/s", "readings / trading_s; null on the simulated network"),
     Column("messages", _WHOLE, "", "messages that nodes sent to each other, once for each recipient"),
     Column("messages_per_block", _REAL, "", "messages / blocks"),
     Column("votes_per_block", _REAL, "", "messages of the kinds proposal, notarize and finalize / blocks"),
     Column("sent_mb", _REAL, "MB", "size of the messages, without frames and TLS"),
-    Column("cpu_s", _REAL, "s", "CPU time of the validators' processes; null for a chain, and with --in-process"),
+    Column("cpu_s", _REAL, "s", "CPU time of the validators' processes; null for a chain, and in one process"),
     Column("memory_mb", _REAL, "MB", "sum of the largest resident memory of each process of validators"),
     Column("disk_mb", _REAL, "MB", "size of the validators' files of chains"),
+    Column("network", _TEXT, "", "`real`, or `simulated`: its times are virtual, and computing takes none of them"),
 )
 """What a run measures about itself. A sweep with chains has the same columns."""
 PERFORMANCE = Table(

@@ -101,7 +101,9 @@ class RunFolder:
         if any(self.path.iterdir()) and not again:
             raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue the run in it")
         of_tables = scenario.model_dump(include={"price_reference"}, exclude_defaults=True)
-        self.write_manifest(scenario, RUNNING, started=now_iso(), releases=[release()], **of_tables)
+        self.write_manifest(
+            scenario, RUNNING, started=now_iso(), releases=[release()], network=scenario.cluster.network, **of_tables
+        )
         for folder in (self.logs, self.path / "fleets"):
             folder.mkdir(exist_ok=True)
         copies = _series_copies(scenario)
@@ -172,6 +174,10 @@ class RunFolder:
             raise ConfigurationError(str(error)) from None
         except OSError as error:
             raise ConfigurationError(f"{path}: {error}; give the folder of a run") from None
+
+    def is_simulated(self) -> bool:
+        """Return whether the nodes were on the simulated network. Raises ConfigurationError."""
+        return self.manifest().get("network") == "simulated"
 
     def complete(self, scenario: Scenario) -> None:
         """Mark the run as complete. A run that was complete before keeps the versions that made it."""

@@ -27,8 +27,9 @@ from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, S
 from topology.pypsa.writing import write_pypsa
 
 MACHINERY = {
-    *("name", "clock", "interval_s", "organizations", "pace", "hub_pace", "epoch_length", "cluster"),
-    *("devices.meters", "devices.fleets", "devices.gateway_batches", "market.asset", "market.collateral"),
+    *("name", "clock", "interval_s", "organizations", "pace", "hub_pace", "epoch_length", "cluster", "overlap"),
+    *("devices.meters", "devices.fleets", "devices.gateway_batches", "devices.tie_meters"),
+    *("market.asset", "market.collateral"),
     *("market.imbalance_spread_per_mwh", "market.step_s", "market.absent_s", "market.fallback", "market.suspects"),
 }
 """These keys set up chains and meters. They do not change the dispatch and the prices of a run without faults."""
