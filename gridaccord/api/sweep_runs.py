@@ -6,6 +6,7 @@ program: this module, which reads the scenario from its standard input.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import pickle
@@ -17,6 +18,7 @@ import sys
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from math import isnan
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -45,7 +47,7 @@ _OF_MACHINE = ("RAY_TMPDIR", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER")
 
 def chain_runs(*, in_process: bool) -> Runs:
     """Return the maker of runs for a sweep."""
-    return Runs(_run_in_process if in_process else _run_as_program, MEASURED, in_process)
+    return Runs(partial(_make, in_process=in_process), MEASURED, in_process)
 
 
 class _Warnings(RunListener):
@@ -65,8 +67,10 @@ class _Warnings(RunListener):
             self.lines.append(f"the validators of {fields['organization']} had not started with the first interval")
 
 
-def _run_in_process(scenario: Scenario, folder: Path) -> Row:
-    return _row_of_run(scenario, folder, in_process=True)
+def _make(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
+    if in_process or scenario.cluster.is_simulated:
+        return _row_of_run(scenario, folder, in_process=True)
+    return _run_as_program(scenario, folder)
 
 
 def _row_of_run(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
@@ -75,6 +79,9 @@ def _row_of_run(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
         result = run(scenario, folder, in_process=in_process, listener=warnings)
     except (GridAccordError, OSError) as error:
         return {"error": " ".join(str(error).split())}
+    except asyncio.CancelledError:
+        # The run has taken a SIGTERM that was meant for this process. The task of an ended worker begins again.
+        raise SystemExit(128 + signal.SIGTERM) from None
     lines = [*warnings.lines, *(f"not checked: {line}" for line in result.verification.unchecked)]
     if not result.verified:
         lines.append(f"not verified: {next(result.verification.failures, 'no chain was audited')}")

@@ -60,12 +60,20 @@ def compare(
 
 def _show_sweep(sweep: SweepFigures, output: Path, as_json: bool) -> None:
     if as_json:
-        document = {"parameters": sweep.parameters, "rows": sweep.rows, "warnings": sweep.warnings, "page": str(output)}
+        document = {
+            "parameters": sweep.parameters,
+            "rows": sweep.rows,
+            "warnings": sweep.warnings,
+            "notes": sweep.notes,
+            "page": str(output),
+        }
         echo(json.dumps(document, indent=2, allow_nan=False))
         return
     for warning in sweep.warnings:
         echo(f"warning: {warning}", err=True)
     echo(f"{sweep.name}: the figures of {len(sweep.rows)} combinations against {', '.join(sweep.parameters)}")
+    for note in sweep.notes:
+        echo(f"note: {note}")
     if not sweep.has_chains:
         echo("For gains by region and for prices over time, repeat the sweep with --hourly --resume.")
     echo(f"page: {output}")

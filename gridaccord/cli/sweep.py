@@ -64,7 +64,7 @@ def sweep(
     from gridaccord.api.sweeping import runs_of
     from gridaccord.studies.clearing.study import commitment_notes
     from gridaccord.studies.sweep import sweeping
-    from gridaccord.studies.sweep.columns import shown_warnings
+    from gridaccord.studies.sweep.columns import network_notes, shown_warnings
     from gridaccord.studies.sweep.combinations import read_sweep
 
     plan = read_sweep(file)
@@ -89,6 +89,7 @@ def sweep(
         options = " --hourly" * hourly + " --in-process" * in_process
         echo(f"interrupted; continue with: gridaccord sweep {file}{options} --resume -o {folder}", err=True)
         raise typer.Exit(INTERRUPTED) from None
+    notes = {note for one in plan.combinations for note in one.scenario.devices.notes_on_defaults}
     summary = {
         "sweep": plan.name,
         "combinations": len(plan.combinations),
@@ -99,7 +100,7 @@ def sweep(
         "seconds": round(time.monotonic() - started, 1),
         "columns": table.column_names,
         "table": str(folder / "results.parquet"),
-        "notes": sorted({note for one in plan.combinations for note in one.scenario.devices.notes_on_defaults}),
+        "notes": [*sorted(notes), *network_notes(table)],
     }
     if plan.chains:
         del summary["worst_coupled_gap"], summary["commitment"]
@@ -151,11 +152,13 @@ def _measurements(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Ite
     if not ended:
         return
     varied = [key for key in (*keys, "seed") if len({row[key] for row in rows}) > 1]
-    yield f"  row  {'  '.join(heading for heading, *_ in _MEASURED)}  {', '.join(varied)}"
+    has_rates = any(row["transactions_per_s"] is not None for row in ended)
+    measured = [one for one in _MEASURED if has_rates or one[1] != "transactions_per_s"]
+    yield f"  row  {'  '.join(heading for heading, *_ in measured)}  {', '.join(varied)}"
     for row in ended[:_SHOWN_MOST]:
         cells = (
             ("-" if row[column] is None else f"{row[column] * factor:,.{digits}f}").rjust(len(heading))
-            for heading, column, factor, digits in _MEASURED
+            for heading, column, factor, digits in measured
         )
         yield f"{row['combination']:>5}  {'  '.join(cells)}  {', '.join(shown_value(row[key]) for key in varied)}"
     if len(ended) > _SHOWN_MOST:

@@ -76,6 +76,7 @@ function showSweep() {
   const rest = figures.filter((figure) => !main.includes(figure));
   const select = el("select", { "aria-label": "Further figure" }, rest.map((figure) => el("option", {}, figure.key)));
   const box = (heading, at) => el("div", {}, [el("h3", {}, heading), el("p", { id: `sweep-note-${at}`, class: "note" }), el("div", { id: `sweep-${at}` })]);
+  put("sweep-notes", DATA.sweep.notes.map((text) => note(`Note: ${text}.`)));
   put("sweep-charts", [...main.map((figure) => figure.title), select].map(box));
   choices("sweep-choice", parameters.map((parameter) => [parameter.key, () => {
     const lines = linesBeside(parameter);

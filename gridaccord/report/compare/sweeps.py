@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from gridaccord.ledgers.errors import RunError
 from gridaccord.studies.study_folder.overview import table_of_sweep
-from gridaccord.studies.sweep.columns import shown_warnings
+from gridaccord.studies.sweep.columns import network_notes, shown_warnings
 from gridaccord.studies.sweep.combinations import shown_value
 
 _MAIN_OF_RUNS = {
@@ -76,6 +76,10 @@ class SweepFigures:
         return [*_warnings(rows), *shown_warnings([row.get("warnings") for row in rows])]
 
     @property
+    def notes(self) -> list[str]:
+        return network_notes(self.table)
+
+    @property
     def document(self) -> dict[str, object] | None:
         """The data of the charts, or None if there is nothing to draw."""
         rows = self.rows
@@ -90,6 +94,7 @@ class SweepFigures:
             "chains": self.has_chains,
             "verified": all(row.get("verified") for row in self.table.to_pylist()),
             "parameters": [self._parameter(key, rows) for key in self.parameters],
+            "notes": self.notes,
             "main": list(titles),
             "figures": [
                 {

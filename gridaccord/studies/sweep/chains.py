@@ -19,7 +19,6 @@ from pydantic import JsonValue
 
 from actors.cluster.connection import OWN_CLUSTER, is_own_cluster
 from actors.cluster.machines import disk
-from actors.cluster.settings import Cluster
 from coordinator.commitment.stage import Say
 from gridaccord.figures.columns import Column
 from gridaccord.scenario.scenario import HeldCase, Scenario
@@ -43,11 +42,14 @@ PLACEMENT = (
     Column("validators", pa.int64(), "", "number of organizations"),
     Column("machine", pa.string(), "", "name of the machine that made the run"),
     Column("cpus", pa.float64(), "", "cores that no other task of the cluster could use; null if none were reserved"),
-    Column("cpus_needed", pa.int64(), "", "one for each process of validators, and two for all else"),
+    Column("cpus_needed", pa.int64(), "", "one for each process of validators, and two for all else; 1 if simulated"),
     Column(
-        "shared_cpus", pa.bool_(), "", "whether `cpus` is less, or the run had one process. Its times are then longer"
+        "shared_cpus",
+        pa.bool_(),
+        "",
+        "whether a run on the real network had fewer `cpus`, or one process. Its times are then longer",
     ),
-    Column("seconds", pa.float64(), "s", "duration of the run, with its start and its verification"),
+    Column("seconds", pa.float64(), "s", "real duration of the run, with its start and its verification"),
 )
 
 
@@ -69,19 +71,19 @@ class Runs:
 
     def cpus_wanted(self, scenario: Scenario) -> int:
         """Return the CPUs to reserve for a run. A run in one process can use no more than those beside the nodes."""
-        return _CPUS_BESIDE_NODES if self.in_process else _cpus_needed(scenario)
+        needed = _cpus_needed(scenario)
+        return min(needed, _CPUS_BESIDE_NODES) if self.in_process else needed
 
 
 def _cpus_needed(scenario: Scenario) -> int:
+    if scenario.cluster.is_simulated:
+        return 1
     return len(scenario.organizations) * (scenario.cluster.processes or 1) + _CPUS_BESIDE_NODES
 
 
 def places_itself(scenario: Scenario) -> bool:
     """Return whether a scenario names machines or ports, so that its run is not free to go anywhere."""
-    cluster = scenario.cluster
-    return any(
-        getattr(cluster, key) != getattr(Cluster(), key) for key in ("address", "host", "hosts", "port", "spread")
-    )
+    return bool(scenario.cluster.placing_keys)
 
 
 def pool_for(runs: Runs, scenarios: Sequence[Scenario], address: str | None, workers: int | None, say: Say) -> TaskPool:
@@ -183,7 +185,7 @@ def _make_run(runs: Runs, scenario: Scenario, inputs: _Inputs, is_alone: bool) -
         "machine": platform.node(),
         "cpus": cpus,
         "cpus_needed": needed,
-        "shared_cpus": runs.in_process or cpus is None or cpus < needed,
+        "shared_cpus": not scenario.cluster.is_simulated and (runs.in_process or cpus is None or cpus < needed),
         "seconds": time.monotonic() - started_s,
     }
     return row | placement, files

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 import pyarrow as pa
 from pydantic import JsonValue
 
+from actors.cluster.settings import SIMULATED_NOTE
 from actors.cluster.sources import code_versions
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.figures import definitions
@@ -178,3 +179,9 @@ def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
     if len(others) > _WARNINGS_SHOWN:
         others[_WARNINGS_SHOWN:] = [f"and {len(others) - _WARNINGS_SHOWN:,} more, in the column `warnings`"]
     return [*common, *others]
+
+
+def network_notes(table: pa.Table) -> list[str]:
+    """Return a note on the runs of a sweep whose times are virtual, if there are any."""
+    simulated = table["network"].to_pylist().count("simulated") if "network" in table.column_names else 0
+    return [f"in {simulated} of {len(table)} runs, {SIMULATED_NOTE}"] if simulated else []

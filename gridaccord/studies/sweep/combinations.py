@@ -87,7 +87,10 @@ class Combination:
     def identity(self) -> dict[str, JsonValue]:
         """All settings that determine the results. A saved result is reused only if they and the code are unchanged."""
         if self.chains:
-            return self.scenario.identity | {"chains": True, "cluster": self.scenario.cluster.model_dump(mode="json")}
+            cluster = self.scenario.cluster
+            # The real network does not count, so that the rows of earlier releases keep their identity.
+            machines = cluster.model_dump(mode="json", exclude=None if cluster.is_simulated else {"network"})
+            return self.scenario.identity | {"chains": True, "cluster": machines}
         return market_identity(self.scenario) | {_STUDY: counted_settings(self.study)} | self.rule_identity
 
     @property
