@@ -130,7 +130,7 @@ class _Measurements:
 
     def _per_s(self, count: int) -> float | None:
         """Return a rate. Where computing takes no time, a rate would only tell how much the scenario has sent."""
-        return None if self._is_simulated else count / self._seconds
+        return None if self._is_simulated or not self._seconds else count / self._seconds
 
     def message_rows(self) -> Iterator[Row]:
         for organization, chain in sorted(self.tallies, key=lambda key: (key[0], key[1] or "")):
