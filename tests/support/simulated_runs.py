@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import AbstractContextManager, nullcontext
 from unittest.mock import patch
 
@@ -21,5 +22,5 @@ def _drive_simulated(prepared, backend, listener, auditors) -> None:
     from gridaccord.runs.runner.simulated import simulating
 
     needs_simulation = isinstance(backend, LocalBackend) and not prepared.scenario.cluster.is_simulated
-    with simulating(prepared) if needs_simulation else nullcontext():
+    with simulating(prepared, time.time()) if needs_simulation else nullcontext():
         _drive(prepared, backend, listener, auditors)

@@ -6,13 +6,11 @@ import gc
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from math import ceil
-from typing import cast
 
 from actors.cluster.measurements import SUFFIX, read_periods
 from actors.simulated.clock import Clock
 from actors.simulated.computer import SimulatedComputer
 from actors.simulated.network import Network
-from coordinator.ledger.machine.genesis import decode_genesis
 from gridaccord.runs.runner.driver import Run
 from gridaccord.scenario.scenario import Scenario
 
@@ -32,10 +30,10 @@ def founding(scenario: Scenario) -> AbstractContextManager[None]:
 
 
 @contextmanager
-def simulating(run: Run) -> Iterator[None]:
-    """Simulate the nodes and the driver that a `with` block starts."""
+def simulating(run: Run, earliest_s: float = _FOUNDED_S) -> Iterator[None]:
+    """Simulate the nodes and the driver that a `with` block starts. Their clock begins soon after `earliest_s`."""
     meters = sum(len(part.meter_keys) for part in run.parts)
-    computer = SimulatedComputer(Clock(_start_s(run)), run.scenario.seed, meters)
+    computer = SimulatedComputer(Clock(_start_s(run, earliest_s)), run.scenario.seed, meters)
     thresholds = gc.get_threshold()
     gc.set_threshold(_YOUNG_OBJECTS)
     try:
@@ -45,8 +43,7 @@ def simulating(run: Run) -> Iterator[None]:
         gc.set_threshold(*thresholds)
 
 
-def _start_s(run: Run) -> int:
-    """Return a time after the founding, and after all earlier parts of the run."""
-    founded_s = cast(int, decode_genesis(run.parts[0].genesis).content["time_ms"]) / 1000
+def _start_s(run: Run, earliest_s: float) -> int:
+    """Return a time after `earliest_s`, and after all earlier parts of the run."""
     ends_s = (period.end_s for file in run.folder.logs.glob(f"*{SUFFIX}") for period in read_periods(file))
-    return ceil(max(ends_s, default=founded_s)) + _PAUSE_S
+    return ceil(max(earliest_s, max(ends_s, default=0))) + _PAUSE_S
