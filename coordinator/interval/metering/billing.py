@@ -94,6 +94,7 @@ class Billing:
         """The intervals that a higher ceiling may change."""
         self._new_marks: defaultdict[tuple[int, int], list[str]] = defaultdict(list)
         """The devices with new readings, by the times of their first and last one."""
+        self._newest_reading_s = 0
         self._by_owner: Mapping[tuple[str, str], Sequence[Point]] = {}
         self._feeders: frozenset[str] = frozenset()
         self._ties: Meters = {}
@@ -144,6 +145,7 @@ class Billing:
             self._follow_intervals(books)
         affected: dict[tuple[int, int], list[str]] = {}
         for times, names in self._new_marks.items():
+            self._newest_reading_s = max(self._newest_reading_s, times[1])
             affected.setdefault(self.counting.add_marks(names, *times), []).extend(names)
         for (from_s, until_s), names in affected.items():
             self._examine(self._between(from_s, until_s), names)
@@ -318,7 +320,11 @@ class Billing:
         """
         parameters = books.parameters
         if parameters.stepper:
-            return lacks_readings and interval.end_s > books.readings_due_s
+            due_s = books.readings_due_s
+            # No gate follows the last one. A run delivers in order, so the last readings end the wait for earlier ones.
+            if (last := books.last_gate) and self._newest_reading_s >= last.end_s:
+                due_s = last.start_s
+            return lacks_readings and interval.end_s > due_s
         from_ms = 1000 * (interval.end_s + (parameters.billing_delay_s if lacks_readings else 0))
         if time_ms < from_ms:
             self._again_ms = min(self._again_ms, from_ms)

@@ -11,7 +11,7 @@ from actors.fleet.roles import HOUSEHOLD
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
-from coordinator.interval.chain.region.books import GATES_FOR_READINGS
+from coordinator.interval.chain.region.books import GATES_FOR_READINGS, LAST_GATE
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
@@ -145,11 +145,11 @@ def _devices(
         yield DeviceSettings(name=name, owner=owner, account=owner, public_key=key.hex())
 
 
-def _choices(scenario: Scenario) -> dict[str, str]:
+def _choices(scenario: Scenario, last: MarketInterval) -> dict[str, str]:
     """Return the parameters that a scenario chooses for the chains of its regions."""
     batches = {GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}
     # With an overlap, readings arrive while the next interval trades, so a bill must wait for one more gate.
-    return batches | {GATES_FOR_READINGS: "2"} if scenario.overlap else batches
+    return batches | {GATES_FOR_READINGS: "2", LAST_GATE: str(last.start_s)} if scenario.overlap else batches
 
 
 def with_patience(scenario: Scenario, resources: int) -> Scenario:
@@ -279,7 +279,7 @@ def write_consortium(
             ),
             limits={market.asset: _LIMIT},
             devices=tuple(_devices(meters[region], {one.name: one.owner for one in homes}, owners[region])),
-            parameters=any_time | _choices(scenario),
+            parameters=any_time | _choices(scenario, intervals[-1]),
         )
         for region in regions
     }

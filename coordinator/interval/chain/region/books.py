@@ -93,6 +93,8 @@ _FIRST_GATE_KEY = b"version_%d"
 FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
 CONNECTION_LIMITS, LIMIT_RULES_KEY, LIMITS_KEY, LIMITS_EVENT = "connection_limits", b"limit_rules", b"limits/", "limits"
+LAST_GATE = "last_gate_s"
+"""A parameter of the chains of a run: the start of its last interval."""
 GATES_FOR_READINGS = "gates_for_readings"
 """A parameter of genesis, 1 or 2. With a stepper, a first bill waits for readings until this many more gates close."""
 IN_TREE = "in_tree_of_groups"
@@ -366,6 +368,12 @@ class RegionIntervals:
         """With a stepper, the readings of all intervals that end by this time are due, and bills wait no longer."""
         gates, gate = int(parameter(self.context.view, GATES_FOR_READINGS) or 1), self.gate
         return self.parameters.opens_s if gate is None else gate.end_s - gates * gate.duration_s
+
+    @property
+    def last_gate(self) -> Interval | None:
+        """The last interval of a run, once its gate is closed."""
+        gate = self.gate
+        return gate if gate and parameter(self.context.view, LAST_GATE) == str(gate.start_s) else None
 
     def is_settled(self, interval: Interval) -> bool:
         """Return whether the deadline for late readings of an interval has passed."""
