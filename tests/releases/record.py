@@ -23,18 +23,18 @@ from typer.testing import CliRunner
 from coordinator.ledger.storage.keys import load_key
 from gridaccord.backup.recovering import WAITING_CODE
 from gridaccord.cli import app
-from gridaccord.parts import jobs
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.studies.parts import jobs
 
 HERE = Path(__file__).resolve().parent
-LEFT_OUT = ("keys", "tls", "authority", "logs", "report.html")
+LEFT_OUT = ("keys", "tls", "authority", "report.html")
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 FINISHED_RUNS = ("run", "voltage")
 ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite", "region.secret")
 READING_COMMANDS = (
     "bills run/consortium/bravo",
-    "bills ledgers/new_terms",
-    "bank statement ledgers/new_terms",
+    "bills ledgers/consortium",
+    "bank statement ledgers/consortium",
     "readings show street",
 )
 JUNE_HOURS = 30 * 24
@@ -146,6 +146,7 @@ def make_data():
         printed["invoice"] = make_invoices()
         printed["send"] = make_bank_orders()
     printed |= make_studies()
+    gridaccord("study inputs/secured.yaml --workers 1 -o finished/secured")
     finish(printed)
 
 
@@ -169,6 +170,7 @@ def kept(member):
     if (
         path.name in LEFT_OUT
         or path.suffix in (".pdf", ".eml")
+        or (path.parent.name == "logs" and path.suffix != ".measured")
         or (path.parts[0] in FINISHED_RUNS and path.name in ONLY_FOR_NODES)
     ):
         return None

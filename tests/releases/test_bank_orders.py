@@ -60,5 +60,8 @@ def test_a_released_invoice_verifies_and_is_proven_again_in_the_same_words(folde
     assert gridaccord("prove", home, "invoice", "supplier", "A", "1", "-o", "again.json").code == 0
     statement = read_json("again.json")["statement"]
     assert statement == read_json(Path("invoice.json"))["statement"]
-    assert statement in " ".join(verified.out.split())
+    # The chain may have made another block after the page's proof.
+    of_page = verified.out.splitlines()[0]
+    assert of_page in page.read_text()
+    assert of_page.partition(" at height ")[0] == statement.partition(" at height ")[0]
     assert "1,200.00 EUR" in statement

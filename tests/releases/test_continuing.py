@@ -41,6 +41,8 @@ def tables(run):
 def assert_same(stored, today):
     for table, columns in stored.items():
         for name, values in columns.items():
+            if name == "disk_mb":  # A report measures the folders again, and the archives lack some of their files.
+                continue
             expected = [
                 pytest.approx(value, rel=1e-9, abs=1e-6) if isinstance(value, float) else value for value in values
             ]
@@ -86,7 +88,7 @@ def resume(folder, scenario="run"):
 
 def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
     equip(continuable / "interrupted/consortium")
-    Path("interrupted/logs").mkdir()
+    Path("interrupted/logs").mkdir(exist_ok=True)
     printed, released = resume("interrupted"), read_json("printed.json")["run"]
     assert keys(printed) >= keys(released)
     assert printed["verified"]
@@ -100,7 +102,7 @@ def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
 
 def test_recovered_chains_go_on_to_the_same_amounts(since_0_5):
     equip(since_0_5 / "recovered/consortium")
-    Path("recovered/logs").mkdir()
+    Path("recovered/logs").mkdir(exist_ok=True)
     ledgers = list(Path("recovered/consortium/delta/chains").glob("*/ledger.sqlite"))
     assert len(ledgers) == 3
     for ledger in ledgers:
@@ -115,7 +117,7 @@ def test_recovered_chains_go_on_to_the_same_amounts(since_0_5):
 @pytest.mark.parametrize("scenario", ["plain", "commitment", "day_ahead"])
 def test_a_run_with_stores_resumes_under_its_own_rules(since_0_4, scenario):
     equip(since_0_4 / scenario / "consortium")
-    Path(scenario, "logs").mkdir()
+    Path(scenario, "logs").mkdir(exist_ok=True)
     assert resume(scenario, scenario)["verified"]
     stored = tables(f"finished/{scenario}")
     assert scenario == "plain" or max(stored["side_payments"]["amount_micro"]) > 0

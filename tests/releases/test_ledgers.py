@@ -17,7 +17,8 @@ def test_ledgers_with_new_terms_reserves_and_tariff_components_replay(since_0_5)
     assert len(ledgers) == 6
     for ledger in ledgers:
         assert gridaccord("audit", ledger, "--json", "--quiet").json["valid"], ledger
-    assert gridaccord("report", "ledgers/new_terms", "--json", "--quiet").json["verified"]
+    (settings,) = Path("ledgers").glob("*/node.yaml")
+    assert gridaccord("report", settings.parent, "--json", "--quiet").json["verified"]
 
 
 def assert_has(today, released):

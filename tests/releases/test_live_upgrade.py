@@ -11,21 +11,22 @@ from coordinator.economy.contracts import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.suspension import unsettled
-from coordinator.ledger.machine.versions import Rule, in_force
+from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
 from gridaccord.runs.results.checks.economy import check_contracts
 from gridaccord.runs.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
-from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5
+from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6
 from tests.support.programs import program
 from tests.support.shortcuts import shortcuts
 
 pytestmark = pytest.mark.slow
 
 DURATION_S = 15
-OLDER_UPGRADES = ((FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4))
+OLDER_UPGRADES = ((FORMAT_3, 1), (FORMAT_4, 2), (RELEASE_0_4, 3), (RELEASE_0_5, 4))
+"""Each release with the protocol version of its chains."""
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
 
 
@@ -108,15 +109,18 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
-@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_5])
+@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_6])
 @pytest.mark.parametrize(
-    ("commit", "version"),
+    ("commit", "old_version"),
     [
         *(pytest.param(*older, marks=pytest.mark.processes) for older in OLDER_UPGRADES),
-        pytest.param(RELEASE_0_5, 5, marks=pytest.mark.processes(ci="upgrade")),
+        pytest.param(RELEASE_0_6, 5, marks=pytest.mark.processes(ci="upgrade")),
     ],
 )
-def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
+def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path):
+    """Without new rules, both releases must still agree on every block, and continue each other's books."""
+    version = min(old_version + 1, NEWEST_VERSION)
+    has_new_rules = version > old_version
     signal = ("version", f'{{"version": {version}}}')
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
         if brings_suspension := version == Rule.SUSPENSION.since:
@@ -125,12 +129,13 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
         pilot.serve(*MEMBERS, source=released)
         for region in OWNERS:
             pilot.gateway(region, released)
-        assert f"{version - 1}, not {version}; install" in gridaccord("signal", pilot.home("grid"), *signal).err
+        refused = gridaccord("signal", pilot.home("grid"), "version", f'{{"version": {old_version + 1}}}')
+        assert f"{old_version}, not {old_version + 1}; install" in refused.err
         couple(pilot)
         if brings_suspension:
             assert price_while_west_is_off(pilot, released) == pytest.approx(10_000)
         old_bills = pilot.until(lambda: bills_of_shared_intervals(pilot))
-        if brings_deviations := version == Rule.DEVIATIONS.since:
+        if has_deviations := version >= Rule.DEVIATIONS.since:
             old_whole_bills = whole_bills(pilot, old_bills)
 
         # With two nodes of each release, every block and every statement needs both releases to agree.
@@ -149,26 +154,28 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
 
         # Each chain switches at its own moment, and the market goes on in between.
         for chain, seats in (("east", MEMBERS[:3]), ("hub", MEMBERS[:3]), ("west", ["rival"])):
-            assert not in_force(pilot.view(chain), version)
-            for name in seats:
+            assert in_force(pilot.view(chain), version) != has_new_rules
+            for name in seats if has_new_rules else ():
                 succeed("signal", pilot.home(name), *signal, "--chain", chain)
             pilot.until(lambda chain=chain: in_force(pilot.view(chain), version))
             if chain == "east":
                 accept = ("contract", "accept", pilot.home("grid"), propose_daily_charge(pilot).out.split()[0])
                 pilot.until(lambda accept=accept: gridaccord(*accept).code == 0, 20)
-            couple(pilot)
+            if has_new_rules or chain == "west":
+                couple(pilot)
         assert set(pilot.until(lambda: payments(pilot, "daily"))) == {7}
         if brings_suspension:
             assert price_while_west_is_off(pilot) == pytest.approx(90)
             couple(pilot)
-        if brings_deviations:
+        if has_deviations:
             # The load has taken a fifth more than its bid all along.
-            assert min(pilot.until(lambda: stated_deviations(pilot))) > last_old_gate
+            pilot.until(lambda: any(at > last_old_gate for at in stated_deviations(pilot)))
+            assert (min(stated_deviations(pilot)) > last_old_gate) == (old_version < Rule.DEVIATIONS.since)
         for name in (*OWNERS, *MEMBERS):
             pilot.stop(name)
 
     assert {at: pilot.bills("load-e2")[at] for at in old_bills} == old_bills
-    if brings_deviations:
+    if has_deviations:
         assert whole_bills(pilot, old_bills) == old_whole_bills
     audit_all(pilot)
     assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0

@@ -10,7 +10,7 @@ from gridaccord.studies.adequacy.folder import read_adequacy
 from gridaccord_base.release import release
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys
-from tests.releases.stored import contents, read_json
+from tests.releases.stored import RELEASE_0_5, RELEASE_0_6, contents, read_json
 
 pytestmark = pytest.mark.slow
 
@@ -43,6 +43,17 @@ def test_a_finished_study_keeps_its_figures(since_0_5):
     assert gridaccord("report", "finished/study").code == 0
 
 
+def test_a_study_that_has_stored_a_terminal_and_one_region_opens(work_in):
+    """The case is the city of `test_unit_and_link_outages`."""
+    work_in(RELEASE_0_6)
+    result = read_study("finished/secured")
+    assert result.lmp.iloc[0].to_dict() == pytest.approx({"north": 10, "south": 60, "coal:terminal": 22.5}, abs=1e-3)
+    assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx({"all": 18_000}, abs=0.1)
+    assert gridaccord("report", "finished/secured").code == 0
+    assert gridaccord("study", "inputs/secured.yaml", "--workers", "1", "-o", "today").code == 0
+    assert gridaccord("compare", "finished/secured", "today", "-o", "compared.html").code == 0
+
+
 def test_an_interrupted_study_resumes_and_keeps_its_old_parts(since_0_5):
     before = files("study")
     Path("inputs/other.yaml").write_text(Path("inputs/study.yaml").read_text() + "seed: 5\n")
@@ -61,8 +72,9 @@ def test_an_interrupted_study_resumes_and_keeps_its_old_parts(since_0_5):
 
 
 @pytest.mark.parametrize("key", ["pace", "hub_pace"])
-def test_a_study_with_a_partial_pace_resumes(since_0_5, key):
+def test_a_study_with_a_partial_pace_resumes(work_in, key):
     """Release 0.5.0 completed such a pace with another delay."""
+    work_in(RELEASE_0_5)
     manifest = read_json("study/manifest.json")
     manifest["made_from"][key] |= {"delay_ms": 250, "heartbeat_ms": 900}
     Path("study/manifest.json").write_text(json.dumps(manifest))
