@@ -64,18 +64,17 @@ class Network(Sockets):
             if not self.connects(call.channel.process, call.channel.address):
                 call.end(grpc.StatusCode.UNAVAILABLE, "the connection is lost")
 
-    def channel(self, address: str, credentials: Credentials, options: Options) -> Any:
-        return _Channel(self, address, credentials.certificate, options)
+    def channel(self, address: str, tls: Any, options: Options) -> Any:
+        return _Channel(self, address, tls, options)
+
+    def channel_tls(self, credentials: Credentials) -> Any:
+        return credentials.certificate
 
     def server(self, options: Options, gate: grpc.aio.ServerInterceptor | None = None) -> Any:
         return _Server(self, gate)
 
-    def bind(
-        self, server: Any, address: str, credentials: Callable[[], Credentials], *, needs_certificate: bool = True
-    ) -> int:
-        server.names = _names_in(credentials().certificate)
-        server.address = address
-        return int(address.rpartition(":")[2])
+    def server_tls(self, credentials: Callable[[], Credentials], needs_certificate: bool) -> Any:
+        return credentials().certificate
 
 
 def _names_in(certificate: bytes) -> list[str]:
@@ -89,7 +88,7 @@ class _Server:
     def __init__(self, network: Network, gate: Any) -> None:
         self.process = PROCESS.get()
         self.names: list[str] = []
-        self.address = ""
+        self._address = ""
         self._network = network
         self._gate = gate
         self._services: list[Any] = []
@@ -100,11 +99,16 @@ class _Server:
     def add_registered_method_handlers(self, service: str, handlers: object) -> None:
         """Do nothing, because generated code also adds these as generic handlers."""
 
+    def add_secure_port(self, address: str, certificate: bytes) -> int:
+        self.names = _names_in(certificate)
+        self._address = address
+        return int(address.rpartition(":")[2])
+
     async def start(self) -> None:
-        self._network.servers[self.address] = self
+        self._network.servers[self._address] = self
 
     async def stop(self, grace_s: float) -> None:
-        del self._network.servers[self.address]
+        del self._network.servers[self._address]
         self._network.end_broken_calls()
 
     async def _handler(self, details: object) -> Any:

@@ -346,7 +346,7 @@ class Node:
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
         try:
-            port = sockets().bind(server, self._settings.listen, lambda: self._trust.credentials)
+            port = server.add_secure_port(self._settings.listen, self._trust.server_credentials())
         except RuntimeError as error:
             raise ServiceError(f"cannot listen on {self._settings.listen}: {error}; is another node running?") from None
         if self._settings.parties:

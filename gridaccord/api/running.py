@@ -179,12 +179,18 @@ def _run_intervals(
         prepared = prepare(scenario, folder, resume=resume, begin_planning=begin_planning)
         if scenario.cluster.is_simulated:
             stack.enter_context(simulating(prepared))
-        drive(prepared, backend, listener, auditors)
+        drive(prepared, backend, listener, auditors, _run_in_thread if _has_event_loop() else _run_here)
     folder.complete(prepared.scenario)
 
 
-def drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Auditors) -> None:
-    """Run the remaining intervals, and write their events."""
+def drive(
+    prepared: Run,
+    backend: Backend,
+    listener: RunListener,
+    auditors: Auditors,
+    run_in_loop: Callable[[Coroutine[None, None, None]], None],
+) -> None:
+    """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
     from gridaccord.ledgers.run_ledgers import chain_files
     from gridaccord.runs.runner.driver import Driver
     from gridaccord.runs.runner.events import Events
@@ -221,11 +227,7 @@ def drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Audi
     # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
     with Events(prepared.folder.events, on_event) as events, redirect_stdout(sys.stderr):
         events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
-        if _has_event_loop():
-            _run_in_thread(go())
-        else:
-            with asyncio.Runner(loop_factory=runtime().new_event_loop) as runner:
-                runner.run(go())
+        run_in_loop(go())
         events.add("run_ended", seconds=round(events.elapsed_s, 1))
 
 
@@ -233,6 +235,11 @@ def _has_event_loop() -> bool:
     with suppress(RuntimeError):
         return asyncio.get_running_loop().is_running()
     return False
+
+
+def _run_here(work: Coroutine[None, None, None]) -> None:
+    with asyncio.Runner(loop_factory=runtime().new_event_loop) as runner:
+        runner.run(work)
 
 
 def _run_in_thread(work: Coroutine[None, None, None]) -> None:

@@ -17,6 +17,7 @@ from cryptography import x509
 from google.protobuf.message import DecodeError
 
 from coordinator.node.network.frames import TRANSACTIONS_BYTES, Assembly
+from coordinator.node.network.sockets import sockets
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import (
@@ -109,6 +110,14 @@ class Trust:
     def credentials_for(self, organization: str) -> Credentials:
         """Return credentials for a call to one organization. No other member's authority can then pose as it."""
         return replace(self.credentials, authority=authorities_for(self.credentials.authority, organization))
+
+    def server_credentials(self, needs_certificate: bool = True) -> grpc.ServerCredentials:
+        """Return server credentials. Each handshake uses the current certificate. By default, clients need one too."""
+        return sockets().server_tls(lambda: self.credentials, needs_certificate)
+
+    def channel_credentials(self) -> grpc.ChannelCredentials:
+        """Return credentials for a client."""
+        return sockets().channel_tls(self.credentials)
 
 
 def _issuers(mine: Credentials) -> set[bytes]:

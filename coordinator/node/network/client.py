@@ -49,7 +49,7 @@ class Client:
             proxy_option(),
         )
         self.address = address
-        self._channel = sockets().channel(address, credentials, options)
+        self._channel = sockets().channel(address, sockets().channel_tls(credentials), options)
         self._calls: dict[str, Callable[..., Awaitable[Any]]] = {}
 
     async def __aenter__(self) -> Self:

@@ -17,29 +17,21 @@ Options = Sequence[tuple[str, Any]]
 class Sockets:
     """gRPC over TCP and TLS."""
 
-    def channel(self, address: str, credentials: Credentials, options: Options) -> grpc.aio.Channel:
-        """Return a channel. A caller without a key or a certificate stays anonymous."""
-        tls = grpc.ssl_channel_credentials(
+    def channel(self, address: str, tls: grpc.ChannelCredentials, options: Options) -> grpc.aio.Channel:
+        return grpc.aio.secure_channel(address, tls, options=options)
+
+    def channel_tls(self, credentials: Credentials) -> grpc.ChannelCredentials:
+        """Return the credentials of a channel. A caller without a key or a certificate stays anonymous."""
+        return grpc.ssl_channel_credentials(
             credentials.authority, credentials.key or None, credentials.certificate or None
         )
-        return grpc.aio.secure_channel(address, tls, options=options)
 
     def server(self, options: Options, gate: grpc.aio.ServerInterceptor | None = None) -> grpc.aio.Server:
         """Return a server without services. Each call must pass the `gate`."""
         return grpc.aio.server(interceptors=(gate,) if gate else (), options=options)
 
-    def bind(
-        self,
-        server: grpc.aio.Server,
-        address: str,
-        credentials: Callable[[], Credentials],
-        *,
-        needs_certificate: bool = True,
-    ) -> int:
-        """Give a server its address, and return the port. Raises RuntimeError if the address is taken.
-
-        Each handshake uses the current `credentials`. By default, clients need a certificate too.
-        """
+    def server_tls(self, credentials: Callable[[], Credentials], needs_certificate: bool) -> grpc.ServerCredentials:
+        """Return the credentials of a server's port. Each handshake asks for the current `credentials`."""
         served = credentials()
 
         def changed() -> Any:
@@ -49,10 +41,9 @@ class Sockets:
             served = credentials()
             return _configuration(served)
 
-        tls = grpc.dynamic_ssl_server_credentials(
+        return grpc.dynamic_ssl_server_credentials(
             _configuration(served), changed, require_client_authentication=needs_certificate
         )
-        return server.add_secure_port(address, tls)
 
     @contextmanager
     def in_use(self) -> Iterator[None]:

@@ -243,7 +243,7 @@ class Transport:
 
     async def _dial(self, link: Link) -> None:
         options = (*CHANNEL_OPTIONS, proxy_option(), ("grpc.ssl_target_name_override", server_name(link.key)))
-        async with sockets().channel(link.peer.address, self._trust.credentials, options) as channel:
+        async with sockets().channel(link.peer.address, self._trust.channel_credentials(), options) as channel:
             call = channel.stream_stream(
                 CONNECT,
                 request_serializer=pb.Frame.SerializeToString,

@@ -81,7 +81,7 @@ class PartyService:
         server = sockets().server(_OPTIONS)
         server.add_generic_rpc_handlers((self.handler(),))
         try:
-            sockets().bind(server, address, lambda: trust.credentials, needs_certificate=False)
+            server.add_secure_port(address, trust.server_credentials(needs_certificate=False))
         except RuntimeError:
             raise ServiceError(f"cannot listen on {address}; set `parties` in node.yaml to a free HOST:PORT") from None
         await server.start()

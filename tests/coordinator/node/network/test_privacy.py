@@ -147,9 +147,9 @@ def test_a_node_without_a_seat_gets_no_transactions_blocks_or_readings(consortiu
     frames: list[pb.Frame] = []
 
     async def listen() -> None:
-        mine = Home(consortium.home(spy)).credentials("node")
+        tls = sockets().channel_tls(Home(consortium.home(spy)).credentials("node"))
         options = (("grpc.ssl_target_name_override", server_name(key_of(consortium, OWNER))),)
-        async with sockets().channel(f"127.0.0.1:{consortium.ports[OWNER]}", mine, options) as channel:
+        async with sockets().channel(f"127.0.0.1:{consortium.ports[OWNER]}", tls, options) as channel:
             call = channel.stream_stream(CONNECT, pb.Frame.SerializeToString, pb.Frame.FromString)()
             await call.write(pb.Frame(challenge=pb.Challenge(nonce=secrets.token_bytes(32))))
             first = await call.read()
