@@ -59,6 +59,9 @@ KEYS = {
     Option.CONVERTERS: {"case": CARRIERS},
     Option.HELD_FALLBACK: {"market": {"fallback": "held"}},
     Option.TIE_METER_FAULTS: {"faults": [{"kind": "false_bills", "interval": 1, "region": "A", "factor": 0.5}]},
+    Option.TIE_METERS: {"devices": {"tie_meters": True}},
+    Option.SIMULATED_NETWORK: {"cluster": {"network": "simulated"}},
+    Option.KILL_FAULTS: {"faults": [{"kind": "kill_fleet", "interval": 1, "region": "A"}]},
     Option.OUTAGE_FAULTS: {"faults": [{"kind": "islanded", "interval": 1, "region": "A"}]},
     Option.CHANGING_GRID: {},
 }
@@ -84,15 +87,17 @@ ONLY_ON_CHAINS = {
     Option.HELD_FALLBACK,
     Option.TIE_METER_FAULTS,
     Option.OUTAGE_FAULTS,
+    Option.KILL_FAULTS,
+    Option.TIE_METERS,
     Option.CHANGING_GRID,
 }
 NEVER_ON_CHAINS = {Option.OTHER_PRICING, Option.PAY_AS_BID, Option.PLAN}
 
 
 def pairs(is_possible):
-    """Parametrize a test with each refusal and its options. The tests of `init` have `tie_meters`."""
+    """Parametrize a test with each refusal and its options."""
     cases = [(row, (row.option,) if row.needs else (row.option, other)) for row in REFUSALS for other in row.others]
-    cases = [(row, options) for row, options in cases if Option.TIE_METERS not in options and is_possible({*options})]
+    cases = [(row, options) for row, options in cases if is_possible({*options})]
     names = ["-".join(option.name for option in options) for _, options in cases]
     return pytest.mark.parametrize(("refusal", "options"), cases, ids=names)
 

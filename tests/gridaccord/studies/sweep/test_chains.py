@@ -1,6 +1,7 @@
 """A sweep with `chains: true` makes a verified run for each combination."""
 
 import shutil
+import signal
 from pathlib import Path
 
 import pandas as pd
@@ -9,7 +10,10 @@ import yaml
 
 import gridaccord as ga
 from gridaccord.runs.results.overview import production_totals
+from gridaccord.runs.results.tables import MEASURED
 from gridaccord.runs.runner.consortium import with_patience
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.studies.sweep import chains
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweeping import SweepWarning
 from gridaccord.studies.tasks.pool import TaskPool
@@ -139,6 +143,30 @@ def test_a_run_needs_none_of_the_files_of_its_scenario_and_is_still_the_run_of_t
     assert row["total_cost"] == pytest.approx(30 * 10), "the cheap unit serves the demand of the series"
     assert gridaccord("report", Path("out", row["folder"])).code == 0
     assert production_totals(Path("out", row["folder"]))["total_cost_eur"] == pytest.approx(300)
+
+
+@pytest.mark.slow
+@pytest.mark.processes(ci="ray")
+def test_simulated_runs_are_tasks_of_one_cpu_and_equal_those_in_this_process(monkeypatch):
+    write_sweep({"cluster.network": ["simulated"], "organizations": [1, 2]})
+    monkeypatch.setattr(chains, "usable_cores", lambda: 2)
+    ran = gridaccord("sweep", "sweep.yaml", "-o", "out", "--address", "local")
+    assert ran.code == 0
+    assert "in 2 of 2 runs, the network was simulated" in ran.out
+    assert "transactions/s" not in ran.out
+    assert results()[["cpus", "cpus_needed", "shared_cpus"]].to_numpy().tolist() == [[1, 1, False]] * 2
+    measured = [column.name for column in MEASURED]
+    assert ga.sweep("sweep.yaml", "here", workers=1).to_pandas()[measured].equals(results()[measured])
+    assert "computing takes no time" in gridaccord("compare", "out", "--json").json["notes"][0]
+
+
+@pytest.mark.slow
+def test_sigterm_ends_a_sweep_without_a_traceback_and_leaves_no_files(monkeypatch):
+    write_sweep({"cluster.network": ["simulated"]})
+    monkeypatch.setattr(RunFolder, "save_interval", lambda *_: signal.raise_signal(signal.SIGTERM))
+    with pytest.raises(SystemExit, match="143"):
+        ga.sweep("sweep.yaml", "out", workers=1)
+    assert not [*Path("work").iterdir()]
 
 
 @pytest.mark.slow
