@@ -623,6 +623,7 @@ NAMES = {
         "Reshape": "gridaccord.scenario.market_model",
         "pricing_warnings": "gridaccord.scenario.market_checks",
     },
+    "gridaccord.scenario.market_model": {"WHOLE_GRID": "topology.regions"},
     "gridaccord.report.lines": {"BINDING_TABLES": "gridaccord.retired", "congested_intervals": "gridaccord.retired"},
     "gridaccord.billing.readings.importing": {"market_interval_s": "gridaccord.retired"},
 }
@@ -721,6 +722,7 @@ MEMBERS = {
     "gridaccord.runs.runner.run_folder": {"RunFolder.check": "has_chains", "RunFolder.keep": "save_interval"},
     "gridaccord.scenario.case_plan": {"FleetParameters.batteries": "stores"},
     "gridaccord.scenario.market": {
+        "ScenarioMarket.area_of_site": "region_of_site",
         "ScenarioMarket.as_sold": "gridaccord.scenario.market_stages:as_sold",
         "ScenarioMarket.books": "gridaccord.retired:books",
         "ScenarioMarket.effort": "planning.effort",

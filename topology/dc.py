@@ -438,6 +438,29 @@ class DcNetwork:
         return self.bus_ids + self.conversions.ids
 
     @property
+    def real_bus_count(self) -> int:
+        """The number of buses without the terminals, which come last."""
+        return self.bus_count - len(self.terminals)
+
+    @property
+    def real_branch_count(self) -> int:
+        """The number of branches without those of terminals, which come last."""
+        return self.branch_count - len(self.terminals)
+
+    @cached_property
+    def real_site(self) -> IntArray:
+        """The site that results show for each site. For a terminal, this is its real bus."""
+        sites = np.arange(len(self.site_ids))
+        sites[self.real_bus_count : self.bus_count] = self.to_bus[self.real_branch_count :]
+        return sites
+
+    @cached_property
+    def real_id(self) -> Mapping[str, str]:
+        """The id of the `real_site`, by the id of each site."""
+        sites = self.site_ids
+        return {site: sites[real] for site, real in zip(sites, self.real_site.tolist(), strict=True)}
+
+    @property
     def markets(self) -> tuple[str, ...]:
         """The carriers that are traded, in the order of the buses."""
         return tuple(dict.fromkeys(carrier for carrier in self.carriers if carrier != INSIDE))

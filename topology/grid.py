@@ -294,6 +294,11 @@ class Terminal(NamedTuple):
     element: str
     other_end: str = ""
 
+    @property
+    def label(self) -> str:
+        """The name of its price in results: `unit-ID`, `link-ID:from` or `link-ID:to`."""
+        return f"unit-{self.element}" if self.kind == "unit" else f"link-{self.id}"
+
 
 class Monitoring(NamedTuple):
     """The limits after an outage. They apply to the `branches`, and to all whose ends have at least `from_kv`.

@@ -92,8 +92,6 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
             found["outages that leave no unit to pick up the power, and are left out"] = [
                 joint.name for joint, lines in zip(joints, failing, strict=True) if pickup.shares(lines) is None
             ]
-        else:
-            found["outages of units or links, which the market does not secure"] = injection_outages(grid)
         if _has_assumed_shares(grid, network):
             problem = "units that pick up lost power by their max_mw, even if they are full or off (give pickup_share)"
             found[problem] = [unit.id for unit in grid.producers]
@@ -116,7 +114,13 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
         ]
         if not network.resistance.any():
             found["branches without a resistance, so that the grid has no losses"] = list(network.branch_ids)
-    return tuple(counted(problem, names) for problem, names in found.items() if names)
+    return (*unsecured_warnings(grid), *(counted(problem, names) for problem, names in found.items() if names))
+
+
+def unsecured_warnings(grid: Grid) -> list[str]:
+    """Return a warning if units or links are to fail on chains. No region could compute that without all grids."""
+    names = [] if grid.terminals else injection_outages(grid)
+    return [printable(counted("outages of units or links, which the market does not secure", names))] if names else []
 
 
 def _unsecured(grid: Grid) -> list[str]:

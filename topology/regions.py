@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 
 import numpy as np
@@ -20,13 +21,15 @@ from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
 from topology.composites import BACK
-from topology.dc import DcNetwork, FlowSum, JointOutage, Security
+from topology.dc import DcNetwork, FlowSum, JointOutage, Security, component_labels
 from topology.errors import GridError
 from topology.grid import Grid, resource_name
 from topology.tables.table import Table, header_with, read_table
 from topology.tables.text import cleaned
 
 PARTITION_SEED = 1
+WHOLE_GRID = "all"
+"""The name under which joined regions couple. Results do not show it."""
 
 
 def tie_name(branch_id: str) -> str:
@@ -142,6 +145,20 @@ class LinkEnd:
 
 
 @dataclass(frozen=True)
+class JoinedRegions:
+    """Regions that couple as one, and keep their own losses, plans and money.
+
+    `of_bus` has the position in `names` of each bus's region. `border` has the buses at which tie-lines can end.
+    `links` has the id of each link, and the regions at its two ends.
+    """
+
+    names: tuple[str, ...]
+    of_bus: IntArray
+    border: IntArray
+    links: tuple[tuple[str, str, str], ...]
+
+
+@dataclass(frozen=True)
 class RegionGrid:
     """The private part of a cut, for the owner of region `index`: its network and its boundary buses.
 
@@ -158,6 +175,22 @@ class RegionGrid:
     buses: IntArray
     branches: IntArray
     converters: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    joined: JoinedRegions | None = None
+    """The regions of `network`, if this is the whole grid of a `joined_cut`."""
+
+    @cached_property
+    def loss_zone(self) -> IntArray:
+        """The loss zone of each bus. A zone is a connected part of a region."""
+        network = self.network
+        if self.joined is None:
+            return network.components
+        is_inner = self.joined.of_bus[network.from_bus] == self.joined.of_bus[network.to_bus]
+        return component_labels(network.from_bus[is_inner], network.to_bus[is_inner], network.bus_count)
+
+    @cached_property
+    def first_of_loss_zones(self) -> IntArray:
+        """The first bus of each loss zone."""
+        return np.unique(self.loss_zone, return_index=True)[1]
 
 
 @dataclass(frozen=True)
@@ -173,6 +206,64 @@ class RegionCut:
         """Return the indices of a region's sites in the uncut network. A site is a bus or a converter."""
         own = self.regions[region]
         return np.concatenate([own.buses, self.network.bus_count + own.converters])
+
+    @property
+    def joined(self) -> JoinedRegions | None:
+        return self.regions[0].joined
+
+    @cached_property
+    def members(self) -> tuple[RegionGrid, ...]:
+        """The regions that have plans and results.
+
+        Joined regions share the whole `network`, but each has its own `buses`, `converters` and `link_ends`.
+        """
+        if self.joined is None:
+            return self.regions
+        (whole,) = self.regions
+        owner = self.joined.of_bus
+        conversions = self.network.conversions
+        return tuple(
+            replace(
+                whole,
+                name=name,
+                buses=np.flatnonzero(owner == number),
+                converters=np.flatnonzero(owner[conversions.bus[conversions.is_input]] == number),
+                link_ends=tuple(end for end in whole.link_ends if owner[end.bus] == number),
+            )
+            for number, name in enumerate(self.joined.names)
+        )
+
+    @cached_property
+    def member_of_bus(self) -> IntArray:
+        """The position in `members` of each bus's region."""
+        owner = np.zeros(self.network.bus_count, np.int64)
+        for number, member in enumerate(self.members):
+            owner[member.buses] = number
+        return owner
+
+    def markets_of(self, member: RegionGrid) -> list[str]:
+        """Return the carriers that a region trades, in the order of its buses."""
+        carriers = dict.fromkeys(self.network.carriers[bus] for bus in member.buses.tolist())
+        return [carrier for carrier in carriers if carrier in member.network.markets]
+
+
+def joined_cut(network: DcNetwork, region_of_bus: Sequence[str], border_buses: Collection[str] = ()) -> RegionCut:
+    """Like `cut_network`, but the regions couple as one. Any outage then works, but only in one process."""
+    cut = cut_network(network, [WHOLE_GRID] * network.bus_count)
+    number = {name: index for index, name in enumerate(dict.fromkeys(region_of_bus))}
+    owner = np.array([number[name] for name in region_of_bus], np.int64)
+    ends = zip(network.link_ids, network.link_from, network.link_to, strict=True)
+    links = tuple((link, region_of_bus[near], region_of_bus[far]) for link, near, far in ends)
+    joined = JoinedRegions(tuple(number), owner, np.flatnonzero(_at_ties(network, owner, border_buses)), links)
+    return replace(cut, regions=(replace(cut.regions[0], joined=joined),))
+
+
+def _at_ties(network: DcNetwork, owner: IntArray, border_buses: Collection[str]) -> BoolArray:
+    is_tie = owner[network.from_bus] != owner[network.to_bus]
+    at_tie = np.array([bus in border_buses for bus in network.bus_ids], dtype=np.bool_)
+    at_tie[network.from_bus[is_tie]] = True
+    at_tie[network.to_bus[is_tie]] = True
+    return at_tie
 
 
 def cut_network(network: DcNetwork, region_of_bus: Sequence[str], border_buses: Collection[str] = ()) -> RegionCut:
@@ -195,9 +286,7 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str], border_buses: 
     check_feeders(network, region_of_bus)
     is_tie = owner[network.from_bus] != owner[network.to_bus]
     tie_branches = np.flatnonzero(is_tie)
-    at_tie = np.array([bus in border_buses for bus in network.bus_ids], dtype=np.bool_)
-    at_tie[network.from_bus[tie_branches]] = True
-    at_tie[network.to_bus[tie_branches]] = True
+    at_tie = _at_ties(network, owner, border_buses)
     network = replace(network, joint_outages=_with_one_owner(network, owner))
     regions = tuple(_region_grid(network, names[k], k, owner, is_tie, at_tie) for k in range(len(names)))
     return RegionCut(network, _interconnection(network, names, owner, tie_branches, regions), regions, tie_branches)

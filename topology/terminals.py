@@ -4,6 +4,8 @@ Such an element gets a terminal: a bus of its own, which hangs on its real bus b
 The flow on that branch is the element's injection. If it fails, the island's other units pick up this power by fixed
 shares, so each line's flow changes by a factor times that flow. The LMP at the terminal is the element's own price. It
 includes the effect of its own outage, because the element cannot relieve a line after it has failed.
+
+Terminals follow all real buses and branches. Results leave them out, and show their prices apart, as `own_lmp`.
 """
 
 from __future__ import annotations
@@ -24,13 +26,6 @@ from topology.grid import Branch, Case, Grid, Terminal
 def injection_outages(grid: Grid) -> list[str]:
     """Return the names of the selected outages in which a unit or a link fails. Raises GridError."""
     return [outage.id for outage in selected_outages(grid) if outage.units or outage.links]
-
-
-def refuse_on_chains(grid: Grid) -> None:
-    """Raise GridError if a unit or a link is to fail. No region could compute that without the others' grids."""
-    for name in injection_outages(grid):
-        remedy = "leave it out of `security` or contingencies.csv, or use `clear`, `couple` or a study"
-        raise GridError(grid.name, f"outage {name}", "chains cannot secure the outage of a unit or a link", remedy)
 
 
 def link_terminals(link: str) -> tuple[str, str]:
@@ -90,7 +85,7 @@ def with_terminals(grid: Grid) -> Grid:
 
 
 def without_terminals(grid: Grid) -> Grid:
-    """Return the real grid, with each unit and link on its real bus. Maps and voltages need this one."""
+    """Return the real grid, with each unit and link on its real bus. Results and voltages need this one."""
     if not grid.terminals:
         return grid
     real = {terminal.id: terminal.bus for terminal in grid.terminals}

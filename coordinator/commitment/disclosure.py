@@ -302,7 +302,8 @@ def _period(
     network: PrivateRows,
     alias: Mapping[tuple[str, str], int],
 ) -> Period:
-    site_w, widths = np.zeros(len(network.site_position)), Counter[tuple[int, int]]()
+    site_w = np.zeros(network.site_factors.shape[1])
+    widths = Counter[tuple[int, int]]()
     site_w[: len(state.loss_w)] -= state.loss_w
     for offer in offers:
         site_w[network.site_position[offer.bus]] += offer.fixed_w

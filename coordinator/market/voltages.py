@@ -310,8 +310,11 @@ class Voltages(Limits):
     def _is_current(self) -> BoolArray:
         return np.array([one.feeder.kinds[row.bound] == CURRENT for one, row in self.rows], dtype=np.bool_)
 
-    def name(self, row: int, _network: DcNetwork) -> tuple[str, str]:
-        return "current" if self._is_current[row] else "voltage", self._label(row)
+    def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
+        label = self._label(row)
+        for terminal in network.terminals:
+            label = label.replace(f"bus {terminal.id} at ", f"bus {terminal.bus} at ")
+        return "current" if self._is_current[row] else "voltage", label
 
     def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
         """Return the rows that bind or are exceeded. A current is given in VA, like its rating."""

@@ -82,7 +82,7 @@ def _row_of_run(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
     except asyncio.CancelledError:
         # The run has taken a SIGTERM that was meant for this process. The task of an ended worker begins again.
         raise SystemExit(128 + signal.SIGTERM) from None
-    lines = [*warnings.lines, *(f"not checked: {line}" for line in result.verification.unchecked)]
+    lines = [*dict.fromkeys(warnings.lines), *(f"not checked: {line}" for line in result.verification.unchecked)]
     if not result.verified:
         lines.append(f"not verified: {next(result.verification.failures, 'no chain was audited')}")
     totals = {name: total for name, total in run_overview(folder).totals.items() if not isnan(total)}

@@ -36,6 +36,7 @@ from gridaccord.studies.clearing.documents import (
 from gridaccord.studies.clearing.output import (
     AC_COLUMNS,
     CONTROL_COLUMNS,
+    OWN_LMP_COLUMNS,
     STORE_COLUMNS,
     ResultFolder,
     claim_folder,
@@ -511,6 +512,7 @@ def _run_scenario(
     more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
     more_columns |= AC_COLUMNS if ac else {}
     more_columns |= CONTROL_COLUMNS if study.has_controls else {}
+    more_columns |= OWN_LMP_COLUMNS if study.case.grid.terminals else {}
     with ResultFolder(target, more_columns) if target is not None else nullcontext() as written:
 
         def coupled() -> Iterator[IntervalResult]:
@@ -523,7 +525,8 @@ def _run_scenario(
                 if written is not None:
                     stores = {"stores": study.store_rows} if study.has_stores else {}
                     controls = {table: values.items() for table, values in study.controls.items()}
-                    written.add(result, {**study.sold, **stores, **controls, **study.ac_rows})
+                    own_lmp = {"own_lmp": result.own_lmp.items()} if result.own_lmp else {}
+                    written.add(result, {**study.sold, **own_lmp, **stores, **controls, **study.ac_rows})
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))

@@ -14,7 +14,7 @@ const CHECK_MEANINGS = {
   schedule_cost: "the schedules also cost the same as in that central market",
   balance: "injections sum to zero",
   limits: "no line exceeds its limit",
-  outages: "after any one outage, no line exceeds its emergency rating",
+  outages: "after any one secured outage of lines, no line exceeds its emergency rating",
   losses: "each area produces the losses of its lines",
   voltages: "the stated voltages fit each bus's AC balance and keep their limits, and the priced rows are true there",
   shadow_prices: "only lines at their limit have a shadow price",

@@ -251,7 +251,7 @@ def show(verification: Verification, file: Path) -> None:
         answers |= dict.fromkeys(
             ("optimal", "feasible", "paid", "committed"), "unknown: only a part of the run could be checked"
         )
-    more = {"outages": ", also after an outage", "losses": "; the losses are produced"}
+    more = {"outages": ", also after an outage of lines", "losses": "; the losses are produced"}
     if any(check.name == "positions" for check in verification.checks):
         sold = "the positions are optimal and keep the units' limits"
         answers["committed"] = answers["committed"].replace("every planned unit keeps its limits", sold)

@@ -25,7 +25,15 @@ from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.interval_outcome import RULES, stated_voltages
-from gridaccord.runs.results.production import Costs, known_stores, sites_of, store_steps, true_costs, trusted_market
+from gridaccord.runs.results.production import (
+    Costs,
+    known_stores,
+    sites_of,
+    store_steps,
+    true_costs,
+    trusted_market,
+    unsecured_outages,
+)
 from gridaccord.runs.results.tables import FOLDER, WARNINGS, write_tables
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
@@ -57,6 +65,10 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     notices += [notice for region in record.regions for notice in contract_notices(region)]
     if not any(in_force(region.view, _VERSION_OF_0_6) for region in record.regions):
         notices = [notice for notice in notices if notice.kind in _KINDS_OF_0_5]
+    elif starts_s := [ended.interval.start_s for ended in record.hub.ended]:
+        notices += (
+            Notice("unsecured", starts_s[0], starts_s[-1], len(starts_s), text) for text in unsecured_outages(run)
+        )
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]

@@ -358,7 +358,7 @@ function showOutagesAndLosses() {
   const { outages, losses } = DATA, scale = moneyScale(outages.map((one) => one.cost_micro));
   if (outages.length) put("outages",
     el("h3", {}, "Outages that limit the market"),
-    note("The dispatch survives each outage. The cost of an outage is what the same offers would save if the market ignored it alone, so these costs do not add up."),
+    note("The dispatch survives each of these outages of lines. The cost of an outage is what the same offers would save if the market ignored it alone, so these costs do not add up."),
     grid(["failing line", "lines that are then full", "intervals", `cost, ${scale.unit}`], outages.map((one) => [
       one.outage, one.branches.join(", "), number(one.intervals),
       el("span", {}, [one.is_complete ? "" : "at least ", scale.cell(one.cost_micro, { "data-figure": `outage/${one.outage}`, "data-value": one.cost_micro })]),

@@ -44,7 +44,7 @@ from gridaccord.scenario.horizon import (
 )
 from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.market_checks import check_devices_fit, check_keys, checked_rules, warnings_about
-from gridaccord.scenario.market_model import WHOLE_GRID, Planning
+from gridaccord.scenario.market_model import Planning
 from gridaccord.scenario.market_model import ScenarioMarket as ScenarioMarket
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
 from gridaccord.scenario.scenario import (
@@ -63,7 +63,7 @@ from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.dc import DcNetwork
 from topology.grid import Case, Convention, load_name
 from topology.regions import check_feeders, outages_across_regions
-from topology.terminals import case_with_terminals, refuse_on_chains
+from topology.terminals import case_with_terminals
 from topology.validation import counted
 from topology.varying import Emissions, with_feeder_values
 
@@ -94,11 +94,13 @@ def market_of(
     choices: Choices | None = None,
     with_plans: bool = True,
     intervals: Sequence[MarketInterval] = (),
+    for_chains: bool = False,
 ) -> ScenarioMarket:
     """Return the market of a scenario and its case. A market that is not `on_chains` is free of their limits.
 
     Unless it is `with_plans`, it has no `plans`, focus or forecast. `intervals` replaces those that the scenario
-    chooses. Raises ConfigurationError, GridError, OfferError, FleetError.
+    chooses. A market in memory that plans `for_chains` secures no outage of a unit or a link, because chains do not.
+    Raises ConfigurationError, GridError, OfferError, FleetError.
     """
     check_keys(scenario, on_chains)
     if scenario.splits_loads and not intervals:  # Given intervals have the demand of the case as it is.
@@ -109,7 +111,7 @@ def market_of(
         case = with_free_inverters(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage, monitoring_of(scenario))
-    of_intervals = partial(_market, on_chains=on_chains, choices=choices)
+    of_intervals = partial(_market, on_chains=on_chains, choices=choices, has_terminals=not (on_chains or for_chains))
     if scenario.day_ahead:
         expected = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
         is_before_0_5 = bool(choices and choices.is_before_0_5)
@@ -145,7 +147,13 @@ def _expected_stores(real: ScenarioMarket, ahead: ScenarioMarket) -> tuple[Store
 
 
 def _market(
-    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], *, on_chains: bool, choices: Choices | None
+    scenario: Scenario,
+    case: Case,
+    intervals: Sequence[MarketInterval],
+    *,
+    on_chains: bool,
+    choices: Choices | None,
+    has_terminals: bool,
 ) -> ScenarioMarket:
     network, is_saved = market_network(case.grid), keeps_saved(scenario, case)
     check_has_feeders(case.grid, network)
@@ -159,18 +167,12 @@ def _market(
     kept = choices.region_of_site if choices else {}
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
     check_devices_fit(scenario, case, stores_of(scenario, case))
-    if on_chains and not choices:
-        refuse_on_chains(case.grid)
-    if not on_chains and (secured := case_with_terminals(case)) is not case:
+    if has_terminals and (secured := case_with_terminals(case)) is not case:
         case = secured
         network = market_network(case.grid)
         region_of_site |= {terminal.id: region_of_site[terminal.bus] for terminal in case.grid.terminals}
     region_count = len(set(region_of_site.values()))
     central = outages_across_regions(network, [region_of_site[bus] for bus in network.bus_ids])
-    # Plans, side payments and losses belong to the regions that couple.
-    unmerged = region_of_site if central and not on_chains and (scenario.commitment or scenario.losses) else None
-    if unmerged:
-        region_of_site = dict.fromkeys(region_of_site, WHOLE_GRID)
     check_feeders(network, [region_of_site[bus] for bus in network.bus_ids])
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
@@ -207,8 +209,7 @@ def _market(
         check_store(site.store, len(intervals), intervals[0].duration_s)
     notes = tuple(warnings_about(scenario, case, network, parameters, region_count))
     if central:
-        merged = f", and all results are those of one region, `{WHOLE_GRID}`" if unmerged else ""
-        notes += (counted(f"outages that a coupling cannot carry, so the grid is solved centrally{merged}", central),)
+        notes += (counted("outages that a coupling cannot carry, so the grid is solved centrally", central),)
     for key, store in scenario.stores.items():
         notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, clock))
     planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))
@@ -224,7 +225,6 @@ def _market(
         notes=notes,
         is_stored=bool(choices),
         is_saved=is_saved,
-        unmerged=unmerged,
         planning=planning,
         is_before_0_5=bool(choices and choices.is_before_0_5),
         seam_values=dict.fromkeys(ends_s, case.cycle_values),

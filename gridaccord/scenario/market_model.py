@@ -50,11 +50,9 @@ from topology.ac.feeders import market_network, with_reactive_of
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.grid import Case, Grid
-from topology.regions import RegionCut, cut_network, outages_across_regions
+from topology.regions import RegionCut, cut_network, joined_cut, outages_across_regions
 from topology.varying import Values
 
-WHOLE_GRID = "all"
-"""The name of the only region, if a grid is solved centrally."""
 Reshape = Callable[[Grid, Mapping[str, str]], Grid]
 """Takes the grid of an interval and the region of each site, and returns the grid that a market sees instead."""
 
@@ -106,8 +104,6 @@ class ScenarioMarket:
     """Whether a stored run has chosen the focus and the forecast."""
     is_saved: bool = False
     """Whether the units of `case` have the costs of leaving their saved dispatch."""
-    unmerged: Mapping[str, str] | None = None
-    """The scenario's region of each site, if one region replaces them because they cannot couple its outages."""
     reshapes: tuple[Reshape, ...] = ()
     planning: Planning = field(default_factory=Planning)
     ahead: ScenarioMarket | None = None
@@ -135,11 +131,6 @@ class ScenarioMarket:
     def regions(self) -> list[str]:
         """The names of the regions."""
         return list(self.owners)
-
-    @property
-    def area_of_site(self) -> Mapping[str, str]:
-        """The regions that define tie-lines and the default zones, even if the market has merged them."""
-        return self.unmerged or self.region_of_site
 
     @property
     def days(self) -> list[range]:
@@ -182,19 +173,19 @@ class ScenarioMarket:
 
     def _built(self, grid: Grid) -> DcNetwork:
         for reshape in self.reshapes:
-            grid = reshape(grid, self.area_of_site)
+            grid = reshape(grid, self.region_of_site)
         return market_network(grid)
 
-    def cut_of(self, network: DcNetwork) -> RegionCut:
-        """Divide a network into the regions that couple. In memory, `central_outages` leave only one."""
+    def cut_of(self, network: DcNetwork, border_buses: Collection[str] = ()) -> RegionCut:
+        """Divide a network into the regions that couple. In memory, `central_outages` join them."""
         regions = [self.region_of_site[bus] for bus in network.bus_ids]
         if not self.parameters.on_chains and (self.central_outages or outages_across_regions(network, regions)):
-            regions = [WHOLE_GRID] * network.bus_count
-        return cut_network(network, regions)
+            return joined_cut(network, regions, border_buses)
+        return cut_network(network, regions, border_buses)
 
     @property
     def central_outages(self) -> list[str]:
-        """The outages that a coupling of the regions cannot carry. In memory, the grid then clears as one region."""
+        """The outages that a coupling of the regions cannot carry. In memory, the regions then clear as one."""
         if not self.case.grid.security:
             return []
         network = self.network_of(self.case.grid)

@@ -25,7 +25,7 @@ from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market_model import NewerForecast, ScenarioMarket
 from topology.arrays import FloatArray
-from topology.regions import RegionCut, cut_network
+from topology.regions import RegionCut
 from topology.varying import Values, varied_grid
 
 _BRIEF_EFFORT = Effort(gap=0.02, nodes=1)
@@ -126,8 +126,7 @@ class DayPlanner:
         region_of = self.market.region_of_site
         ties = (line for line in grid.branches if region_of[line.from_bus] != region_of[line.to_bus])
         ends = {bus for line in ties for bus in (line.from_bus, line.to_bus)}
-        network = self.market.network_of(varied_grid(grid, values))
-        return cut_network(network, [region_of[bus] for bus in network.bus_ids], ends)
+        return self.market.cut_of(self.market.network_of(varied_grid(grid, values)), ends)
 
 
 def outages_before(market: ScenarioMarket, period: int) -> Values:

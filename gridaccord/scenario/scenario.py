@@ -410,7 +410,7 @@ class Scenario(Strict):
     security: OutageList = ()
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids.
 
-    Without chains, the list may also have `units`, `links`, `unit-ID` and `link-ID`.
+    The list may also have `units`, `links`, `unit-ID` and `link-ID`. Chains do not secure these, and warn.
     """
     monitored: BranchList = ()
     """With `security`, only these branches have limits after an outage. By default, all have."""

@@ -6,7 +6,7 @@ neither losses nor the price rule that chooses among equally good prices. `Coupl
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -46,6 +46,8 @@ class Dispatch:
     network: DcNetwork | None = None
     rows: Sequence[Limits] = ()
     line_price: IntArray | None = None
+    region_of_bus: IntArray | None = None
+    """After a coupling: the number of each bus's region."""
 
     @property
     def voltages(self) -> Voltages | None:
@@ -55,6 +57,14 @@ class Dispatch:
     @property
     def losses(self) -> Losses | None:
         return next((limits for limits in self.rows if isinstance(limits, Losses)), None)
+
+    @property
+    def regional_losses(self) -> Iterator[Losses]:
+        """The `losses` for each region. The zones of the other regions have no losses and no price in them."""
+        if (losses := self.losses) is not None and self.region_of_bus is not None:
+            for region in range(self.region_of_bus.max() + 1):
+                is_own = np.isin(np.arange(len(losses)), losses.zone[self.region_of_bus == region])
+                yield losses.solved(losses.shadow_price * is_own, losses.violation_w, losses.loss_w * is_own)
 
     def objective_per_h(self, book: Book, rules: MarketRules) -> float:
         """Return the cost of the accepted offers, with the penalties for shed and curtailed power and for overloads."""
@@ -129,4 +139,6 @@ class CoupledClearing:
         lmp = from_fixed(whole.price, PRICE_BITS) / MICRO
         limits = limits_of(cut.network, whole)
         line_price = whole.shadow_price + whole.added_price()
-        return Dispatch(power_w, lmp, flow_w, link_w, limits, outcome, cut.network, whole.limits, line_price)
+        return Dispatch(
+            power_w, lmp, flow_w, link_w, limits, outcome, cut.network, whole.limits, line_price, cut.member_of_bus
+        )

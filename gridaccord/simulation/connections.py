@@ -68,7 +68,8 @@ def _resources(setting: Setting) -> dict[str, Resource]:
     homes = (name for group in setting.scenario.households for name in group.places)
     owners = {prefix + name: name for name in homes for prefix in (LOAD, BATTERY)}
     ratings_w = unit_ratings_w(case)
+    real_id = setting.market.network_of(case.grid).real_id
     for name, site, identity in zip(tables.names, tables.sites, setting.identities, strict=True):
         size_w = ratings_w.get(name, RESOURCE_MAX_W)
-        found[name] = Resource(site, owners.get(name, ""), identity.kind, -size_w, size_w)
+        found[name] = Resource(real_id[site], owners.get(name, ""), identity.kind, -size_w, size_w)
     return found

@@ -30,12 +30,14 @@ class Cycles(NamedTuple):
 NO_CYCLES = Cycles({}, {})
 
 
-def with_closed_cycles(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = ()) -> Case:
+def with_closed_cycles(
+    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = (), *, for_chains: bool = False
+) -> Case:
     """Return the case in which each cyclic store has the cheapest first energy, and must end with it.
 
     The cycle is the studied period, or these `intervals`. Raises the errors of `market_of`, and SolverError.
     """
-    return with_cycles(case, cheapest_cycles(scenario, case, intervals))
+    return with_cycles(case, cheapest_cycles(scenario, case, intervals, for_chains=for_chains))
 
 
 def cheapest_cycles(
@@ -43,12 +45,14 @@ def cheapest_cycles(
     case: Case,
     intervals: Sequence[MarketInterval] = (),
     is_exact: Callable[[ScenarioMarket], bool] = lambda _: False,
+    *,
+    for_chains: bool = False,
 ) -> Cycles:
     """Return the best cycles. `is_exact` says whether a market gets an exact plan. Raises as `with_closed_cycles`."""
     cyclic = {row.resource: row for row in case.stores if row.cyclic}
     if not cyclic:
         return NO_CYCLES
-    market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
+    market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals, for_chains=for_chains)
     market = market.ahead or market
     names = [site.store.name for site in followers(market.parameters.stores)]
     is_cyclic = np.array([name in cyclic for name in names])

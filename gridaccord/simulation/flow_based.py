@@ -46,6 +46,7 @@ class Domain:
         self.start = np.unique(self.centre[self.centre != hub])
         self.end = hub[self.start]
         self._keys = np.ones(network.bus_count)
+        self._keys[network.real_bus_count :] = 0
         for keys in (rules.capacity_mw, rules.shift_keys):
             self._keys = np.where(self._of_part(keys) > 0, keys, self._keys)
         self._keys /= self._of_part(self._keys)
@@ -56,7 +57,7 @@ class Domain:
         between_zones = factors.max(axis=1, initial=0) - factors.min(axis=1, initial=0)
         is_tie = zone[network.from_bus] != zone[network.to_bus]
         is_loaded = between_zones >= np.where(is_tie, 0, rules.min_factor)
-        is_line = ~np.isin(network.branch_ids, [terminal.id for terminal in network.terminals])
+        is_line = np.arange(network.branch_count) < network.real_branch_count
         self.critical = np.flatnonzero(is_electric[network.from_bus] & is_line & is_loaded)
         self.factors = np.where(np.abs(factors) < _NO_FACTOR, 0, factors)[self.critical]
 

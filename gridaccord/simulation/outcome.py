@@ -17,7 +17,8 @@ from topology.arrays import FloatArray
 class Outcome:
     """The result of an interval. Money is that of the whole interval.
 
-    `lmp` and `prices` are by bus, and `flow_mw` by branch and link. The other arrays have an entry for each resource.
+    `lmp` and `prices` are by bus, and `flow_mw` by real branch and link.
+    The other arrays have an entry for each resource.
     `value` is the true worth of its withdrawal, as far as it bids.
     """
 

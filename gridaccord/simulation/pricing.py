@@ -62,15 +62,25 @@ class Auction:
     venue: Venue
     zonal_book: Book | None = None
     """The offers in the zonal market, if a day-ahead plan or the steps of quadratic costs differ from `book`."""
+    terminal_lmp: FloatArray = field(default_factory=lambda: np.zeros(0))
+    """The own LMPs of the units and links whose outage is secured."""
+
+    @staticmethod
+    def of(
+        start: datetime, lmp: FloatArray, power_mw: FloatArray, book: Book, venue: Venue, zonal_book: Book | None = None
+    ) -> Auction:
+        """Return the auction of a clearing, whose `lmp` also has the terminals."""
+        count = venue.network.real_bus_count
+        return Auction(start, lmp[:count], power_mw, book, venue, zonal_book, lmp[count:])
 
     @property
     def buses(self) -> tuple[str, ...]:
-        return self.venue.network.bus_ids
+        return self.venue.network.bus_ids[: self.venue.network.real_bus_count]
 
     @property
     def regions(self) -> tuple[str, ...]:
         """The region of each bus."""
-        return self.venue.regions
+        return self.venue.regions[: self.venue.network.real_bus_count]
 
     @property
     def resources(self) -> tuple[str, ...]:
@@ -101,7 +111,7 @@ class Auction:
         book = self.book
         columns = {
             "resource": np.array(self.resources)[book.owner],
-            "bus": np.array(self.venue.network.site_ids)[self.venue.site[book.owner]],
+            "bus": np.array(self.venue.network.site_ids)[self.venue.network.real_site[self.venue.site[book.owner]]],
             "price": book.price_micro_per_mwh / MICRO,
             "power_mw": book.width_w / W_PER_MW,
             "accepted_mw": book.accepted_w(np.rint(self.power_mw * W_PER_MW)) / W_PER_MW,
@@ -111,7 +121,17 @@ class Auction:
 
     def at_resources(self, prices: FloatArray) -> FloatArray:
         """Return the price of each resource, given the price at each bus."""
-        return values_at_sites(self.venue.network, prices)[self.venue.site]
+        return values_at_sites(self.venue.network, _at_terminals_too(self, prices))[self.venue.site]
+
+
+def _at_terminals_too(auction: Auction, prices: FloatArray, *, is_zonal: bool = False) -> FloatArray:
+    """Add the prices of terminals: their own if all buses have their LMPs, and otherwise those of their buses."""
+    network = auction.venue.network
+    if not network.terminals or len(prices) == network.bus_count:
+        return prices
+    if not is_zonal and np.array_equal(prices, auction.lmp):
+        return np.append(prices, auction.terminal_lmp)
+    return np.asarray(prices)[network.real_site[: network.bus_count]]
 
 
 @dataclass(frozen=True)
@@ -194,18 +214,18 @@ class Zonal:
         venue, book, final_w = auction.venue, auction.book, np.rint(auction.power_mw * W_PER_MW)
         if self not in venue.zonal_markets:
             ends = venue.grid.link_ends if venue.grid else {}
-            zones = self._zone_of_bus(auction.buses, venue.grid, venue.regions)
+            zones = self._zone_of_bus(venue.network.bus_ids, venue.grid, venue.regions)
             limits = self._limits(venue.grid, zones) if venue.grid else None
             venue.zonal_markets[self] = ZonalMarket(
                 venue.network, venue.site, zones, self.tie_share, venue.rules, ends, limits
             )
         first, market = auction.zonal_book or book, venue.zonal_markets[self]
-        market.set_demand(auction.demand_mw * W_PER_MW)
+        market.set_demand(np.append(auction.demand_mw, np.zeros(len(venue.network.terminals))) * W_PER_MW)
         prices, sold_w = market.clear(first, final_w)
         price = auction.at_resources(prices)
         extra = first.margin_per_h(sold_w, price) - book.margin_per_h(final_w, price)
         result = market.result(prices, sold_w, venue.grid.branches) if venue.grid else None
-        return Settlement(prices, extra, (final_w - sold_w) / W_PER_MW, result)
+        return Settlement(prices[: len(auction.buses)], extra, (final_w - sold_w) / W_PER_MW, result)
 
     def grid(self, grid: Grid, region_of_site: Mapping[str, str]) -> Grid:
         """Return the grid as the zonal market sees it."""
@@ -339,7 +359,11 @@ def settled(rule: PricingRule, auction: Auction, found: object = None) -> tuple[
     `found` is what the rule has returned, if the caller has asked it already.
     """
     if rule is nodal:
-        return auction.lmp, np.zeros(len(auction.resources)), np.zeros(len(auction.resources))
+        return (
+            _at_terminals_too(auction, auction.lmp),
+            np.zeros(len(auction.resources)),
+            np.zeros(len(auction.resources)),
+        )
     found = rule(auction) if found is None else found
 
     def refusal(problem: str) -> ConfigurationError:
@@ -361,4 +385,5 @@ def settled(rule: PricingRule, auction: Auction, found: object = None) -> tuple[
     if not isinstance(found, Settlement):
         raise refusal(f"the rule has returned {type(found).__name__}; return a Settlement")
     extra, redispatch_mw = (complete(key, auction.resources, "resource") for key in ("extra", "redispatch_mw"))
-    return complete("prices", auction.buses, "bus"), extra, redispatch_mw
+    prices = _at_terminals_too(auction, complete("prices", auction.buses, "bus"), is_zonal=found.zonal is not None)
+    return prices, extra, redispatch_mw

@@ -28,6 +28,7 @@ from gridaccord_base.errors import GridAccordError
 from topology.ac.check import COLUMNS, Rows
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.grid import INSIDE, Grid
+from topology.terminals import without_terminals
 from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
@@ -147,6 +148,8 @@ class StudyResult:
     """The market's asset, in which all money is counted."""
     notes: Sequence[str] = ()
     """The defaults that have changed the results, although you may not know them, and any rule but `nodal`."""
+    own_lmp: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The LMP of each unit and end of a link whose outage is secured. It includes the effect of that outage."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -290,10 +293,13 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
     connections = history.connections
     zonal = history.zonal
     causes = history.causes
-    grid, resources = setting.market.case.grid, np.array(setting.resources, dtype=object)
+    modelled = setting.market.case.grid
+    grid = without_terminals(modelled)
+    resources = np.array(setting.resources, dtype=object)
     starts = pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True)
     index = pd.DatetimeIndex(starts, name="interval").as_unit("us")
-    sells, is_shown = setting.is_unit | setting.is_store, np.array([bus.carrier != INSIDE for bus in grid.buses])
+    sells = setting.is_unit | setting.is_store
+    is_shown = np.array([bus.carrier != INSIDE and bus.id in grid.bus_position for bus in modelled.buses])
     buses = [bus.id for bus in grid.buses if bus.carrier != INSIDE]
     branches, links = line_columns(grid)
     lines = [*branches, *links.values()]
@@ -301,7 +307,9 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
     shadow_prices, overloads = np.zeros((2, len(intervals), len(column)))
     for number, one in limits:
         place = number, column[one.name]
-        shadow_prices[place], overloads[place] = one.shadow_price_per_mwh, one.overload_w / W_PER_MW
+        # A terminal shares the voltage limit of its bus.
+        shadow_prices[place] += one.shadow_price_per_mwh
+        overloads[place] = one.overload_w / W_PER_MW
     for number, link, shadow_price in history.link_prices:
         shadow_prices[number, column[links[link]]] = shadow_price
     figures, mix_mw = simulation.tally.by_interval(stored_values)
@@ -336,6 +344,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
         totals=pd.Series(simulation.totals_with(stored_values), dtype=np.float64),
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
         lmp=frame(found["lmp"][:, is_shown], buses, "bus"),
+        own_lmp=frame(found["lmp"][:, len(grid.buses) :], [one.label for one in modelled.terminals], "element"),
         dispatch=frame(found["power_mw"], resources),
         redispatch=frame(found["redispatch_mw"], resources),
         flows=frame(found["flow_mw"], lines, "line"),
@@ -379,7 +388,7 @@ def line_columns(grid: Grid) -> tuple[list[str], dict[str, str]]:
 def _zonal_frames(results: Sequence[ZonalResult], index: pd.Index, branches: Sequence[str]) -> dict[str, pd.DataFrame]:
     zones = pd.Index(results[0].zones, name="zone")
     sides = pd.MultiIndex.from_product([("forward", "reverse"), branches], names=("direction", "line"))
-    margins = pd.DataFrame(np.array([one.margins_mw.ravel() for one in results]), index, sides)
+    margins = pd.DataFrame(np.array([one.margins_mw[:, : len(branches)].ravel() for one in results]), index, sides)
     return {
         "zonal_prices": pd.DataFrame(np.array([one.prices for one in results]), index, zones),
         "net_positions": pd.DataFrame(np.array([one.net_position_mw for one in results]), index, zones),

@@ -65,6 +65,7 @@ from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
+from topology.terminals import without_terminals
 from topology.units import W_PER_MW
 from topology.varying import Values, of_network, varied_grid
 
@@ -101,7 +102,7 @@ class _Network:
         grid = varied_grid(market.case.grid, values)
         self.tap_positions = tap_positions
         network = market.network_of(grid).with_taps(tap_positions)
-        regions = tuple(market.area_of_site[bus] for bus in network.bus_ids)
+        regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
         self.venue = Venue(
             network,
             market.parameters.rules,
@@ -111,7 +112,7 @@ class _Network:
             grid=grid,
             is_load=setting.is_load,
         )
-        kinds = ((grid.branches, set(network.branch_ids)), (grid.links, set(network.link_ids)))
+        kinds = ((without_terminals(grid).branches, set(network.branch_ids)), (grid.links, set(network.link_ids)))
         self.in_service = np.array([one.id in ids for lines, ids in kinds for one in lines], np.bool_)
         self.refiner = Refiner(network, market.parameters.rules)
         self.headroom = Headroom.of(setting, network)
@@ -358,7 +359,7 @@ class Simulation:
         if network.headroom:
             self._without_headroom |= set(network.headroom.lacking(book, cleared))
         start = datetime.fromtimestamp(timed.start_s, UTC)
-        auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
+        auction = Auction.of(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         settlement = self._rule(auction)
         prices, extra, redispatch_mw = settled(self._rule, auction, settlement)
         if setting.market.is_saved:
@@ -371,7 +372,8 @@ class Simulation:
         if stated := cleared.voltages:
             self._keep_taps(stated)
         flow_mw = np.zeros(len(network.in_service))
-        flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
+        branch_w = cleared.flow_w[: network.venue.network.real_branch_count]
+        flow_mw[network.in_service] = np.concatenate([branch_w, cleared.link_w]) / W_PER_MW
         is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
         nothing = np.zeros(len(power_w))
         due = Due(nothing, nothing)

@@ -74,7 +74,7 @@ class TrialAuctions:
             grid = varied_grid(market.case.grid, values)
             network = market.network_of(grid)
             rules = market.parameters.rules
-            regions = tuple(market.area_of_site[bus] for bus in network.bus_ids)
+            regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
             venue = Venue(network, rules, self._resources, self._site, regions, grid=grid, is_load=self._is_load)
             self._last = values, venue, DirectClearing(network, self._site, rules, self._is_load, self._names)
         _, venue, clearing = self._last
@@ -83,7 +83,9 @@ class TrialAuctions:
         book = Book.of_curves([stores.get(at) or offers.get(name, _NOTHING) for at, name in enumerate(self._names)])
         if (cleared := clearing.clear(book, any_prices=True)) is None:
             return None
-        return Auction(datetime.fromtimestamp(timed.start_s, UTC), cleared.lmp, cleared.power_w / W_PER_MW, book, venue)
+        return Auction.of(
+            datetime.fromtimestamp(timed.start_s, UTC), cleared.lmp, cleared.power_w / W_PER_MW, book, venue
+        )
 
     def _spread(self, auction: Auction, places: Sequence[int], power_w: FloatArray) -> FloatArray:
         """Return how much more than the LMP the stores at these places get per MWh, if they offer at the LMP."""

@@ -130,7 +130,7 @@ class Tally:
             setting.market.parameters.rules.value_of_lost_load_micro_per_mwh / MICRO,
             hours,
             stack("power_mw"),
-            lmp=values_at_sites(network, lmp)[:, setting.site],
+            lmp=values_at_sites(network, lmp)[:, network.real_site[setting.site]],
             electric_share=np.array([*electric_shares(network).values()])[setting.site],
             wanted_mw=stack("honest.fixed_w") / -W_PER_MW,
             shed_mw=stack("shed_w") / W_PER_MW,
@@ -171,8 +171,7 @@ def shadow_prices_of_links(network: DcNetwork, link_w: FloatArray, lmp: FloatArr
 
 def _loss_mw(cleared: Dispatch) -> list[float]:
     """Return the losses of each region. With a single entry, all regions have none."""
-    clearings = cleared.coupling.clearings if cleared.coupling else ()
-    return [int(clearing.loss_w.sum()) / W_PER_MW for clearing in clearings] or [0.0]
+    return [int(losses.loss_w.sum()) / W_PER_MW for losses in cleared.regional_losses] or [0.0]
 
 
 def _kind_in_mix(identity: Identity) -> str:

@@ -10,7 +10,6 @@ from coordinator.commitment.pricing.result import Border
 from coordinator.interval.statements.positions import Sales, for_flows
 from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares
 from gridaccord.figures.tables import Resources, summed_by_group
@@ -30,8 +29,7 @@ _ROUNDING_SHARE = 1e-6
 
 def _loss_surpluses_per_h(cleared: Dispatch) -> list[float]:
     """Return what each region's prices collect beyond the cost of its losses. Without losses, return a single zero."""
-    rows = [clearing.losses for clearing in cleared.coupling.clearings] if cleared.coupling else [None]
-    return [0.0 if losses is None else losses.surplus_exact() / (MICRO**2 << PRICE_BITS) for losses in rows]
+    return [losses.surplus_exact() / (MICRO**2 << PRICE_BITS) for losses in cleared.regional_losses] or [0.0]
 
 
 def loss_refunds_per_h(cleared: Dispatch, resources: Resources, site: IntArray) -> FloatArray:
@@ -102,11 +100,7 @@ class Transfers:
 
     def _loss_prices(self, cleared: Dispatch) -> Iterator[tuple[int, IntArray]]:
         """Yield each region with the shadow price that its rows for losses put on each line."""
-        for losses in (rows for rows in cleared.rows if isinstance(rows, Losses)):
-            for region in range(len(self._resources.regions)):
-                is_own = np.isin(np.arange(len(losses)), losses.zone[self._region_of_bus == region])
-                own = losses.solved(losses.shadow_price * is_own, losses.violation_w)
-                yield region, own.line_price(len(cleared.flow_w))
+        return enumerate(losses.line_price(len(cleared.flow_w)) for losses in cleared.regional_losses)
 
     def for_positions(self, cleared: Dispatch, sales: Sales | None) -> list[float]:
         """Return what each region receives per hour for the day-ahead market, as on the hub."""

@@ -171,6 +171,7 @@ class ZonalMarket:
         penalty = rules.line_violation_micro_per_mwh / MICRO
         self._pricing, self._dispatching = (StepProgram(balances, low_w, high_w, penalty) for _ in range(2))
         is_own = np.array([bus not in (link_ends or {}) for bus in network.bus_ids])
+        is_own[network.real_bus_count :] = False
         self._names = tuple(one for one in dict.fromkeys(name) if one is not None)
         in_named = np.array([[one == zone for one in name] for zone in self._names], np.float64).reshape(-1, len(name))
         self._exports = values_at_sites(network, in_named)[:, site]

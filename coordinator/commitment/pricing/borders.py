@@ -1,30 +1,33 @@
 """The rounds after the day-ahead prices: regions find the flows between them, and what they owe each other for these.
 
 Each region publishes the injections at its boundary that are equivalent to its positions, as it does in real time. The
-first region derives a `Border` for each interval from these, and every other region checks it.
+first region derives a `Border` for each interval from these, and every other region checks it. Joined regions
+share the whole grid, so they state the injections at all their buses.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
 
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
-from coordinator.commitment.pricing.result import Border, Cleared, Numbers, Priced, Terms
+from coordinator.commitment.pricing.result import Border, Cleared, Flows, Numbers, Priced, Terms
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsed
 from coordinator.commitment.rehearsal.coupling import site_position
 from coordinator.commitment.turn import Checks, MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
-from coordinator.market.coupling.public import TIE
+from coordinator.market.coupling.public import SHARED, TIE
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed
+from coordinator.market.limits import FlowSums
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray
+from topology.dc import PowerTransferFactors
 from topology.kron import KronReduction
 
 _INJECTION_TOLERANCE_W = 2000
@@ -95,12 +98,12 @@ def _is_close(stated: Sequence[int], own: Border, cleared: Cleared) -> bool:
 
 def _own_injections_w(priced: Priced, intervals: Sequence[Rehearsed]) -> Iterator[Numbers]:
     grids = {id(rehearsed.grid): rehearsed.grid for rehearsed in intervals}
-    reductions = {key: KronReduction(grid) for key, grid in grids.items()}
+    reductions = {key: KronReduction(grid) for key, grid in grids.items() if not grid.joined}
     for number, cleared in enumerate(priced.terms.intervals):
         rehearsed = intervals[number]
         grid = rehearsed.grid
         place_of = site_position(grid)
-        site_w = np.zeros(len(place_of), np.int64)
+        site_w = np.zeros(len(grid.network.site_ids), np.int64)
         for position in (position for position in priced.positions if position.power_w[number]):
             site_w[place_of[position.site]] += position.power_w[number]
         bus_w = injection_at_buses(grid.network, site_w) + grid.network.shift_injection_w - rehearsed.loss_w
@@ -112,7 +115,8 @@ def _own_injections_w(priced: Priced, intervals: Sequence[Rehearsed]) -> Iterato
             zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
             own_w = [more_loss_w.get(name, 0) for name, zone in zones if zone.region == grid.index]
             bus_w -= rehearsed.losses.shares() @ np.array(own_w, np.float64)
-        yield tuple(np.rint(reductions[id(grid)].boundary_injection(bus_w)).astype(np.int64).tolist())
+        stated_w = bus_w[grid.buses] if grid.joined else reductions[id(grid)].boundary_injection(bus_w)
+        yield tuple(np.rint(stated_w).astype(np.int64).tolist())
 
 
 def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_own: bool) -> tuple[Border, ...]:
@@ -127,6 +131,11 @@ def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_
             raise MessageError(region, "it must state its injections at the boundary for each interval")
     borders = []
     for number in range(len(terms.intervals)):
+        if known.latest[number].grid.joined:
+            borders.append(
+                _joined_border(terms, number, known, {region: own[number] for region, own in stated.items()})
+            )
+            continue
         interval = _Interval(terms, number, known)
         injections_w = {region: interval.at_boundary(region, own[number]) for region, own in stated.items()}
         for region in () if are_own else terms.regions:
@@ -152,7 +161,9 @@ class _Interval:
         boundary_w = injection_w + public.shift_injection_w
         angle = np.rint(public.impedance.solve(slice(None), boundary_w) * (1 << ANGLE_BITS)).astype(np.int64)
         flows_w = public.tie_flow_w(angle).tolist()
-        links = dict(self._links())
+        names = shared.region_names
+        ends = zip(shared.link_ids, shared.link_from_region, shared.link_to_region, strict=True)
+        links = dict(_links(((link, names[near], names[far]) for link, near, far in ends), self._parts, self._cleared))
         worth = worth_of_flows([*self._ties(angle.tolist(), flows_w), *links.values()])
         return Border(
             tuple(zip(shared.boundary_ids, angle.tolist(), strict=True)),
@@ -210,12 +221,80 @@ class _Interval:
                 [(owner, round(prices[tie])) for owner, prices in own_prices.items()],
             )
 
-    def _links(self) -> Iterator[tuple[str, Crossing]]:
-        shared = self._shared
-        for link, name in enumerate(shared.link_ids):
-            sender = shared.region_names[shared.link_from_region[link]]
-            receiver = shared.region_names[shared.link_to_region[link]]
-            if sender != receiver and {sender, receiver} <= self._parts.keys():
-                from_price = -self._parts[sender].link_prices[link] << PRICE_BITS
-                to_price = self._parts[receiver].link_prices[link] << PRICE_BITS
-                yield name, Crossing((sender, receiver), (from_price, to_price), self._cleared.link_w[link])
+
+def _links(
+    links: Iterable[tuple[str, str, str]], parts: Mapping[str, Flows], cleared: Cleared
+) -> Iterator[tuple[str, Crossing]]:
+    """Yield the links between regions. `links` has the name, the sender and the receiver of every link."""
+    for link, (name, sender, receiver) in enumerate(links):
+        if sender != receiver and {sender, receiver} <= parts.keys():
+            from_price = -parts[sender].link_prices[link] << PRICE_BITS
+            to_price = parts[receiver].link_prices[link] << PRICE_BITS
+            yield name, Crossing((sender, receiver), (from_price, to_price), cleared.link_w[link])
+
+
+def _joined_border(terms: Terms, number: int, known: KnownGrid, injections_w: Mapping[str, Numbers]) -> Border:
+    """Return the border of joined regions, from a power flow of the whole grid."""
+    rehearsed = known.latest[number]
+    network = rehearsed.grid.network
+    joined = rehearsed.grid.joined
+    assert joined is not None
+    cleared = terms.intervals[number]
+    bus_w = np.zeros(network.bus_count)
+    for place, region in enumerate(joined.names):
+        bus_w[joined.of_bus == place] = injections_w[region]
+    transfer = PowerTransferFactors(network)
+    angle_rad = transfer.solve(bus_w)
+    angle = np.rint(angle_rad * (1 << ANGLE_BITS)).astype(np.int64).tolist()
+    flow_w = network.susceptance_w_per_rad * (network.incidence @ angle_rad) + network.shift_flow_w
+    line_price, own_prices = _line_prices(terms, number, known)
+    balance_price = np.array(cleared.row_prices, np.float64)[rehearsed.public.impedance.component] * (1 << PRICE_BITS)
+    congestion = transfer.solve(network.incidence.T @ (network.susceptance_w_per_rad * line_price))
+    bus_price = balance_price[network.components] + congestion
+    region_at = [joined.names[place] for place in joined.of_bus]
+    ties = {
+        network.branch_ids[line]: Crossing(
+            (region_at[near], region_at[far]),
+            (round(bus_price[near]), round(bus_price[far])),
+            round(flow_w[line]),
+            (angle[near], angle[far]),
+            network.susceptance_w_per_rad.item(line),
+            round(line_price[line]),
+            [(owner, round(prices[line])) for owner, prices in own_prices],
+        )
+        for line, (near, far) in enumerate(zip(network.from_bus.tolist(), network.to_bus.tolist(), strict=True))
+        if region_at[near] != region_at[far]
+    }
+    parts = {region: part[number] for region, part in zip(terms.regions, terms.parts, strict=True)}
+    links = dict(_links(joined.links, parts, cleared))
+    worth = worth_of_flows([*ties.values(), *links.values()])
+    return Border(
+        tuple((network.bus_ids[bus], angle[bus]) for bus in joined.border),
+        tuple((name, tie.flow_w) for name, tie in ties.items()),
+        tuple((name, link.flow_w) for name, link in links.items() if link.flow_w),
+        tuple((region, worth[region]) for region in terms.regions),
+    )
+
+
+def _line_prices(terms: Terms, number: int, known: KnownGrid) -> tuple[FloatArray, list[tuple[str, FloatArray]]]:
+    """Return the shadow price on each line of joined regions, and the part of each loss zone with its region."""
+    rehearsed = known.latest[number]
+    network = rehearsed.grid.network
+    cleared = terms.intervals[number]
+    position = {branch: line for line, branch in enumerate(network.branch_ids)}
+    sums = FlowSums.of(network.sums, network.branch_ids).dense_matrix(network.branch_count)
+    line_price = np.zeros(network.branch_count)
+    own_prices = []
+    for row, row_price in zip(terms.networks[cleared.network].rows, cleared.row_prices, strict=True):
+        for gate, weight in known.gates_of(number, row.name) if row_price else ():
+            price = weight * (row_price << PRICE_BITS)
+            if gate.is_line:
+                line_price[position[gate.branch]] += price
+            elif gate.owner == SHARED:
+                line_price += price * sums[gate.line]
+            elif rehearsed.losses is not None and rehearsed.loss_rows is not None:
+                zone = rehearsed.loss_rows.names.index(row.name)
+                of_zone = price * rehearsed.losses.slopes(network.branch_count)[zone]
+                line_price += of_zone
+                own_prices.append((rehearsed.zone_owners[zone], of_zone))
+    return line_price, own_prices

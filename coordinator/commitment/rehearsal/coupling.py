@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -20,7 +20,7 @@ from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, Offer, Step, StepTable, build_book, tabulate
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 from topology.regions import RegionGrid
 
 
@@ -48,6 +48,40 @@ class Rehearsed:
         loss_rows = None if clearing.losses is None else agent.limits(of_losses=True)
         loss_w = clearing.loss_w.astype(np.float64)
         return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, clearing.losses, clearing.voltages)
+
+    def part_of(self, member: RegionGrid) -> Rehearsed:
+        """Return the part of one of the joined regions. The first of them counts all phase shifters."""
+        assert member.joined is not None, "other regions have their own rehearsals"
+        number = member.joined.names.index(member.name)
+        is_own = member.joined.of_bus == number
+
+        def counted_once(limits: RegionLimits) -> RegionLimits:
+            return replace(limits, fixed_w=limits.fixed_w * (number == 0))
+
+        voltages = self.voltages
+        if voltages is not None:
+            voltages = replace(voltages, feeders=tuple(placed for placed in voltages.feeders if is_own[placed.bus[0]]))
+        return replace(
+            self,
+            grid=member,
+            limits=counted_once(self.limits),
+            loss_w=self.loss_w * is_own,
+            loss_rows=self.loss_rows and counted_once(self.loss_rows),
+            voltages=voltages,
+        )
+
+    @property
+    def zone_owners(self) -> list[str]:
+        """The region of each of the `loss_rows`."""
+        if joined := self.grid.joined:
+            return [joined.names[number] for number in joined.of_bus[self.grid.first_of_loss_zones]]
+        return [self.public.interconnection.region_names[zone.region] for zone in self.public.loss_zones]
+
+    @property
+    def own_zones(self) -> IntArray:
+        """The positions of the region's zones in `losses`. For a joined region, these have the others' zones too."""
+        own = np.flatnonzero([owner == self.grid.name for owner in self.zone_owners])
+        return own if self.grid.joined else np.arange(len(own))
 
 
 def planned_outputs(day: RegionDay, plan: Plan) -> dict[str, list[Output]]:
@@ -122,12 +156,25 @@ def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal])
     found: list[list[Rehearsed]] = [[] for _ in requests]
     for number, session in enumerate(sessions[: len(requests[0].offers)]):
         grids = session.cut.regions
-        steps = [step_table(one.offers[number], grid, session.rules) for one, grid in zip(requests, grids, strict=True)]
+        offers = [request.offers[number] for request in requests]
+        if session.cut.joined:
+            offers = [[offer for own in offers for offer in own]]
+        steps = [step_table(own, grid, session.rules) for own, grid in zip(offers, grids, strict=True)]
         outcome = session.couple(pb.Interval(start_s=number, duration_s=1), steps)
-        for own, grid, agent, clearing in zip(found, grids, session.regions, outcome.clearings, strict=True):
-            own.append(Rehearsed.of(grid, session.public, agent, clearing))
+        coupled = zip(grids, session.regions, outcome.clearings, strict=True)
+        parts = [Rehearsed.of(grid, session.public, agent, clearing) for grid, agent, clearing in coupled]
+        if session.cut.joined:
+            parts = [parts[0].part_of(member) for member in session.cut.members]
+        for own, part in zip(found, parts, strict=True):
+            own.append(part)
     return found
 
 
 def site_position(grid: RegionGrid) -> dict[str, int]:
-    return {site: place for place, site in enumerate(grid.network.site_ids)}
+    """Return the position of each of a region's own sites in its network."""
+    sites = grid.network.site_ids
+    if grid.joined:
+        return {
+            sites[place]: place for place in np.append(grid.buses, grid.network.bus_count + grid.converters).tolist()
+        }
+    return {site: place for place, site in enumerate(sites)}

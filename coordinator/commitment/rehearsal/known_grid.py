@@ -108,7 +108,7 @@ class KnownGrid:
             zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
             rows = [name for name, zone in zones if zone.region == rehearsed.grid.index]
             lines = (*rehearsed.grid.network.branch_ids, *rehearsed.public.interconnection.tie_ids)
-            for end in np.flatnonzero(losses.slope):
+            for end in np.flatnonzero(losses.slope * np.isin(losses.zone_of_end, rehearsed.own_zones)):
                 key = rows[losses.zone_of_end[end]], lines[losses.ends.line[end]]
                 flows_w.setdefault(key, [0] * len(self._latest))[number] += losses.around_w.item(end)
         return flows_w
@@ -142,17 +142,16 @@ def _with_loss_rows(network: PrivateRows, rehearsed: Rehearsed, regions: Sequenc
     losses = rehearsed.losses
     assert rows is not None
     assert losses is not None, "all intervals of a day have losses, or none"
-    public = rehearsed.public
-    owners = np.array([zone.region for zone in public.loss_zones])
-    zones = np.flatnonzero([public.interconnection.region_names[owner] in regions for owner in owners])
-    own_zones = np.flatnonzero(owners[zones] == rehearsed.grid.index)
+    owners = np.array(rehearsed.zone_owners)
+    zones = np.flatnonzero(np.isin(owners, regions))
+    own_zones = np.flatnonzero(owners[zones] == rehearsed.grid.name)
     own_rows = len(network.rows) + own_zones
     factors = np.vstack([network.site_factors, rows.factors[zones]])
     zone_factors = np.zeros((len(factors), len(zones)))
-    zone_factors[:, own_zones] = -factors[:, : len(losses.zone)] @ losses.shares()
+    zone_factors[:, own_zones] = -factors[:, : len(losses.zone)] @ losses.shares()[:, rehearsed.own_zones]
     zone_factors[own_rows, own_zones] -= 1
     fixed_w = np.append(network.fixed_w, rows.fixed_w[zones])
-    fixed_w[own_rows] -= losses.loss_w + losses.limit_w
+    fixed_w[own_rows] -= (losses.loss_w + losses.limit_w)[rehearsed.own_zones]
     return replace(
         network,
         rows=(*network.rows, *(Bounds(rows.names[zone], 0, 0) for zone in zones)),

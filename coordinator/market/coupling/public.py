@@ -140,9 +140,16 @@ class PublicNetwork:
     """The interconnection with its boundary impedance, as every participant derives it."""
 
     def __init__(
-        self, interconnection: Interconnection, equivalents: Sequence[bytes], groups: Collection[int] = ()
+        self,
+        interconnection: Interconnection,
+        equivalents: Sequence[bytes],
+        groups: Collection[int] = (),
+        zone_islands: Sequence[int] = (),
     ) -> None:
-        """`groups` are the numbers of the members that stand for several regions. They have all of their loss zones."""
+        """`groups` are the numbers of the members that stand for several regions. They have all of their loss zones.
+
+        Joined regions have several loss zones in one island. `zone_islands` then has the island of each zone.
+        """
         self.interconnection = interconnection
         self.equivalents = tuple(equivalents)
         self._last_opened: dict[bytes, ActiveFlowgate] = {}
@@ -156,7 +163,7 @@ class PublicNetwork:
         laplacians = [from_fine(laplacian) for laplacian in self.laplacians_fine]
         self.impedance = BoundaryImpedance(interconnection, laplacians, internal)
         self.link_ends = _link_ends(interconnection, self.impedance, parsed)
-        self.loss_zones = _loss_zones(interconnection, self.impedance, parsed, groups)
+        self.loss_zones = _loss_zones(interconnection, self.impedance, parsed, groups, zone_islands)
         self.states_rows = [message.states_rows for message in parsed]
         self.sums = FlowSums.of(interconnection.sums, interconnection.tie_ids)
         """The public sums of flows, with their terms on the tie-lines."""
@@ -466,6 +473,7 @@ def _loss_zones(
     impedance: BoundaryImpedance,
     parsed: Sequence[pb.BoundaryEquivalent],
     groups: Collection[int],
+    zone_islands: Sequence[int],
 ) -> tuple[LossZone, ...]:
     zones = []
     for region, message in enumerate(parsed):
@@ -473,6 +481,8 @@ def _loss_zones(
             zones += [LossZone(region, -1, -1)] * len(message.loss_bus)
             continue
         _, first = np.unique(integers(message.internal_component), return_index=True)
+        if zone_islands:
+            first = first[list(zone_islands)]
         components = [] if interconnection.tie_resistance is None else first.tolist()
         expect(len(message.loss_bus) == len(components), region, "it disagrees about the zones with losses")
         component = impedance.component[interconnection.boundary_of(region)]

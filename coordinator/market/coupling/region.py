@@ -103,7 +103,7 @@ class OfferingRegion:
         self._secret = secret
         self._scope = pb.Scope(carrier="electricity", asset=asset, region=region.index)
         self._reduction = KronReduction(region)
-        zones = 0 if region.network.resistance is None else int(region.network.components.max()) + 1
+        zones = 0 if region.network.resistance is None else len(region.first_of_loss_zones)
         size = len(region.network.site_ids) + zones
         order = np.random.default_rng(int.from_bytes(self._derive(b"pseudonyms"), "big")).permutation(size)
         self._pseudonym = order.astype(np.int64)

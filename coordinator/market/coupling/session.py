@@ -127,7 +127,8 @@ class CouplingSession:
         equivalents = [region.boundary_equivalent() for region in self.regions]
         for region, data in zip(self.regions, equivalents, strict=True):
             self.setup_traffic.count("BoundaryEquivalent", region.name, data)
-        self.public = PublicNetwork(cut.interconnection, equivalents)
+        islands = cut.network.components[cut.regions[0].first_of_loss_zones].tolist() if cut.joined else ()
+        self.public = PublicNetwork(cut.interconnection, equivalents, zone_islands=islands)
         for region in self.regions:
             region.join(self.public)
         self.hub = Hub(self.public, rules, asset)

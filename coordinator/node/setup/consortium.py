@@ -54,7 +54,7 @@ from coordinator.node.setup.founding.terms import DeviceSettings as DeviceSettin
 from coordinator.node.setup.founding.terms import ParticipantSettings as ParticipantSettings
 from coordinator.node.setup.founding.terms import RegionBooks, check_consortium, shared_terms
 from coordinator.node.setup.identity import certificate_pem, make_revocations
-from coordinator.node.setup.interval_genesis import CutGrid, contract_warnings, cut_grid, market_case
+from coordinator.node.setup.interval_genesis import CutGrid, contract_warnings, cut_grid
 from coordinator.node.setup.members import Member, Organization, certify_member, create_member
 from coordinator.node.setup.roles import members_by_hub
 from coordinator.node.setup.tree_genesis import public_tree
@@ -62,7 +62,6 @@ from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from topology.grid import Case
-from topology.terminals import refuse_on_chains
 
 
 def create_consortium(
@@ -122,10 +121,7 @@ def _cut_grid(consortium: Consortium, base: Path, case: Case | None) -> CutGrid 
     """Return the grid, divided into regions, or None if the consortium file has no `intervals` section."""
     if consortium.intervals is None:
         return None
-    grid = cut_grid(consortium.intervals, base, [*consortium.regions], consortium.organizations[0].name, case)
-    if consortium.intervals.security:
-        refuse_on_chains(market_case(consortium.intervals, base, case).grid)
-    return grid
+    return cut_grid(consortium.intervals, base, [*consortium.regions], consortium.organizations[0].name, case)
 
 
 def _tree(consortium: Consortium, grid: CutGrid | None) -> PublicTree | None:

@@ -142,7 +142,7 @@ def _unused_parts(case: Case, intervals: IntervalSettings, base: Path) -> list[s
     from gridaccord.scenario.market_checks import pricing_warnings
     from topology.case_files import case_files
     from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
-    from topology.plausibility import voltage_warnings
+    from topology.plausibility import unsecured_warnings, voltage_warnings
     from topology.validation import counted
 
     assert intervals.grid is not None, "the grid has been read"
@@ -155,6 +155,7 @@ def _unused_parts(case: Case, intervals: IntervalSettings, base: Path) -> list[s
     return [
         *case.warnings,
         *voltage_warnings(case),
+        *unsecured_warnings(case.grid),
         *pricing_warnings(for_zones),
         *([printable(counted(problem, stores))] if stores else ()),
         *([printable(counted(merged, parts))] if parts else ()),

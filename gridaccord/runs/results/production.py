@@ -31,6 +31,7 @@ from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from topology.dc import DcNetwork
 from topology.grid import load_name
+from topology.plausibility import unsecured_warnings
 from topology.units import W_PER_MW
 from topology.varying import Emissions, of_network, varied_grid
 
@@ -76,6 +77,19 @@ def trusted_market(run: Path) -> ScenarioMarket | None:
     if scenario is None or (choices := stored_choices(folder)) is None:
         return None
     return market_of(scenario, stored_case(folder, scenario), choices=choices, with_plans=False)
+
+
+def unsecured_outages(run: Path) -> list[str]:
+    """Return a warning if the scenario of a run selects outages of units or links."""
+    path = run / "scenario.yaml"
+    scenario = read_scenario(path) if path.is_file() else None
+    if scenario is None or not scenario.security or _trusted(run, scenario) is None:
+        return []
+    # Making the market takes time, and plain `n-1` has such outages only if the case names them.
+    if scenario.security == "n-1" and not stored_case(RunFolder(run), scenario).grid.named_outages:
+        return []
+    market = trusted_market(run)
+    return unsecured_warnings(market.case.grid) if market else []
 
 
 class RunCase:

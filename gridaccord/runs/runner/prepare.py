@@ -69,7 +69,7 @@ def prepare(
     if resume:
         scenario = folder.as_begun(folder.with_kept_series(scenario, only_missing=True))
     has_begun = resume and folder.has_chains(scenario)
-    case = None if has_begun else with_closed_cycles(scenario, scenario.read_case())
+    case = None if has_begun else with_closed_cycles(scenario, scenario.read_case(), for_chains=True)
     market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
     for fleet in market.plans.values():
         check_strategies(fleet)

@@ -417,7 +417,7 @@ def planned_day(
     rehearsed = replace(usual, line_violation_micro_per_mwh=violation)
     session_of = {key: CouplingSession(cut_with(dict(key)), rehearsed) for key in dict.fromkeys(networks)}
     sessions = [session_of[key] for key in networks]
-    in_order = [inputs[region.name] for region in sessions[0].cut.regions]
+    in_order = [inputs[region.name] for region in sessions[0].cut.members]
     stage = plan_day(in_order, sessions, rules, say)
     offered = {region: with_focus(own, stage.planned[region].focus_w, rules) for region, own in inputs.items()}
     planned = PlannedDay(intervals[: day.assets.count], offered, stage)

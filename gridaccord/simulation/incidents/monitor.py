@@ -225,4 +225,5 @@ def _traded(cleared: ClearedInterval, is_chosen: BoolArray) -> list[int]:
         return []
     active = cleared.site[(cleared.power_w != 0) | (cleared.offers.fixed_w != 0)]
     is_traded = np.isin(network.components, network.components[active[active < network.bus_count]])
+    is_traded[network.real_bus_count :] = False
     return [bus for bus in np.flatnonzero(is_chosen & is_traded).tolist() if network.carriers[bus] != INSIDE]

@@ -61,12 +61,15 @@ def use_of(change: Change, case: Case, study: StoredStudy) -> Use:
         columns = [line_columns(case.grid)[1][change.id]] if is_link else [line.id for line in _circuits(change, case)]
         flow_mw = study.table("flows")[columns].sum(axis=1)
         lmp = study.table("lmp")
-        near, far = link_terminals(change.id)
-        if is_link and near in lmp:
+        from_price = lmp[from_bus]
+        to_price = lmp[to_bus]
+        own_lmp = study.table("own_lmp")
+        near, far = (f"link-{end}" for end in link_terminals(change.id))
+        if is_link and near in own_lmp:
             # Its outage is secured. With losses, it ends at an extra bus, whose price follows that of the far terminal.
-            from_bus = near
-            to_bus = to_bus if to_bus in case.grid.link_ends else far
-        earnings = (flow_mw * (lmp[to_bus] - lmp[from_bus]) * hours).sum()
+            from_price = own_lmp[near]
+            to_price = to_price if to_bus in case.grid.link_ends else own_lmp[far]
+        earnings = (flow_mw * (to_price - from_price) * hours).sum()
         power_mw = flow_mw.abs()
         is_full = (study.shadow_prices[columns] >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)
     else:

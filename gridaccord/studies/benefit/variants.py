@@ -123,7 +123,7 @@ def _equal_keys(
             yield "look_ahead_h", max(hours)
     if base[0].regions.isdecimal():
         # Another line would lead to other regions.
-        region_of_site = market_of(*base, on_chains=False, with_plans=False).area_of_site
+        region_of_site = market_of(*base, on_chains=False, with_plans=False).region_of_site
         file = scratch / "regions.csv"
         with file.open("w", encoding="utf-8", newline="") as stream:
             rows = ((bus.id, region_of_site[bus.id]) for bus in base[1].grid.buses)

@@ -233,12 +233,8 @@ class IntervalResult:
     overloads: tuple[BranchOverload, ...] = ()
     """The largest comes first."""
     penalties: Penalties = field(default_factory=Penalties)
-    terminals: frozenset[str] = frozenset()
-    """The buses of units and links whose outage is secured. They count in no range or mean of prices."""
-
-    @property
-    def _grid_prices(self) -> list[BusPrice]:
-        return [price for price in self.prices if price.bus not in self.terminals]
+    own_lmp: Mapping[str, float] = field(default_factory=dict)
+    """The LMP of each unit and end of a link whose outage is secured. It includes the effect of that outage."""
 
     @property
     def loss_mw(self) -> float:
@@ -271,23 +267,23 @@ class IntervalResult:
     @property
     def lmp_min(self) -> float:
         """The lowest LMP."""
-        return min(price.lmp for price in self._grid_prices)
+        return min(price.lmp for price in self.prices)
 
     @property
     def lmp_max(self) -> float:
         """The highest LMP."""
-        return max(price.lmp for price in self._grid_prices)
+        return max(price.lmp for price in self.prices)
 
     def real_range(self, region: RegionResult | None = None) -> tuple[float, float]:
         """Return the lowest and the highest LMP without `extra_buses`, in one region and carrier or in all."""
-        real = (price for price in self._grid_prices if price.bus not in self.extra_buses)
+        real = (price for price in self.prices if price.bus not in self.extra_buses)
         lmps = [one.lmp for one in real if not region or (one.region, one.carrier) == (region.name, region.carrier)]
         return min(lmps), max(lmps)
 
     @property
     def lmp_mean(self) -> float:
         """The plain mean of the LMPs of all buses."""
-        return fmean(price.lmp for price in self._grid_prices)
+        return fmean(price.lmp for price in self.prices)
 
     @property
     def lmp_weighted(self) -> float | None:

@@ -166,13 +166,14 @@ class DayAhead:
 
 def sold_rows(setting: Setting, sold: Sold, power_mw: FloatArray) -> dict[str, list[_Cells]]:
     """Return the rows of an interval in each of the `SOLD_COLUMNS`, without its time."""
-    grid, powers = setting.market.case.grid, (sold.position_mw, power_mw, sold.up_mw, sold.down_mw)
+    network = setting.market.network_of(setting.market.case.grid)
+    real = slice(network.real_bus_count)
+    buses = (network.real_id[site] for site in setting.tables.sites)
+    powers = (sold.position_mw, power_mw, sold.up_mw, sold.down_mw)
     money = (sold.day_ahead_payment, sold.real_time_payment, sold.reserve_payment, sold.side_payment)
-    of_resources = zip(
-        setting.resources, setting.tables.sites, *(one.tolist() for one in (*powers, *money)), strict=True
-    )
+    of_resources = zip(setting.resources, buses, *(one.tolist() for one in (*powers, *money)), strict=True)
     rows: dict[str, Iterable[_Cells]] = {
-        "day_ahead_prices": zip(grid.bus_position, sold.prices.tolist(), strict=True),
+        "day_ahead_prices": zip(network.bus_ids[real], sold.prices[real].tolist(), strict=True),
         "reserve_prices": sold.reserve_prices.items(),
         "positions": of_resources,
     }

@@ -204,6 +204,12 @@ def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_v
         table.add_row(price.bus, *(_money(part, 4) for part in parts))
     console.print()
     console.print(table)
+    if result.own_lmp:
+        table = _table("secured element", f"own LMP {asset}/MWh")
+        for element, lmp in result.own_lmp.items():
+            table.add_row(element, _money(lmp, 4))
+        console.print()
+        console.print(table)
 
 
 def _show_records(console: Console, rows: Sequence[Record]) -> None:

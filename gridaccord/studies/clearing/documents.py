@@ -169,7 +169,8 @@ def _constraints_json(result: IntervalResult) -> Json:
 
 
 def _tables_json(result: IntervalResult) -> Json:
-    return {name: records(result, name) for name in ("dispatch", "flows")}
+    tables: Json = {name: records(result, name) for name in ("dispatch", "flows")}
+    return tables | ({"own_lmp": dict(result.own_lmp)} if result.own_lmp else {})
 
 
 def by_shadow_price(branches: Iterable[BranchFlow]) -> list[BranchFlow]:

@@ -35,6 +35,8 @@ STORE_COLUMNS = {"stores": "time store bus stored_mwh spilled_mwh missing_mwh en
 """The table of a market in which stores take part."""
 CONTROL_COLUMNS = {"taps": "time branch position", "reactive_power": "time unit reactive_mvar"}
 """The tables of a market whose feeders have controls."""
+OWN_LMP_COLUMNS = {"own_lmp": "time element lmp"}
+"""The table of a market that secures the outages of units or links."""
 AC_COLUMNS = {table: " ".join(("time", *columns)) for table, columns in check.COLUMNS.items()}
 
 _FORMAT = Format("study")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -86,14 +87,18 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         true_w = int(clearing.losses.true_w(flow_w).sum())
         if abs(missing_w := true_w - int(clearing.loss_w.sum())) > true_w // 50:
             broken.append(NamedPower("difference from the true losses", abs(missing_w) / W_PER_MW))
-    used = {offer.bus for offer in coupled.offers} | {bus for one in flows for bus in (one.from_bus, one.to_bus)}
+    used = {unit.bus for unit in dispatch} | {bus for one in flows for bus in (one.from_bus, one.to_bus)}
+    own_lmps = zip(cut.network.terminals, price[cut.network.real_bus_count :].tolist(), strict=True)
+    shed_at_buses_w = Counter[str]()
+    for site, power_w in shed_w.items():
+        shed_at_buses_w[cut.network.real_id[site]] += power_w
     return IntervalResult(
         interval=coupled.interval,
         objective=outcome.agreement.objective_micro_per_h / MICRO,
         production_cost=_production_cost(coupled.offers, dispatch),
         gap=outcome.agreement.gap_micro_per_h / MICRO,
         rounds=outcome.rounds,
-        bytes_by_sender=dict(outcome.traffic.by_sender),
+        bytes_by_sender=_bytes_by_sender(coupled),
         seconds=outcome.seconds,
         gate_closure_seconds=outcome.gate_closure_seconds,
         disclosed_share=outcome.disclosed_share,
@@ -103,7 +108,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         flows=flows,
         links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
         dispatch=dispatch,
-        shed=tuple(NamedPower(f"bus {bus}", power / W_PER_MW) for bus, power in shed_w.items()),
+        shed=tuple(NamedPower(f"bus {bus}", power / W_PER_MW) for bus, power in shed_at_buses_w.items()),
         curtailed=_curtailed(coupled, dispatch, curtailed_w),
         violations=(
             *_violations(coupled, flows, flow_w),
@@ -114,20 +119,25 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         limits=limits,
         overloads=_overloads(flows, outages, coupled.rules.tolerance_w),
         penalties=_penalties(coupled, clearing, sum(shed_w.values()), sum(curtailed_w.values())),
-        terminals=frozenset(terminal.id for terminal in cut.network.terminals),
+        own_lmp={terminal.label: lmp for terminal, lmp in own_lmps},
         extra_buses=extra_buses(cut.network.bus_ids, used),
         loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
     )
+
+
+def _bytes_by_sender(coupled: CoupledInterval) -> dict[str, int]:
+    """Joined regions send no messages of their own, so all count as the hub's."""
+    traffic = coupled.outcome.traffic
+    joined = coupled.cut.joined
+    return dict.fromkeys(joined.names, 0) | {"hub": traffic.total} if joined else dict(traffic.by_sender)
 
 
 def _prices(
     coupled: CoupledInterval, price: FloatArray, limits: Sequence[Limits], dispatch: Sequence[UnitDispatch]
 ) -> tuple[BusPrice, ...]:
     cut = coupled.cut
-    network, names = cut.network, cut.interconnection.region_names
-    region_of = np.zeros(network.bus_count, dtype=np.int64)
-    for region in cut.regions:
-        region_of[region.buses] = region.index
+    network = cut.network
+    names = [region.name for region in cut.members]
     _, references = np.unique(network.components, return_index=True)
     energy = price[references][network.components]
     added = loss_and_voltage_prices(network, limits)
@@ -136,11 +146,11 @@ def _prices(
         demand_mw = np.array([sum(part.demand for part in of_bus) for of_bus in priced], np.float64)
         energy, added = seen_from_load(price, energy, added, network.components, demand_mw)
     parts = added.T.tolist()
-    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist(), parts)
+    columns = (network.bus_ids, cut.member_of_bus.tolist(), network.carriers, price.tolist(), energy.tolist(), parts)
     return tuple(
         BusPrice(bus, names[region], carrier, lmp, base, lmp - base - sum(own), *own)
         for bus, region, carrier, lmp, base, own in zip(*columns, strict=True)
-        if carrier != INSIDE
+        if carrier != INSIDE and network.real_id[bus] == bus
     )
 
 
@@ -163,20 +173,20 @@ def _regions(
     withdrawn_w = _withdrawn_w(coupled, dispatch)
     demand_w = withdrawn_w + _drawn_by_converters_w(network, site_w)
     results, priced = [], _priced_demand(coupled, price, withdrawn_w, dispatch)
-    is_terminal = np.isin(network.bus_ids, [terminal.id for terminal in network.terminals])
-    for region in coupled.cut.regions:
+    bytes_sent = Counter(_bytes_by_sender(coupled))
+    for region in coupled.cut.members:
         carriers = np.array([network.carriers[bus] for bus in region.buses])
-        for carrier in region.network.markets:
+        for carrier in coupled.cut.markets_of(region):
             buses = region.buses[carriers == carrier]
             net_w, own_demand_w, lost_w = (int(power_w[buses].sum()) for power_w in (injection_w, demand_w, loss_w))
             parts = [part for bus in buses.tolist() for part in priced[bus]]
-            real = buses[~is_terminal[buses]]
+            real = buses[buses < network.real_bus_count]
             results.append(
                 RegionResult(
                     name=region.name,
                     carrier=carrier,
                     buses=len(real),
-                    bytes_sent=coupled.outcome.traffic.by_sender[region.name],
+                    bytes_sent=bytes_sent[region.name],
                     lmp_min=float(price[real].min()),
                     lmp_weighted=weighted_lmp(parts),
                     lmp_mean=float(price[real].mean()),
@@ -202,7 +212,9 @@ def _withdrawn_w(coupled: CoupledInterval, dispatch: Sequence[UnitDispatch]) -> 
     for offer, unit in zip(coupled.offers, dispatch, strict=True):
         offered_w = min(sum(step.width_w for step in offer.steps), -offer.fixed_w) if offer.fixed_w < 0 else 0
         demand_w[position[offer.bus]] -= max(0, min(watts(unit.mw) - offer.fixed_w, offered_w))
-    return demand_w[: network.bus_count]
+    at_real_sites_w = np.zeros_like(demand_w)
+    np.add.at(at_real_sites_w, network.real_site, demand_w)
+    return at_real_sites_w[: network.bus_count]
 
 
 def _drawn_by_converters_w(network: DcNetwork, site_w: IntArray) -> IntArray:
@@ -249,7 +261,8 @@ def _limit_flow(one: LimitResult) -> LimitFlow:
 
 
 def _branch_flows(cut: RegionCut, clearing: Clearing, flow_w: IntArray) -> list[BranchFlow]:
-    network, ties = cut.network, set(cut.tie_branches.tolist())
+    network = cut.network
+    is_tie = (cut.member_of_bus[network.from_bus] != cut.member_of_bus[network.to_bus]).tolist()
     shadow_price = from_fixed(clearing.shadow_price, PRICE_BITS) / MICRO
     # Show the limit that binds, or else the one in the direction of the flow.
     at_lower = np.where(shadow_price != 0, shadow_price > 0, flow_w < 0)
@@ -259,18 +272,23 @@ def _branch_flows(cut: RegionCut, clearing: Clearing, flow_w: IntArray) -> list[
             id=network.branch_ids[branch],
             from_bus=network.bus_ids[network.from_bus[branch]],
             to_bus=network.bus_ids[network.to_bus[branch]],
-            tie=branch in ties,
+            tie=is_tie[branch],
             flow_mw=int(flow_w[branch]) / W_PER_MW,
             limit_mw=None if abs(limit_w[branch]) >= UNLIMITED_W else int(limit_w[branch]) / W_PER_MW,
             shadow_price=abs(float(shadow_price[branch])),
         )
-        for branch in range(network.branch_count)
+        for branch in range(network.real_branch_count)
     ]
 
 
 def _link_flows(cut: RegionCut, link_w: IntArray) -> tuple[LinkFlow, ...]:
     network = cut.network
-    columns = (network.link_ids, network.link_from.tolist(), network.link_to.tolist(), link_w.tolist())
+    columns = (
+        network.link_ids,
+        network.real_site[network.link_from],
+        network.real_site[network.link_to],
+        link_w.tolist(),
+    )
     return tuple(
         LinkFlow(name, network.bus_ids[head], network.bus_ids[tail], power / W_PER_MW)
         for name, head, tail, power in zip(*columns, strict=True)
@@ -294,7 +312,7 @@ def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
         LinkFlow(
             id=conversions.ids[converter],
             from_bus=network.bus_ids[from_bus[converter]],
-            to_bus=network.bus_ids[bus],
+            to_bus=network.bus_ids[network.real_site[bus]],
             flow_mw=power_w / W_PER_MW,
             kind="converter",
         )
@@ -364,7 +382,7 @@ def _dispatch(
         np.array([power_w, book.fixed_w + book.offered_w, book.curtailed_w(power_w, coupled.resources)]) / W_PER_MW
     )
     rows = zip(coupled.offers, powers_mw.T.tolist(), strict=True)
-    return tuple(UnitDispatch(offer.id, offer.bus, *powers) for offer, powers in rows)
+    return tuple(UnitDispatch(offer.id, coupled.cut.network.real_id[offer.bus], *powers) for offer, powers in rows)
 
 
 def _production_cost(offers: Sequence[Offer], dispatch: Sequence[UnitDispatch]) -> float:

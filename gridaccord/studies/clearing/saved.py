@@ -63,5 +63,6 @@ def saved_report(market: ScenarioMarket, result: IntervalResult) -> SavedReport:
         for one in result.dispatch
         if one.unit in units and (change_w := watts(one.mw) - saved_w[one.unit])
     )
-    flows_mw = dict(zip(network.branch_ids, (flow_w / W_PER_MW).round(6).tolist(), strict=True))
+    real = slice(network.real_branch_count)
+    flows_mw = dict(zip(network.branch_ids[real], (flow_w[real] / W_PER_MW).round(6).tolist(), strict=True))
     return SavedReport(flows_mw, found.found, found.left_out, sorted(changes, key=lambda one: -abs(one.change_mw)))

@@ -188,12 +188,14 @@ class Study:
     @property
     def region_names(self) -> tuple[str, ...]:
         """The names of the regions, in their order."""
-        return self._cut.interconnection.region_names
+        return tuple(region.name for region in self._cut.members)
 
     @property
     def area_labels(self) -> tuple[str, ...]:
         """The names of the regions' markets: one for each region and carrier."""
-        return tuple(area_label(one.name, carrier) for one in self._cut.regions for carrier in one.network.markets)
+        return tuple(
+            area_label(one.name, carrier) for one in self._cut.members for carrier in self._cut.markets_of(one)
+        )
 
     @property
     def setup_bytes(self) -> int:

@@ -201,9 +201,8 @@ def _figures_of(
     agreed = (None, ()) if is_alone else (simulation.markets.latest.losses, simulation.markets.latest.given)
     central = solve_central(Problem(network, steps, rules, *agreed))
     lmps: dict[str, list[float]] = {}
-    terminals = {terminal.id for terminal in network.terminals}
     for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):
-        if carrier == ELECTRICITY and bus not in terminals:
+        if carrier == ELECTRICITY and network.real_id[bus] == bus:
             lmps.setdefault(market.region_of_site[bus], []).append(lmp)
     return partial(
         IntervalFigures,

@@ -13,7 +13,7 @@ import pandas as pd
 from gridaccord.figures.definitions import ENERGY, FIGURES, MONEY, PRICE
 
 _FRAMES_BY_UNIT = {
-    PRICE: "prices lmp shadow_prices energy_values day_ahead_prices reserve_prices",
+    PRICE: "prices lmp own_lmp shadow_prices energy_values day_ahead_prices reserve_prices",
     ENERGY: "dispatch redispatch flows stored spilled overloads emissions positions reserves downward_reserves"
     " forecasts actuals mix",
     "h": "intervals quick_starts",

@@ -7,8 +7,6 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.runner.prepare import prepare
-from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord
@@ -34,7 +32,7 @@ shadow price is 50, and coal gets 60 - 0.75 * 50 = 22.5. The rent is 50 * 360.
 """
 CITY_MW = {"hydro": 210, "coal": 200, "gas": 90}
 CITY_COST = 210 * 10 + 200 * 20 + 90 * 60
-CITY_LMP = {"north": 10, "south": 60, "coal:terminal": 22.5}
+CITY_LMP = {"north": 10, "south": 60}
 LIMIT = "branch line after the outage of unit-coal"
 
 
@@ -59,6 +57,7 @@ def test_a_unit_pays_for_its_own_outage(city):
     found = cleared(city, "unit-coal")
     assert found["objective"] == pytest.approx(CITY_COST)
     assert lmps(found) == pytest.approx(CITY_LMP)
+    assert found["own_lmp"] == pytest.approx({"unit-coal": 22.5})
     assert found["lmp_mean"] == pytest.approx(35)
     (limit,) = found["outages"]
     assert tuple(limit.values()) == pytest.approx(("line", "unit-coal", 0.75, 360, 360, 50))
@@ -71,11 +70,12 @@ def test_a_study_pays_each_party_its_price(city, stages, coupled):
     result = ga.Study(city, security="unit-coal", **RIGID, **stages).simulate(coupled=coupled)
     assert result.dispatch.iloc[0][[*CITY_MW]].to_dict() == pytest.approx(CITY_MW, abs=1e-3)
     assert result.lmp.iloc[0].to_dict() == pytest.approx(CITY_LMP, abs=1e-3)
+    assert result.own_lmp.iloc[0].to_dict() == pytest.approx({"unit-coal": 22.5}, abs=1e-3)
     assert result.payments.iloc[0][[*CITY_MW]].tolist() == pytest.approx([2100, 4500, 5400], abs=0.1)
     assert result.shadow_prices[LIMIT].tolist() == pytest.approx([50], abs=1e-3)
     assert result.totals["congestion_rent"] == pytest.approx(50 * 360, abs=0.1)
     # The regions share the rent of the tie-line's 210 MW. The coast has that of the 150 MW that wait for coal.
-    rents = {"all": 18_000} if stages else {"hills": 5250, "coast": 5250 + 7500}
+    rents = {"hills": 5250, "coast": 5250 + 7500}
     assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx(rents, abs=0.1)
 
 
@@ -158,7 +158,7 @@ def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
     units = "id,bus,min_mw,max_mw\nhydro,north,0,800\ncoal,south,0,200\ngas,south,0,400"
     found = cleared(written(tmp_path / "city", CITY | {"units": units}), "unit-coal")
     assert found["dispatch"][0]["dispatched_mw"] == pytest.approx(680 / 3, abs=1e-4)
-    assert lmps(found)["coal:terminal"] == pytest.approx(60 - 50 * 2 / 3)
+    assert found["own_lmp"]["unit-coal"] == pytest.approx(60 - 50 * 2 / 3)
     assert any("by their max_mw, even if they are full or off" in warning for warning in found["warnings"])
 
 
@@ -186,7 +186,8 @@ def test_the_lines_take_over_from_a_link(tmp_path, security, ends):
     tables["contingencies"] = "id,kind,element\ncable,link,hvdc"
     found = cleared(written(tmp_path / "hvdc", HVDC | tables), security)
     assert found["objective"] == pytest.approx(360 * 10 + 140 * 60)
-    assert lmps(found) == pytest.approx({"north": 10, "south": 60, "hvdc:from": 35, "hvdc:to": 35})
+    assert lmps(found) == pytest.approx({"north": 10, "south": 60})
+    assert found["own_lmp"] == pytest.approx({"link-hvdc:from": 35, "link-hvdc:to": 35})
     assert not found["warnings"]
 
 
@@ -209,7 +210,7 @@ def test_each_island_picks_up_its_own_end_of_a_link(tmp_path, efficiency, island
     cost = 210 * 10 + 200 * island_price + 90 * 60
     found = cleared(case, "links")
     assert found["objective"] == pytest.approx(cost)
-    assert (lmps(found)["sea:from"], lmps(found)["sea:to"]) == pytest.approx((5, 22.5))
+    assert (found["own_lmp"]["link-sea:from"], found["own_lmp"]["link-sea:to"]) == pytest.approx((5, 22.5))
     result = ga.Study(case, security="links", **RIGID).simulate()
     assert result.totals["congestion_rent"] == pytest.approx(50 * 360 + 200 * (22.5 - island_price), abs=0.1)
 
@@ -225,15 +226,45 @@ def test_a_store_charges_for_the_hour_in_which_the_outage_binds(city):
 
 @pytest.mark.parametrize("stages", STAGES[1:], ids=str)
 def test_a_plan_secures_a_tower_with_a_tie_line_and_an_inner_line(tmp_path, stages):
-    with pytest.warns(UserWarning, match="all results are those of one region"):
+    with pytest.warns(UserWarning, match="the grid is solved centrally"):
         result = ga.Study(written(tmp_path / "tower", TOWER), security="n-1", **RIGID, **stages).simulate()
     assert result.totals["production_cost"] == pytest.approx(3000)
+    assert list(result.regions["congestion_rent"]) == ["west", "east"]
 
 
-def test_a_run_refuses_the_outage_by_name(city, tmp_path):
-    study = ga.Study(city, security="unit-coal", regions="1", devices={"meters": 4})
-    with pytest.raises(ga.GridAccordError, match="outage unit-coal: chains cannot secure"):
-        prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
+@pytest.mark.parametrize("stages", STAGES[1:], ids=str)
+def test_a_region_pays_the_uplift_of_its_own_units(tmp_path, stages):
+    """Gas sets its price, so it earns nothing for its start. The north pays no part of that."""
+    case = written(tmp_path / "city", CITY | {"buses": CITY["buses"].replace("hills,0", "hills,100")})
+    (case / "commitment").mkdir()
+    (case / "commitment/units.csv").write_text("id,on_before\ngas,false\n")
+    (case / "commitment/starts.csv").write_text("unit,cost\ngas,600\n")
+    result = ga.Study(case, security="unit-coal", **RIGID, **stages).simulate()
+    paid = result.side_payments.iloc[0][["gas", "load-south", "load-north"]]
+    assert paid.tolist() == pytest.approx([600, -600, 0], abs=0.1)
+
+
+@pytest.mark.parametrize(("south", "for_coal"), [(None, 22.5), (40, 40)])
+def test_a_pricing_rule_sees_the_real_buses(city, south, for_coal):
+    def rule(auction):
+        assert (auction.buses, auction.regions) == (("north", "south"), ("hills", "coast"))
+        assert set(auction.offers["bus"]) == {"north", "south"}
+        return ga.Settlement(pd.Series({"north": auction.lmp[0], "south": south or auction.lmp[1]}))
+
+    result = ga.Study(city, security="unit-coal", **RIGID).simulate(pricing=rule)
+    assert result.payments["coal"].tolist() == pytest.approx([200 * for_coal])
+
+
+def test_a_run_says_that_it_does_not_secure_the_outages(tmp_path):
+    """Hydro fills the line, and coal supplies the rest."""
+    case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
+    keys = {"security": ["n-1", "unit-gas"], "organizations": ["alpha"], "devices": {"meters": 4, "flexible_share": 0}}
+    result = ga.Study(case, **keys).run(output=tmp_path / "run", in_process=True)
+    assert result.verified
+    assert result.dispatch.iloc[0][[*CITY_MW]].tolist() == pytest.approx([300, 200, 0], abs=1e-3)
+    warning = "outages of units or links, which the market does not secure: 2 (block, unit-gas)"
+    assert warning in result.warnings
+    assert warning in (tmp_path / "run/report.html").read_text()
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ def first_losses(region: RegionGrid, ties: Interconnection) -> Losses:
     here = np.flatnonzero((boundary >= block.start) & (boundary < block.stop))
     tie, inner = here % max(1, len(ties.tie_ids)), LineEnds.of(region.network)
     outer = region.network.branch_count + tie, region.boundary[boundary[here] - block.start], ties.tie_resistance[tie]
-    return Losses.none_yet(LineEnds(*map(np.append, inner, outer)), region.network.components)
+    return Losses.none_yet(LineEnds(*map(np.append, inner, outer)), region.loss_zone)
 
 
 def joined_losses(
@@ -44,10 +44,10 @@ def joined_losses(
     ends, zone, first = LineEnds.of(network), np.zeros(network.bus_count, dtype=np.int64), 0
     per_end, per_zone = np.zeros((2, len(ends.line)), dtype=np.int64), []
     for region, part in zip(regions, parts, strict=True):
-        zone[region.buses] = first + region.network.components
+        zone[region.buses] = first + region.loss_zone
         first = int(zone[region.buses].max()) + 1
         if part is None:
-            per_zone.append(np.zeros((5, int(region.network.components.max()) + 1), dtype=np.int64))
+            per_zone.append(np.zeros((5, int(region.loss_zone.max()) + 1), dtype=np.int64))
             continue
         line = np.append(region.branches, tie_branches)[part.ends.line]
         is_to_end = region.buses[part.ends.bus] != network.from_bus[line]

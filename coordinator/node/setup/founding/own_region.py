@@ -47,7 +47,6 @@ from topology.dc import DcNetwork
 from topology.errors import counted
 from topology.grid import Case, Grid
 from topology.regions import cut_network, regions_by_area, regions_from_file
-from topology.terminals import refuse_on_chains
 
 _GRID_KEYS = (*OWN_MARKET_KEYS, "security", "rename_branches", "rename_links")
 
@@ -106,7 +105,6 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     _check_keys(own, terms.intervals)
     settings = own.market_settings(terms.intervals)
     case = market_case(settings, base, can_import=len(terms.regions) > 1)
-    refuse_on_chains(case.grid)
     region_of_bus = _regions_of_buses(case.grid, own, base, [*terms.regions])
     cut = cut_network(_network(case.grid, settings, own, region_of_bus), region_of_bus)
     grid = cut.regions[cut.interconnection.region_names.index(own.region)]

@@ -64,7 +64,7 @@ def refusal(ran):
     return line
 
 
-def init(folder, grid, **market):
+def init(folder, grid, warning="", **market):
     """Create the same consortium from one file."""
     write_grid(folder / "whole", grid)
     content = terms(grid="whole", **market)
@@ -73,6 +73,7 @@ def init(folder, grid, **market):
     del content["members"]
     ran = gridaccord("init", write_yaml(folder / "one.yaml", content), "-o", folder / "one")
     assert ran.code == 0, ran.err
+    assert warning in ran.err
     return folder / "one"
 
 
@@ -259,9 +260,16 @@ def test_neighbours_who_differ_get_one_line(founding, table, name, change, line)
 
 
 @pytest.mark.slow
-def test_the_outage_of_a_link_is_refused_by_name(tmp_path):
-    with pytest.raises(AssertionError, match=r"outage link-\S+: chains cannot secure"):
-        init(tmp_path, whole_grid(), security=["links"])
+def test_init_and_prepare_say_that_they_do_not_secure_a_unit(tmp_path):
+    north = own_grid(whole_grid(), "north")
+    rows = {"contingencies": [{"id": "block", "kind": "unit", "element": north["units"][0]["id"]}]}
+    warning = "warning: outages of units or links, which the market does not secure: 1 (block)"
+    init(tmp_path, whole_grid() | rows, warning, security="n-1")
+    founding = Founding(tmp_path, security="n-1")
+    write_region(tmp_path, "north", north | rows)
+    ran = founding.prepare(OWNERS["north"])
+    assert ran.code == 0, ran.err
+    assert warning in ran.err
 
 
 def test_an_inner_line_cannot_have_the_id_of_a_foreign_tie_line(founding):

@@ -41,7 +41,7 @@ def run(tmp_path_factory):
 def tables(run):
     ran = gridaccord("report", run, "--quiet")
     assert ran.code == 0, ran.err
-    assert "also after an outage; the losses are produced" in ran.out
+    assert "also after an outage of lines; the losses are produced" in ran.out
     return read_tables(run / FOLDER)
 
 
