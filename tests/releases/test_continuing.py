@@ -24,7 +24,16 @@ from gridaccord_base.release import release
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
-from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys, simulated_from_now
+from tests.releases.stored import (
+    MEMBERS,
+    RELEASE_0_4,
+    RELEASE_0_5,
+    contents,
+    equip,
+    read_json,
+    restore_keys,
+    simulated_from_now,
+)
 from tests.support.simulation import launch
 
 pytestmark = pytest.mark.slow
@@ -144,7 +153,9 @@ def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
     assert_books_add_up(folder)
 
 
-def test_the_upgrade_of_an_invoice_folder_waits_for_a_slow_disk(since_0_4, monkeypatch):
+@pytest.mark.parametrize("commit", [RELEASE_0_4, RELEASE_0_5])
+def test_the_upgrade_of_an_invoice_folder_waits_for_a_slow_disk(work_in, commit, monkeypatch):
+    """Only these releases have invoice folders with an earlier protocol version."""
     write, sizes = Writer._write, []
 
     def stall_once(writer, batch):
@@ -154,7 +165,7 @@ def test_the_upgrade_of_an_invoice_folder_waits_for_a_slow_disk(since_0_4, monke
         return write(writer, batch)
 
     monkeypatch.setattr(Writer, "_write", stall_once)
-    home = since_0_4 / "street/ledger/supplier"
+    home = work_in(commit) / "street/ledger/supplier"
     restore_keys(home)
     asyncio.run(upgrade(Home(home), "invoices"))
     assert sum(sizes) > 1000
