@@ -82,6 +82,7 @@ class Explorer:
         self._numbers: dict[tuple[int, ...], int] = {}
         self._bits: dict[Message, int] = {}
         self._messages: list[Message] = []
+        self._sent_bits: dict[tuple[int, int], tuple[int, ...]] = {}
         self._sendable: list[tuple[int, ...]] = []
         self._helpful: list[tuple[int, ...]] = []
         self._moves: list[tuple[int, ...]] = []
@@ -136,15 +137,15 @@ class Explorer:
         return shared
 
     def _number(self, world: World) -> int:
-        regions = tuple(cast(RegionChain, self._shared(region)) for region in world.regions)
-        world = World(cast(HubChain, self._shared(world.hub)), regions)
-        key = (id(world.hub), *(id(region) for region in world.regions))
+        chains = (self._shared(world.hub), *map(self._shared, world.regions))
+        key = tuple(map(id, chains))
         if key in self._numbers:
             return self._numbers[key]
+        world = World(cast(HubChain, chains[0]), cast(tuple[RegionChain, ...], chains[1:]))
         number = self._numbers[key] = len(self._numbers)
         check(world.observation(self._supply))
         self.graph.worlds.append(world)
-        self._sendable.append(tuple(self._bit(message) for message in _messages(world)))
+        self._sendable.append(tuple(self._sendable_in(world)))
         self._helpful.append(())
         self._moves.append(())
         self._helpful[number] = tuple(self._number(moved) for moved in _helpful_moves(self._scenario, world))
@@ -158,10 +159,24 @@ class Explorer:
             self._messages.append(message)
         return self._bits[message]
 
+    def _sendable_in(self, world: World) -> Iterator[int]:
+        """Yield the bit of every message that can be sent in this world."""
+        for place, region in enumerate(world.regions):
+            yield from self._sent(world.hub, place)
+            yield from self._sent(region, TO_HUB)
+
+    def _sent(self, source: Chain, target: int) -> tuple[int, ...]:
+        key = (id(source), target)
+        if key not in self._sent_bits:
+            self._sent_bits[key] = tuple(self._bit((target, proven)) for proven in source.proofs())
+        return self._sent_bits[key]
+
     def _deliver(self, number: int, bit: int) -> int:
         key = (number, bit)
         if key not in self._delivered:
-            self._delivered[key] = self._number(self._after(self.graph.worlds[number], bit))
+            world = self.graph.worlds[number]
+            after = self._after(world, bit)
+            self._delivered[key] = number if after is world else self._number(after)
         return self._delivered[key]
 
     def _after(self, world: World, bit: int) -> World:
@@ -192,15 +207,6 @@ def _bits(mask: int) -> Iterator[int]:
         low = mask & -mask
         yield low.bit_length() - 1
         mask ^= low
-
-
-def _messages(world: World) -> Iterator[Message]:
-    """Yield every message that can be sent in this world."""
-    for place, region in enumerate(world.regions):
-        for proven in world.hub.proofs():
-            yield place, proven
-        for proven in region.proofs():
-            yield TO_HUB, proven
 
 
 def _censored(scenario: Scenario, hub: HubChain, proven: ProvenEvent) -> bool:
