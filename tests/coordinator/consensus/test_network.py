@@ -174,8 +174,15 @@ def test_a_crash_before_any_effect_of_three_views(victim: int) -> None:
             return left[0] + effects if left[0] < 0 else None
 
         network.crash_cut = cut  # type: ignore[method-assign]
-        network.start().run(32)
-        heights = [node.core.status.delivered.height for node in network.nodes]
+        network.start()
+        height_before_return = 0
+        for delays in range(1, 33):
+            network.run(delays)
+            heights = [node.core.status.delivered.height for node in network.nodes]
+            if left[0] >= 0 or not network.nodes[victim].up:
+                height_before_return = max(heights)
+            elif min(heights) > height_before_return + 8:
+                break  # The victim has caught up, and has followed two further blocks for each node.
         assert min(heights) > 8, f"point {point}: {heights}"
 
 

@@ -30,11 +30,11 @@ ESCROW_MUTANTS: dict[str, tuple[str, Callable[..., bool]]] = {
 }
 
 
-def judge(name: str) -> str | None:
+def judge(name: str, first_seed: int = 0) -> str | None:
     """Return the seed that detects the mutant and its message, or None."""
     guard, replacement = ESCROW_MUTANTS[name]
     with patch.object(guards, guard, replacement):
-        for seed in range(BUDGET):
+        for seed in range(first_seed, first_seed + BUDGET):
             outcome = run_interchain_seed(seed, REGIONS, VALIDATORS, ALL_FAULTS)
             if outcome.failure is not None:
                 return f"seed {seed} | {outcome.failure_kind}: {outcome.failure.split(': ', 1)[1]}"

@@ -22,6 +22,8 @@ IN_CI = {
     "next-epoch-forgotten": None,
 }
 """Six mutants. If a seed is known to detect the mutant, the search starts there."""
+ESCROW_IN_CI = {"applied twice": 0, "collateral not checked": 3}
+"""Two mutants of the escrow protocol, each with the first seed that detects it."""
 
 
 @pytest.mark.parametrize("name", sorted(IN_CI))
@@ -41,6 +43,6 @@ def test_the_directed_runs_pass_with_all_guards(run: Callable[[], None]) -> None
     run()
 
 
-@pytest.mark.parametrize("name", ["applied twice", "collateral not checked"])
+@pytest.mark.parametrize("name", ESCROW_IN_CI)
 def test_an_escrow_mutant_is_detected(name: str) -> None:
-    assert escrow_mutants.judge(name) is not None
+    assert escrow_mutants.judge(name, ESCROW_IN_CI[name]) is not None
