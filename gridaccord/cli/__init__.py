@@ -34,6 +34,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -181,6 +182,7 @@ class _Commands(TyperGroup):
         return _Listed(cmd_name) if cmd_name in self.list_commands(ctx) else None
 
 
+@cache
 def _docstring(module: str, function: str) -> str | None:
     """Return a function's docstring from the source, without importing its module."""
     found = find_spec(module)
