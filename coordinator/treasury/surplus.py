@@ -63,11 +63,13 @@ def surplus_micro(view: View) -> int:
 def recent_bills(books: RegionIntervals, span_s: int, bills_max: int) -> dict[Interval, list[Position]]:
     """Return the bills of the last `span_s` seconds, newest first. Stop after the interval that reaches `bills_max`."""
     bills: dict[Interval, list[Position]] = {}
-    if (topic := books.scheduled_topic) is None:
+    topic = books.scheduled_topic
+    first = books.first_scheduled
+    if topic is None or first is None:
         return bills
     last = topic.interval
     count = 0
-    for start_s in range(last.start_s, max(-1, last.start_s - span_s), -last.duration_s):
+    for start_s in range(last.start_s, max(first.start_s - 1, last.start_s - span_s), -last.duration_s):
         interval = Interval(start_s, last.duration_s)
         if billed := [position for position in books.positions(interval).values() if position.version]:
             bills[interval] = billed

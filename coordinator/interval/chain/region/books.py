@@ -337,6 +337,12 @@ class RegionIntervals:
             energy_wh += abs(position.metered_wh)
         return BillTotals(deviation_wh, energy_wh)
 
+    @property
+    def first_scheduled(self) -> Interval | None:
+        """The oldest interval that still has schedules, or None if there is none."""
+        keys = (key[len(SCHEDULE_KEY) :] for key, _ in self.records.items(SCHEDULE_KEY))
+        return next(map(Interval.of_key, keys), None)
+
     def scheduled(self, after: Interval | None = None) -> list[Interval]:
         """Return the intervals that have schedules, in chronological order. This reads all of their schedules."""
         last = None if after is None else SCHEDULE_KEY + after.encode() + b"\xff"
