@@ -147,6 +147,12 @@ def cases(tmp_path_factory):
     return folder, stored
 
 
+@pytest.fixture(scope="module")
+def usual_outcomes():
+    """Hold the outcomes without a changed key, because many keys are compared with the same one."""
+    return {}
+
+
 def test_each_key_has_one_kind():
     sections = {"devices": Devices, "market": Market}
     keys = [f"{name}.{key}" for name, model in sections.items() for key in model.model_fields]
@@ -163,10 +169,13 @@ def nested(keys):
     return found
 
 
-def simulated(given, key, _):
+def is_coupled(key):
     # A direct clearing has neither regions nor rounds, and no ties between prices.
-    is_coupled = key in ("regions", "seed", "part_days") or key.startswith("market.")
-    result = given.simulate(coupled=is_coupled, workers=1 if key == "part_days" else None)
+    return key in ("regions", "seed", "part_days") or key.startswith("market.")
+
+
+def simulated(given, key, _):
+    result = given.simulate(coupled=is_coupled(key), workers=1 if key == "part_days" else None)
     frames = result.dispatch, result.payments, result.redispatch, result.export_limits, result.price_parts
     return [frame.round(4).to_dict() for frame in frames]
 
@@ -194,7 +203,7 @@ def prepared(given, _, folder):
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize("way", [simulated, swept, prepared])
 @pytest.mark.parametrize("key", [key for key in CHANGES if key != "allow_unread"])
-def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path, monkeypatch):
+def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, usual_outcomes, tmp_path, monkeypatch):
     """A key counts if it changes the result, the coupling of the regions, or what the chains agree on."""
     (folder, stored), (value, others), seen = cases, CHANGES[key], []
     monkeypatch.chdir(folder)
@@ -220,7 +229,11 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path,
         return list(seen)
 
     others = {} if key == "min_margin" and way is prepared else others
-    usual = outcome(others, "usual", is_refused=key == "cap_offers")
+    # A sweep has the key as its parameter, so it shares its usual outcome with no other key.
+    alike = (way, repr(others), key if way is swept else is_coupled(key))
+    if alike not in usual_outcomes:
+        usual_outcomes[alike] = outcome(others, "usual", is_refused=key == "cap_offers")
+    usual = usual_outcomes[alike]
     changed = outcome(others | {key: value}, "changed", is_refused=key in REFUSED_BY_RUNS)
     # Only the parts of prices show their reference. A sweep has none, and `test_security_rules` reads those of a run.
     assert (changed != usual) == (key != "price_reference" or way is simulated)
