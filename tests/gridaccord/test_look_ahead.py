@@ -147,7 +147,7 @@ def test_a_store_saves_its_energy_for_dear_days_beyond_the_look_ahead(store):
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize(("hours", "coal_mw"), [(12, [80, 40, 0, 0]), (0, [100, 100, 0, 0])])
 def test_chains_follow_the_plan_across_midnight(tmp_path, hours, coal_mw):
-    keys = {"devices": {"meters": 6}, "pace": {"delay_ms": 200, "heartbeat_ms": 300}, "look_ahead_h": hours}
+    keys = {"organizations": 1, "devices": {"meters": 6}, "look_ahead_h": hours}
     result = ga.Study(midnight_outage(4, 12), commitment=True, **keys).run(output=tmp_path / "run", in_process=True)
     assert result.verification.passed
     assert result.dispatch["coal"].tolist() == pytest.approx(coal_mw, abs=0.01)

@@ -49,7 +49,7 @@ def case(tmp_path_factory):
 @pytest.fixture(scope="module")
 def results(case, tmp_path_factory):
     folder = tmp_path_factory.mktemp("results")
-    study = ga.Study(case, devices={"meters": 12, "flexible_share": 0}, market={"asset": "SEK"})
+    study = ga.Study(case, organizations=1, devices={"meters": 12, "flexible_share": 0}, market={"asset": "SEK"})
     study.simulate(output=folder / "study", workers=1)
     with simulated_runs():
         assert study.run(output=folder / "run", in_process=True).verified

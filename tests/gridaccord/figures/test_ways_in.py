@@ -156,7 +156,9 @@ def test_a_new_figure_needs_one_function(tmp_path):
     ids=["full link", "wind and a store", "losses"],
 )
 def test_a_run_has_the_figures_of_its_study_in_its_currency(tmp_path, tables, keys):
-    study = ga.Study(written(tmp_path, tables), devices={"meters": 12}, market={"asset": "USD"}, **keys)
+    study = ga.Study(
+        written(tmp_path, tables), organizations=1, devices={"meters": 12}, market={"asset": "USD"}, **keys
+    )
     result = study.simulate(output=tmp_path / "study", workers=1)
     run = study.run(output=tmp_path / "run", in_process=True)
     assert run.verified

@@ -24,6 +24,13 @@ class Market:
     def study(self):
         return ga.Study(self.tables, **self.keys)
 
+    def run(self, folder):
+        """Return a verified run. Its amounts need neither several validators nor many meters."""
+        study = self.with_keys(organizations=1, devices={"meters": 20}).study()
+        result = study.run(output=folder / "run", in_process=True)
+        assert result.verified, result.verification.failures
+        return result
+
     def with_tables(self, **tables):
         return replace(
             self, tables={name: table for name, table in (self.tables | tables).items() if table is not None}

@@ -108,7 +108,7 @@ def test_a_constant_action_earns_what_the_same_strategy_earns(mode, rule):
 
 def on_chains(market, folder):
     entries = [{"units": [unit], "class": strategy} for unit, strategy in market.strategies.items()]
-    return ways.run(market.with_keys(strategies=entries, organizations=["alpha"]), folder)
+    return ways.run(market.with_keys(strategies=entries), folder)
 
 
 @pytest.mark.parametrize("mode", MODES)

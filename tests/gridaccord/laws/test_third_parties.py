@@ -38,7 +38,7 @@ def test_a_region_that_trades_almost_nothing_leaves_the_rent_alone(mode):
 
 def test_a_region_that_trades_almost_nothing_leaves_the_rent_alone_on_chains(tmp_path):
     _, joined = without_and_with_a_bystander("day_ahead")
-    figures = ways.run(joined.with_keys(organizations=["alpha"]), tmp_path)
+    figures = ways.run(joined, tmp_path)
     rents = [figures["congestion_rent", f"sum/{region}"] for region in ("big", "small")]
     assert rents == pytest.approx([200 * 60, 0], abs=0.01)
 
@@ -70,8 +70,7 @@ def test_gas_customers_without_a_converter_leave_electric_bills_alone(mode):
 @pytest.mark.parametrize("mode", ["commitment", "day_ahead"])
 def test_gas_customers_pay_only_for_gas_on_chains(mode, tmp_path):
     _, both = without_and_with_gas(mode)
-    result = both.with_keys(organizations=["alpha"]).study().run(output=tmp_path / "run", in_process=True)
-    assert result.verified, result.verification.failures
+    result = both.run(tmp_path)
     (region,) = read_run(result.folder).regions
     books = RegionIntervals.of(region.view)
     last = max(region.schedules)

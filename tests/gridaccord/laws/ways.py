@@ -52,8 +52,7 @@ def sweep(market, folder):
 
 
 def run(market, folder):
-    result = market.with_keys(devices={"meters": 20}).study().run(output=folder / "run", in_process=True)
-    assert result.verified, result.verification.failures
+    result = market.run(folder)
     figures = {(name, ""): result.totals[figure.key] for name, figure in FIGURES.items()}
     by_region = result.tables["figures"].to_pandas().dropna(subset="region").groupby(["figure", "region"])["value"]
     for (name, region), values in by_region:

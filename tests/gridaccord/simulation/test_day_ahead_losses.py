@@ -17,7 +17,12 @@ def lossy(frames, **keys):
 
 
 def far_coal(units=COAL, **keys):
-    return lossy(two_areas(units, {"demand:south": [200] * 3}), devices={"meters": 6, "flexible_share": 0}, **keys)
+    return lossy(
+        two_areas(units, {"demand:south": [200] * 3}),
+        organizations=1,
+        devices={"meters": 6, "flexible_share": 0},
+        **keys,
+    )
 
 
 def test_a_right_forecast_costs_what_one_stage_costs():

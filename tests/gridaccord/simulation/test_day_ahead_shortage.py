@@ -52,7 +52,8 @@ def test_a_store_serves_the_day_before_its_look_ahead():
 
 def test_chains_pay_the_same_positions(tmp_path):
     frames = cut_off_over_midnight()
-    run = ga.Study(frames, day_ahead=True, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
+    study = ga.Study(frames, day_ahead=True, organizations=1, devices={"meters": 10})
+    run = study.run(output=tmp_path / "run", in_process=True)
     assert not [*run.verification.failures]
     bought = run.tables["positions"].to_pandas().query("resource == 'load-south'")
     assert [*bought["position_mw"]] == pytest.approx([-80, -80, -50, -50])

@@ -122,7 +122,7 @@ CASES = {
 
 def study_of(name):
     frames, key, strategy, uplift, profit = CASES[name]
-    study = ga.Study(frames, devices={"meters": 8, "flexible_share": 0}, **{key: True})
+    study = ga.Study(frames, organizations=1, devices={"meters": 8, "flexible_share": 0}, **{key: True})
     return study, study.simulate({"it": strategy} if strategy else {}), uplift, profit
 
 
@@ -181,14 +181,21 @@ def test_the_operator_of_a_region_without_consumers_pays():
 
 @pytest.mark.slow
 def test_that_operator_also_pays_on_its_chain(tmp_path):
-    study = ga.Study(gas(bus="north"), commitment=True, devices={"meters": 8, "flexible_share": 0})
+    study = ga.Study(gas(bus="north"), commitment=True, organizations=1, devices={"meters": 8, "flexible_share": 0})
     assert_paid(study.run(output=tmp_path / "run", in_process=True), 4000)
 
 
 def after_an_outage(seed, minutes, hours=12):
     frames = random_days(seed, hours) | {"actual": series({"unit_in_service:g0": [1, 1, 0, 0] + [1] * (hours - 4)})}
     errors = {"available": 0.2 * (seed % 2)}
-    return ga.Study(frames, day_ahead=True, real_time_minutes=minutes, forecast_errors=errors, devices={"meters": 20})
+    return ga.Study(
+        frames,
+        day_ahead=True,
+        real_time_minutes=minutes,
+        forecast_errors=errors,
+        organizations=1,
+        devices={"meters": 20},
+    )
 
 
 @pytest.mark.slow

@@ -263,7 +263,7 @@ def test_a_run_may_have_an_area_without_resources(tmp_path):
     tables = frames()
     tables["buses"]["area"] = ["north", "transit", "south"]
     tables |= {"series": tables["series"].set_axis(["demand:c"], axis=1), "units": tables["units"].assign(bus=[*"acc"])}
-    study = ga.Study(tables, devices={"meters": 9})
+    study = ga.Study(tables, organizations=1, devices={"meters": 9})
     run = study.run(output=tmp_path / "run", in_process=True)
     assert run.verified
     assert run.totals["production_cost_eur"] == pytest.approx(study.simulate().totals["production_cost"])

@@ -174,10 +174,11 @@ def test_a_resumed_run_knows_what_is_left_of_100_twh(keys, tmp_path, monkeypatch
             raise OSError("the disk has failed")
         save_interval(self, number, *arguments, **keywords)
 
+    study = ga.Study(tables, organizations=1, devices={"meters": 14}, **keys)
     with monkeypatch.context() as patch:
         patch.setattr(RunFolder, "save_interval", fail_in_the_last)
         with pytest.raises(OSError, match="the disk has failed"):
-            ga.Study(tables, devices={"meters": 14}, **keys).run(output=tmp_path / "run", in_process=True)
+            study.run(output=tmp_path / "run", in_process=True)
     run = ga.run(tmp_path / "run/scenario.yaml", tmp_path / "run", resume=True, in_process=True)
     assert run.verified, [*run.verification.failures]
     assert run.totals["shed_mwh"] == 0

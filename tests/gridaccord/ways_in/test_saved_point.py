@@ -98,7 +98,8 @@ def test_a_case_with_costs_keeps_its_dispatch_on_request_by_every_way_in_memory(
 
 @pytest.mark.slow
 def test_a_run_keeps_the_saved_dispatch_and_the_saved_flow_of_a_link(tmp_path):
-    run = ga.Study(triangle(tmp_path / "case"), devices={"meters": 9}).run(output=tmp_path / "run", in_process=True)
+    study = ga.Study(triangle(tmp_path / "case"), organizations=1, devices={"meters": 9})
+    run = study.run(output=tmp_path / "run", in_process=True)
     assert run.verified
     assert run.dispatch.iloc[0][["swing", "spare", "city"]].tolist() == pytest.approx([135, 0, 65], abs=1e-5)
 

@@ -16,8 +16,7 @@ def in_both_ways(market, folder):
     """Return a study, and the warnings that a verified run shares with it."""
     with warnings.catch_warnings(record=True, action="always") as caught:
         study = market.study().simulate()
-    run = market.with_keys(organizations=["alpha"]).study().run(output=folder / "run", in_process=True)
-    assert run.verified, run.verification.failures
+    run = market.run(folder)
     texts = [text.partition(" (")[0] for text in run.warnings]
     for text, warning in zip(texts, caught, strict=True):
         assert text in str(warning.message)
@@ -176,7 +175,7 @@ def test_a_run_warns_of_a_gas_contract_at_the_mean_price_of_electricity(tmp_path
     contracts = [
         {"name": name, "resources": [name], "formula": "mean_price", **terms} for name in ("load-gas", "load-a")
     ]
-    study = market.with_keys(organizations=["alpha", "beta"], contracts=contracts).study()
+    study = market.with_keys(organizations=["alpha", "beta"], devices={"meters": 20}, contracts=contracts).study()
     listener = Headings()
     study.run(output=tmp_path / "run", in_process=True, listener=listener)
     assert [text.partition(",")[0] for text in listener.texts] == ["contract load-gas: load-gas trades gas"]

@@ -222,7 +222,8 @@ def test_an_environment_warns_once_of_each_kind(blackout):
 @pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}], ids=str)
 def test_a_run_warns_and_claims_only_what_it_checked(blackout, tmp_path, keys):
-    run = ga.Study(blackout, devices={"meters": 10}, **keys).run(output=tmp_path / "run", in_process=True)
+    study = ga.Study(blackout, organizations=1, devices={"meters": 10}, **keys)
+    run = study.run(output=tmp_path / "run", in_process=True)
     assert not [*run.verification.failures]
     assert_blackout(run.warnings, run.totals, "day_ahead" in keys)
     assert run.tables["stores"].to_pandas()[[*LAKE]].round(4).to_dict("list") == LAKE
@@ -241,7 +242,7 @@ def test_a_run_warns_and_claims_only_what_it_checked(blackout, tmp_path, keys):
 @pytest.mark.slow
 @in_a_browser
 def test_the_report_shows_warnings_and_stores(blackout, tmp_path):
-    run = ga.Study(blackout, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
+    run = ga.Study(blackout, organizations=1, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
     text, complaints = opened(run.report, tmp_path / "profile")
     assert complaints == []
     assert ">⚠ 3 warnings<" in text
@@ -252,7 +253,7 @@ def test_the_report_shows_warnings_and_stores(blackout, tmp_path):
 @pytest.mark.slow
 def test_schedules_beyond_the_limits_of_a_store_are_not_verified(tmp_path):
     frames = two_areas(UNITS, {"demand:south": [50, 140]}, stores=lake())
-    run = ga.Study(frames, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
+    run = ga.Study(frames, organizations=1, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
     assert (run.verified, run.warnings) == (True, ())
     assert run.tables["stores"]["energy_value_eur_per_mwh"][1].as_py() == pytest.approx(50, abs=0.1)
     file = run.folder / "stores.json"

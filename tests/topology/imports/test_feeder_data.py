@@ -280,7 +280,8 @@ def test_a_run_has_a_fixed_battery_apart(tmp_path):
     with_fixed_battery(tmp_path)
     scenario = saved(
         tmp_path / "day.yaml",
-        "name: Day\ncase: net.json\nvoltage: true\nconnection_limits: true\ndevices: {meters: 9, flexible_share: 0}",
+        "name: Day\ncase: net.json\nvoltage: true\nconnection_limits: true\norganizations: 1\n"
+        "devices: {meters: 9, flexible_share: 0}",
     )
     ran = gridaccord("run", scenario, "--in-process", "--ac", "--json", "-o", tmp_path / "out")
     assert ran.code == 0, ran.err
@@ -338,7 +339,7 @@ def test_a_consortium_splits_loads_only_on_request(tmp_path):
 def test_a_run_names_a_battery_like_a_unit_and_counts_it_as_a_store(tmp_path, changes, keys):
     with_half_full_battery(tmp_path, **changes)
     document = {"name": "Day", "case": "net.json", "voltage": True, "devices": {"meters": 9, "flexible_share": 0}}
-    scenario = saved(tmp_path / "day.yaml", json.dumps(document | keys))
+    scenario = saved(tmp_path / "day.yaml", json.dumps(document | keys | {"organizations": 1}))
     ran = gridaccord("run", scenario, "--in-process", "--ac", "--json", "-o", tmp_path / "out")
     assert ran.code == 0, ran.err
     rows = ga.read_tables(tmp_path / "out")["dispatch"].to_pandas().set_index("resource")

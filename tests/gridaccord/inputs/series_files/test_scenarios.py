@@ -21,6 +21,7 @@ CASE = Case(
 )
 SCENARIO = """name: downloads
 case: grid
+organizations: 1
 devices: {meters: 12, flexible_share: 0}
 series:
   - {file: grid/load.csv, column: Actual, element: demand, area: all}

@@ -147,6 +147,7 @@ def test_a_wrong_entry_is_refused_by_its_number(change, message):
 def test_chains_run_the_changed_grid(tmp_path):
     tie_line = {"add": "line", "id": "ac", "like": "bc", "from_bus": "a"}
     changes = [tie_line, COAL, {"remove": "unit", "id": "gas"}, {"add": "store", **LAKE}]
-    ga.Study(frames(), changes=changes, devices={"meters": 12}).run(output=tmp_path / "run", in_process=True)
+    study = ga.Study(frames(), changes=changes, organizations=1, devices={"meters": 12})
+    study.run(output=tmp_path / "run", in_process=True)
     assert production_totals(tmp_path / "run")["production_cost_eur"] == pytest.approx(125 * 10 + 5 * 20, abs=0.5)
     assert verify(tmp_path / "run").passed

@@ -24,7 +24,9 @@ def study():
     }
     market = market_of({"land": "A", "isle": "B"}, units, {"demand:land": [30], "demand:isle": [30]})
     links = rows(["from_bus", "to_bus", "min_mw", "max_mw", "efficiency"], cable=("land", "isle", -20, 20, 0.95))
-    return market.with_tables(links=links).with_keys(devices={"meters": 20, "flexible_share": 0}).study()
+    return (
+        market.with_tables(links=links).with_keys(organizations=1, devices={"meters": 20, "flexible_share": 0}).study()
+    )
 
 
 def test_an_honest_run_is_verified_and_two_cents_are_noticed(study, tmp_path):

@@ -40,7 +40,9 @@ FILES = two_areas(62, {}) | {
 def both(tmp_path_factory):
     """Return the result in memory, and the folder of the run."""
     folder = tmp_path_factory.mktemp("stages")
-    study = ga.Study(written(folder / "case", FILES), day_ahead=True, co2_price=5, devices={"meters": 12})
+    study = ga.Study(
+        written(folder / "case", FILES), day_ahead=True, co2_price=5, organizations=1, devices={"meters": 12}
+    )
     result, ran = study.simulate({"gas": Markup(3)}, coupled=True), study.run(output=folder / "run", in_process=True)
     assert ran.verified, [*map(str, ran.verification.failures)]
     assert ran.totals["co2_t"] == pytest.approx(result.totals["co2_t"])

@@ -37,7 +37,7 @@ def village(folder, **changes):
 
 
 def test_a_run_with_one_hub_verifies_a_curve_with_a_full_cable_and_losses(tmp_path):
-    run(village(tmp_path, groups=10, losses=True), tmp_path / "run", "--in-process")
+    run(village(tmp_path, groups=10, losses=True, organizations=1), tmp_path / "run", "--in-process")
     (ended,) = read_run(tmp_path / "run").hub.ended
     assert ended.agreement.curves == (2,)
     assert not [gate for gate in ended.agreement.outcome.flowgates if gate.is_line]
@@ -65,7 +65,7 @@ def test_a_group_passes_on_the_curve_of_a_lane_whose_voltage_limit_binds(tmp_pat
 @pytest.mark.parametrize("keys", [{"day_ahead": True}, {"groups": 10}], ids=["day ahead", "tree"])
 def test_a_run_follows_reactive_profiles_without_telling_the_hub(tmp_path, keys):
     case = saved(tmp_path, demand_mvar__far=[0.004, 0, 0], voltage_pu__supply=[1, 1, 1.01])
-    study = ga.Study(case, voltage=True, devices={"meters": METERS}, **keys)
+    study = ga.Study(case, voltage=True, organizations=1, devices={"meters": METERS}, **keys)
     result = ga.run(study.scenario, tmp_path / "run", in_process=True, ac=True)
     assert result.verified, [*result.verification.failures]
     roof_kw = list(1000 * result.dispatch["roof-far"])
@@ -81,7 +81,7 @@ def test_a_run_follows_reactive_profiles_without_telling_the_hub(tmp_path, keys)
 def test_the_tables_and_the_ac_check_of_a_run_have_its_controls_and_its_real_demand(tmp_path):
     case = saved(tmp_path, controlled_lane(), demand__far=[0.004], demand_mvar__far=[0.004])
     (case / "actual.csv").write_text(f"time,demand:far\n{hour(0)},0.002\n")
-    study = ga.Study(case, voltage=True, day_ahead=True, devices={"meters": METERS})
+    study = ga.Study(case, voltage=True, day_ahead=True, organizations=1, devices={"meters": METERS})
     assert ga.run(study.scenario, tmp_path / "run", in_process=True, ac=True).verified
     assert rows(tmp_path, "taps", "branch", "position") == [("1", 1)]
     assert rows(tmp_path, "reactive_power", "resource", "reactive_mvar", "is_set_point") == [

@@ -16,7 +16,7 @@ def test_an_hourly_run_is_verified_with_its_bills(tmp_path, start):
     frames = two_areas({"gas": ("north", 0, 300, 50)}, {"demand:south": [100, 100]})
     frames["series"].index = pd.date_range(start, periods=2, freq="h")
     devices = {"meters": 12, "flexible_share": 0}
-    result = ga.Study(frames, devices=devices).run(output=tmp_path / "run", in_process=True)
+    result = ga.Study(frames, organizations=1, devices=devices).run(output=tmp_path / "run", in_process=True)
     assert result.verified
     assert not of_kind(events(result.folder), "refused_readings")
     bills = result.tables["bills"].to_pandas()

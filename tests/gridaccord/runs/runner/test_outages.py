@@ -19,7 +19,7 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_a_run_has_the_dispatch_and_prices_of_its_study(name, tmp_path):
     frames, keys = CASES[name]
-    study = ga.Study(frames, day_ahead=True, devices={"meters": 14}, **keys)
+    study = ga.Study(frames, day_ahead=True, organizations=1, devices={"meters": 14}, **keys)
     simulated = study.simulate(coupled=True)
     run = study.run(output=tmp_path / "run", in_process=True)
     assert run.verified, [*run.verification.failures]

@@ -24,6 +24,7 @@ FILES = {
     "series": f"time,demand:b\n{TIMES[0]},60\n{TIMES[1]},100",
     "actual": f"time,demand:b\n{TIMES[0]},70\n{TIMES[1]},130",
 }
+SCENARIO = "{name: day, case: grid, organizations: 1, day_ahead: true, devices: {meters: 6, flexible_share: 0}}"
 # Coal makes 70 and 100 MWh at 20, with 1 t each. Gas makes 30 MWh at 50, with 0.5 t each.
 TOTALS = {"production_cost_eur": 4900, "co2_t": 185}
 
@@ -35,7 +36,7 @@ def interrupted(tmp_path, monkeypatch):
     Path("grid").mkdir()
     for name, text in FILES.items():
         Path(f"grid/{name}.csv").write_text(text + "\n")
-    Path("day.yaml").write_text("{name: day, case: grid, day_ahead: true, devices: {meters: 6, flexible_share: 0}}")
+    Path("day.yaml").write_text(SCENARIO)
     save = RunFolder.save_interval
 
     def save_and_stop(*arguments):

@@ -66,7 +66,7 @@ MARKETS = {
 @pytest.mark.parametrize("name", MARKETS)
 def test_a_run_pays_what_a_simulation_pays(name, tmp_path):
     frames, strategies = MARKETS[name]
-    study = ga.Study(frames(), day_ahead=True, devices={"meters": 14})
+    study = ga.Study(frames(), day_ahead=True, organizations=1, devices={"meters": 14})
     wanted, run = study.simulate(strategies, coupled=True), study.run(output=tmp_path / "run", in_process=True)
     assert run.verified, [*run.verification.failures]
     assert run.totals["production_cost_eur"] == pytest.approx(wanted.totals["production_cost"], abs=0.01)

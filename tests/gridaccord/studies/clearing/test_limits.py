@@ -174,7 +174,9 @@ def test_a_study_keeps_an_interface_from_files_and_from_frames(tmp_path):
 def verified_run(case, keys=""):
     """Run a case on chains, and return the folder of the run."""
     scenario, folder = case.parent / "run.yaml", case.parent / "run"
-    scenario.write_text(f"name: Limits\ncase: {case.name}\ndevices: {{meters: 4, flexible_share: 0}}\n{keys}")
+    scenario.write_text(
+        f"name: Limits\ncase: {case.name}\norganizations: 1\ndevices: {{meters: 4, flexible_share: 0}}\n{keys}"
+    )
     ran = gridaccord("run", scenario, "--in-process", "--quiet", "-o", folder)
     assert (ran.code, "NOT verified" in ran.out) == (0, False), ran.out + ran.err
     return folder

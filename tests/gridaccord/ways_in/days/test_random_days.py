@@ -81,7 +81,7 @@ def test_a_sweep_agrees(seed):
 @seeds([0, 9, 49])
 def test_a_run_agrees(seed, tmp_path):
     days = random_days(seed)
-    run = study_of(days, devices={"meters": 30}).run(output=tmp_path / "run", in_process=True)
+    run = study_of(days, organizations=1, devices={"meters": 30}).run(output=tmp_path / "run", in_process=True)
     assert run.verified, [*run.verification.failures]
     wanted = checked_result(days, coupled=True)
     assert_same(run.prices, wanted.prices, SAME_PRICE)
