@@ -23,6 +23,15 @@ _OPTIONS = (
     "--disable-background-networking", "--disable-component-update", "--hide-scrollbars",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )  # fmt: skip
+# A start page, extensions, a spare renderer and the pages of the browser's own controls would double the CPU time.
+_WITHOUT_EXTRAS = (
+    "--no-startup-window",
+    "--disable-extensions",
+    "--disable-component-extensions-with-background-pages",
+    "--disable-software-rasterizer",
+    "--disable-features=SpareRendererForSitePerProcess,OptimizationHints,"
+    "InitialWebUI,WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIReloadButton",
+)
 
 
 class Charts(NamedTuple):
@@ -132,7 +141,7 @@ class Browser:
 def opened_browser(profile: Path) -> Iterator[Browser]:
     command = ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh", program("chromium"), *_OPTIONS]
     with subprocess.Popen(
-        [*command, f"--user-data-dir={profile}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        [*command, *_WITHOUT_EXTRAS, f"--user-data-dir={profile}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as one:
         try:
             yield Browser(one)
