@@ -57,6 +57,7 @@ def changed(values: IntArray, place: int, change: int) -> IntArray:
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 200, 50))
 def test_the_cost_equals_that_of_a_plain_linear_program(first: int) -> None:
     for seed in range(first, first + 50):

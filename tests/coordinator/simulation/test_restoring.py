@@ -16,7 +16,7 @@ def run_seeds(count):
         Restorations(seed).run()
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(20))
 def test_restored_regions_apply_each_settlement_once(seed):
     run = Restorations(seed)

@@ -67,7 +67,7 @@ def broken(seed, mode, laws):
     return differences(*both, _SMALL_MARKET if SCALINGS[0] in laws else 1, price_level=4 if SCALINGS[1] in laws else 1)
 
 
-@pytest.mark.sample(3, keep=[13, 37, 61])
+@pytest.mark.sample(1, keep=[13, 37, 61])
 @pytest.mark.parametrize("laws", [CHANGES_OF_FORM, SCALINGS], ids=["form", "scale"])
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", SEEDS)

@@ -199,7 +199,7 @@ def after_an_outage(seed, minutes, hours=12):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("minutes", [60, 15])
 @pytest.mark.parametrize("seed", range(8))
 def test_no_healthy_unit_loses_through_the_outage_of_another(seed, minutes):

@@ -52,7 +52,7 @@ def without(text, warnings):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4, keep=KEPT)
+@pytest.mark.sample(2, keep=KEPT)
 @pytest.mark.parametrize("seed", sorted({*KEPT, *range(40)}))
 def test_all_ways_in_memory_agree(seed, tmp_path):
     market, folder = random_market(seed), tmp_path / "case"

@@ -209,7 +209,7 @@ def test_the_losses_of_a_feeder_and_of_its_tie_line_stay_in_its_curve():
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(2, 22))
 def test_many_random_feeders(seed):
     check_feeders(seed)

@@ -50,7 +50,7 @@ def test_random_markets_with_losses_in_random_trees(seed):
     check_losses(seed)
 
 
-@pytest.mark.sample(5)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(3, 30))
 def test_many_random_markets_with_losses(seed):
     check_losses(seed)

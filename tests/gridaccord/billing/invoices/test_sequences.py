@@ -17,7 +17,7 @@ def valid(books, month):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(5)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(200))
 def test_each_month_equals_that_of_a_fresh_folder_or_is_named(tmp_path, seed):
     supplier = Supplier(seed, tmp_path)

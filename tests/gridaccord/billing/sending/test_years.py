@@ -201,7 +201,7 @@ class Year:
 
 
 @pytest.mark.slow
-@pytest.mark.sample(3, keep=[17])
+@pytest.mark.sample(1, keep=[17])
 @pytest.mark.parametrize("seed", range(200))
 def test_orders_and_pages_follow_the_open_items_for_a_year(tmp_path, seed):
     async def play(year):

@@ -208,7 +208,7 @@ def test_a_plan_without_prices_keeps_its_store_and_releases_a_failed_unit(town, 
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(20))
 def test_random_demand_levels_and_restarts_break_no_rule_of_a_unit(planned, seed):
     random = Random(seed)

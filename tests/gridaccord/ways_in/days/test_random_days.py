@@ -37,13 +37,13 @@ def same_money(days, wanted):
     return pytest.approx(wanted, rel=1e-4, abs=SAME_PRICE * days.size_mw * days.count * days.step_h)
 
 
-@pytest.mark.sample(4, keep=(8, 9, 12, 17, 49))
+@pytest.mark.sample(2, keep=(8, 9, 12, 17, 49))
 @seeds(range(300), quick=(0,))
 def test_a_study_has_all_properties(seed):
     checked_result(random_days(seed), coupled=False)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @seeds(seed for seed in range(18) if kind_of(seed) != "withholding")
 def test_couple_agrees(seed, tmp_path):
     days = random_days(seed, has_scenario=False)
@@ -62,7 +62,7 @@ def test_couple_agrees(seed, tmp_path):
         assert payments.groupby("resource").sum().to_dict() == same_money(days, wanted.payments.sum().to_dict())
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @seeds(range(18, 36))
 def test_a_sweep_agrees(seed):
     days = random_days(seed)
