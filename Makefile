@@ -12,12 +12,16 @@ PYTHON ?= python3
 OWN_UV := $(BIN)/uv
 UV ?= $(or $(filter-out %/$(OWN_UV),$(shell command -v uv 2>/dev/null)),$(OWN_UV))
 
-PIP := $(BIN)/python -m pip
+# Putting pip into the environment takes seconds, so this is a script that does so when it is first called.
+PIP := $(BIN)/pip
+# The pip of the outer Python spares that, unless it is missing or older than 22.3.
+OUTER_PYTHON = "$$($(BIN)/python -c 'import sys; print(sys._base_executable)')"
+any_pip = { $(OUTER_PYTHON) -m pip --python $(BIN)/python $(1) 2>/dev/null || $(PIP) $(1); }
 ifeq ($(UV),)
 install_packages = $(PIP) install --quiet $(1)
 else ifeq ($(UV),$(OWN_UV))
 # uv reads no settings of pip. It gets pip's mirror; if it fails for lack of another setting, pip does the work.
-MIRROR = $$($(PIP) config list | sed -n "s/.*\.index-url='\(.*\)'/--default-index \1/p" | head -n 1)
+MIRROR = $$($(call any_pip,config list) | sed -n "s/.*\.index-url='\(.*\)'/--default-index \1/p" | head -n 1)
 install_packages = $(UV) pip install --quiet --python $(VENV) $(MIRROR) $(1) || $(PIP) install --quiet $(1)
 else
 install_packages = $(UV) pip install --quiet --python $(VENV) $(1)
@@ -30,6 +34,8 @@ endif
 unexport PYTHONDONTWRITEBYTECODE
 
 # WITH="jupyterlab duckdb" adds packages that are not in the lock.
+# Only this target compiles the libraries in advance. Runs and tests import a small part of them.
+install: BYTECODE := --compile
 install: $(READY)
 ifneq ($(WITH),)
 	@$(call install_packages,$(WITH:%='%'))
@@ -64,7 +70,7 @@ bench-quick: $(READY)
 lowest: $(RUNS)
 	rm -rf build/lowest
 	$(OWN_UV) venv --quiet --python $(BIN)/python build/lowest
-	$(OWN_UV) pip install --quiet --python build/lowest --resolution lowest-direct --editable .
+	$(OWN_UV) pip install --quiet --python build/lowest $(MIRROR) --resolution lowest-direct --editable .
 	build/lowest/bin/gridaccord clear examples/five_buses/grid --check
 	build/lowest/bin/gridaccord run examples/five_buses/day.yaml --output build/lowest/run
 
@@ -89,14 +95,14 @@ $(MADE): requirements-run.lock requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "$$($(PYTHON) --version) is too old: GridAccord needs Python >= 3.11; name one with 'make PYTHON=python3.12'" >&2; exit 1; }
 	@echo "creating the environment $(VENV)"
 	@python=$$($(PYTHON) -c 'import sys; print(sys._base_executable)') && rm -rf $(VENV) && \
-	  $(if $(filter-out $(OWN_UV),$(UV)),$(UV) venv --quiet --python "$$python","$$python" -m venv) $(VENV)
+	  $(if $(filter-out $(OWN_UV),$(UV)),$(UV) venv --quiet --python "$$python","$$python" -m venv --without-pip) $(VENV)
+	@cp tools/pip.sh $(PIP) && chmod +x $(PIP) && ln -s pip $(PIP)3
 ifeq ($(UV),$(OWN_UV))
 	@sed -n '/^uv==/,/# via/p' requirements-run.lock > $(VENV)/uv.lock
-	@$(PIP) install --quiet --require-hashes --requirement $(VENV)/uv.lock
+	@$(call any_pip,install --quiet --require-hashes --requirement $(VENV)/uv.lock)
 endif
 	@touch $@
 
-# A run imports a small part of its libraries, so this stage compiles nothing in advance.
 $(RUNS): $(MADE)
 	@echo "installing the libraries that a run needs"
 	@$(call install_packages,--require-hashes --requirement requirements-run.lock)
@@ -105,5 +111,5 @@ $(RUNS): $(MADE)
 
 $(READY): $(RUNS)
 	@echo "installing the libraries for other formats, devices, tests and the manual"
-	@$(call install_packages,--require-hashes --compile --requirement requirements.lock)
+	@$(call install_packages,--require-hashes $(BYTECODE) --requirement requirements.lock)
 	@touch $@
