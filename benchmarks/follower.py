@@ -2,7 +2,7 @@
 
     python -m benchmarks.follower [--quick] [--regions 3,10,30] [--ledger FILE] [--json FILE]
 
-A run in this process makes the hub's ledger for RTS-GMLC, divided into more and more regions. A follower then gets
+A simulated run makes the hub's ledger for RTS-GMLC, divided into more and more regions. A follower then gets
 these blocks one at a time. The time includes decoding, certificates, roots, and the commit to its ledger, but no
 network. The two ways take turns, and the shortest time of each counts.
 """
@@ -31,11 +31,13 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.api.recent_results import reply_with_results
 from coordinator.node.between.followed_ledger import Claim, FollowedLedger
 from coordinator.node.setup.modules import MODULES
+from coordinator.runtime import runtime
 from gridaccord.runs.runner.consortium import HUB
 from gridaccord.runs.runner.driver import Driver
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.simulated import simulating
 from protos.gridaccord.v1 import service_pb2 as pb
 
 LedgerOption = Annotated[
@@ -47,9 +49,15 @@ _GAIN_LEAST = 2.0
 
 def hub_ledger(regions: int, folder: Path) -> Path:
     """Run a scenario with this many regions, and return a ledger of its hub."""
-    run = prepare(Config(_DEVICES, regions, _INTERVALS).scenario, RunFolder(folder), resume=False)
-    with Events(run.folder.events, lambda *_: None) as events:
-        asyncio.run(Driver(run, LocalBackend(run.folder.logs), events).run())
+    scenario = Config(_DEVICES, regions, _INTERVALS).scenario
+    cluster = scenario.cluster.model_copy(update={"network": "simulated"})
+    run = prepare(scenario.model_copy(update={"cluster": cluster}), RunFolder(folder), resume=False)
+    with (
+        simulating(run),
+        Events(run.folder.events, lambda *_: None) as events,
+        asyncio.Runner(loop_factory=runtime().new_event_loop) as runner,
+    ):
+        runner.run(Driver(run, LocalBackend(run.folder.logs), events).run())
     return run.folder.home(run.scenario.organizations[0]) / "chains" / HUB / "ledger.sqlite"
 
 

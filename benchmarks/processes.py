@@ -33,6 +33,8 @@ def environment() -> dict[str, str]:
     """
     own = ("PYTHONDONTWRITEBYTECODE", "GRPC_SSL_CIPHER_SUITES", "GRPC_VERBOSITY")
     kept = {name: value for name, value in os.environ.items() if name not in own}
+    if not sys.dont_write_bytecode:
+        return kept  # The usual cache serves. Another one would compile all libraries again.
     return {"PYTHONPYCACHEPREFIX": str(Path(tempfile.gettempdir()) / f"gridaccord-cache-{os.getuid()}"), **kept}
 
 

@@ -33,7 +33,7 @@ from coordinator.interval.party.dispatch import offered, scheduled
 from coordinator.interval.statements.topics import Interval
 from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.market import ScenarioMarket, market_of
-from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.scenario import Devices, Scenario
 from gridaccord.simulation.market import RegionalMarket
 from gridaccord.studies.sweep.exchange import Coupled
 from topology.arrays import FloatArray
@@ -61,6 +61,7 @@ class Theft:
 THEFTS = (Theft(0.5, 0, 0.4), Theft(0.5, 0), Theft(chance=0.4), Theft(0.8, 0, 0.4), Theft(0.9, 0, 0.4))
 """The first theft runs with all seeds, and decides the criteria."""
 _OTHER_SEEDS = 3
+_METERS = Devices().meters
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +74,10 @@ class Truth:
     regions: tuple[Series, ...]
 
 
-def _market(seed: int) -> ScenarioMarket:
-    return market_of(Scenario(name="theft", case=EXAMPLE, seed=seed), read_case(EXAMPLE))
+def _market(seed: int, meters: int = _METERS) -> ScenarioMarket:
+    return market_of(
+        Scenario(name="theft", case=EXAMPLE, seed=seed, devices=Devices(meters=meters)), read_case(EXAMPLE)
+    )
 
 
 @cache
@@ -107,9 +110,9 @@ def _areas(series: Series) -> dict[str, list[str]]:
     return behind({name for name in series if name.endswith(FEEDER)}, _meters(series))
 
 
-def truth_of(seed: int) -> Truth:
+def truth_of(seed: int, meters: int = _METERS) -> Truth:
     """Return 14 days. The two days of the example repeat, each up to 10 % higher or lower. Households never repeat."""
-    (cut, bus_of, hours), market, chance = _schedules(), _market(seed), np.random.default_rng(seed)
+    (cut, bus_of, hours), market, chance = _schedules(), _market(seed, meters), np.random.default_rng(seed)
     levels, regions = chance.uniform(0.9, 1.1, HOURS // DAY_H).repeat(DAY_H), []
     for region in cut.regions:
         plan = market.plans[region.name]
@@ -220,10 +223,11 @@ def slow_tie(truth: Truth, factor: float) -> Counter[str]:
 def main(
     seeds: Annotated[int, typer.Option(min=1, help="Number of seeds.")] = 12,
     first: Annotated[int, typer.Option(help="The first seed.")] = 1,
+    meters: Annotated[int, typer.Option(min=1, help="Number of meters.")] = _METERS,
     quick: Annotated[bool, typer.Option("--quick", help="Only the first kind of theft and of tie-line.")] = False,
 ) -> None:
     """Print how much of a theft is found, and how often honest meters are blamed."""
-    truths, results = [truth_of(seed) for seed in range(first, first + seeds)], list[Counter[str]]()
+    truths, results = [truth_of(seed, meters) for seed in range(first, first + seeds)], list[Counter[str]]()
     print("| They show | From day | Scatter | Located | Covered | Error | False alarms | Named | Accused |")
     for theft in THEFTS[:1] if quick else THEFTS:
         chosen = truths[:_OTHER_SEEDS] if results else truths

@@ -14,6 +14,7 @@ import pytest
 from benchmarks.processes import ROOT, environment
 from benchmarks.studies import at_one_node, first_hours, measured, write_case
 from tests.benchmarks import tiny_inputs
+from tests.docs import forking
 from tests.support.programs import program
 from topology.case_files import read_case
 
@@ -31,63 +32,42 @@ class Run(NamedTuple):
     programs: tuple[str, ...] = ()
 
 
-RUNS = (
-    Run(
-        "soak --memory-only --intervals 28 --window 8 --folder {empty}",
-        "PASS  late readings corrected all bills",
-        "memory is flat",
-    ),
+FORKED_RUNS = (
     Run("admm --cases 118_ieee --cap 3", "118_ieee .* not within 3"),
     Run("commitment --beside-pypsa {matpower_folder}/case30.m", "the other's bound: met", "of PyPSA's time"),
     Run("fleet --quick", r"10,000 devices: [1-9][\d,]+ per second", "signing takes|time per device"),
-    Run("large_runs example --tiny --hours 1", "PASS  example: verified and coupled"),
-    Run("long_runs {rts_gmlc} --days 1 --meters 10 --kill", r"\| 1 (\| \d+ ){4}\| \d+% \|"),
-    Run("meter_import --meters 10 --validators 1 --intervals 2", "all 2 bills equal the file's sums"),
     Run("saved_flows {raw_file}", "three.raw: equal: 2 of 2 branches"),
     Run("consensus --sizes 4 --views 3", "PASS .*final"),
     Run("contracts --quick", r"10,000 contracts: \S+ s in 50 blocks"),
     Run("follower --regions 2", r"checking is cheaper: x \d", "checking is cheaper"),
     Run("matpower {matpower_folder}", r"PASS  price within 0\.01: \S+ in 1 cases"),
-    Run("run --devices 300 --regions 2 --intervals 1", "PASS .*: 600 readings per interval, 0 regions"),
     Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", r"differs by .0\.00%: met", "times"),
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),
     Run("coupling --most-buses 30 --regions 2", "PASS .*objective"),
     Run("ledger --quick", "PASS  the audit's memory does not grow"),
     Run("meters --buses 2", r"\n0 of [1-9][\d,]+ honest meters accused"),
-    Run("run --devices 300 --regions 2 --intervals 1 --memory", "PASS .*: verified"),
     Run("studies {rts_gmlc} --pypsa-days 1", "24 hours, 2 buses\n.*\n.*\n.*unequal prices: 0\n", "times as fast"),
     Run("table_reading --hours 20 --meters 20", "meters +1,9\\d\\d values", "times as long"),
-    Run("theft --seeds 1 --quick", "PASS  95 % of the slow meters are named", "1 in 10,000 honest"),
+    Run("theft --seeds 1 --meters 1000 --quick", "PASS  95 % of the slow meters are named", "1 in 10,000 honest"),
     Run("carriers --networks 1 --only-random", r"\| 1 random networks \| 3 \|"),
     Run("contingencies --cases 14_ieee", "PASS  both find the same overloads", "CPU time"),
     Run("contingencies --secured --cases 118_ieee", "PASS  no secured dispatch has an overload"),
-    Run("gateway --meters 5 --minutes 10", "PASS  no reading is lost", programs=("mosquitto",)),
     Run("seasonal --days 14 --step 12 --buses 3", "the cost differs by .*: met", "times"),
     Run("security --cases 14_ieee", "PASS  the cost is within 1e-6 of the central program"),
-    Run("service --quick --delays-ms 10", r"final transactions, three signers .* 900", "finality"),
     Run("benefit --cases 1", "within the stated error in 1 of 1 cases: met"),
     Run("sweep_memory --hours 49", "PASS  memory grows"),
     Run("ac_check unused {feeders} tiny", r"\| tiny \| 3 \| 0\.994 to 1\.07\d \| \S+e-0[5-9] \| \S+e-0[4-9] \|"),
     Run("commitment --days 2020-07-06", r"mean 0\.\d\d%.*\nbroken limits: 0"),
-    Run("interruptions --count 1 --scenario {scenario}", "1 interruptions: 0 differences", "over 20"),
     Run("pglib --most-buses 30", "PASS  objectives equal .*: 6 base and 6 api"),
     Run("stages {rts_gmlc} --year 1", r"day 2: \S+ CPU s", "times as long"),
-    Run("tree_run --case 30_ieee --regions 3 --group-size 2 --intervals 1", "PASS  the tree is verified"),
     Run("voltages {recorded_pandapower} {feeders}/tiny --days grid", r"PASS  voltages[\s\S]*: -0\.\d\d%", "CPU time"),
     Run("connection_limits {feeders}/tiny/grid.json --every 4", r"\| grid \| 1 \| 6 \| 6 \| 0 \| 0 \| [1-9]"),
     Run("day --cases 118_ieee", r"118_ieee .*e-1\d"),
     Run("large_clearing --only 'N-1, 2000_goc'", r"N-1, 2000_goc .* 44,584,6\d\d\.\d\d"),
-    Run("parts {rts_gmlc} --weeks 1 --parts 2 --workers 2", r"the cost differs by .0\.00%: met", "times"),
     Run("security --cases 14_ieee --losses", "PASS  losses are produced within 2 %"),
-    Run("web --quick", r"with visitors .* [1-9]", "keeps up|finality"),
     Run("week --seed 0 --days 1 --no-report", "PASS .*0 of 1 fail"),
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
-    Run(
-        "first_report --repository {repository} --against HEAD --rounds 1",
-        r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r",
-        "the aim is",
-    ),
     Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
     Run("invoices --houses 20", "PASS  20 houses are right", "times as long"),
     Run("pypsa_benefit {pypsa_towns} --link coast town 10 --battery coast 5 --part-days 1", "undivided: 12,000 "),
@@ -95,6 +75,31 @@ RUNS = (
     Run("random_commitment --cases 1", "broken limits: 0\n.*above it: 0"),
     Run("tree --regions 2,4 --group-size 2 --intervals 1", "PASS  objective equals the central optimum", "CPU for"),
 )
+REAL_RUNS = (
+    Run(
+        "soak --memory-only --intervals 28 --window 8 --folder {empty}",
+        "PASS  late readings corrected all bills",
+        "memory is flat",
+    ),
+    Run("large_runs example --tiny --hours 1", "PASS  example: verified and coupled"),
+    Run("long_runs {rts_gmlc} --days 1 --meters 10 --kill", r"\| 1 (\| \d+ ){4}\| \d+% \|"),
+    Run("meter_import --meters 10 --validators 1 --intervals 2", "all 2 bills equal the file's sums"),
+    Run("run --devices 300 --regions 2 --intervals 1", "PASS .*: 600 readings per interval, 0 regions"),
+    Run("run --devices 300 --regions 2 --intervals 1 --memory", "PASS .*: verified"),
+    Run("gateway --meters 5 --minutes 10", "PASS  no reading is lost", programs=("mosquitto",)),
+    Run("service --quick --delays-ms 10", r"final transactions, three signers .* 900", "finality"),
+    Run("interruptions --count 1 --scenario {scenario}", "1 interruptions: 0 differences", "over 20"),
+    Run("tree_run --case 30_ieee --regions 3 --group-size 2 --intervals 1", "PASS  the tree is verified"),
+    Run("parts {rts_gmlc} --weeks 1 --parts 2 --workers 2", r"the cost differs by .0\.00%: met", "times"),
+    Run("web --quick", r"with visitors .* [1-9]", "keeps up|finality"),
+    Run(
+        "first_report --repository {repository} --against HEAD --rounds 1",
+        r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r",
+        "the aim is",
+    ),
+)
+"""These start real nodes or Ray."""
+RUNS = (*FORKED_RUNS, *REAL_RUNS)
 WITHOUT_RUN = {
     "idle_chain": "test_idle_chain.py runs it",
     "lost_hosts": "needs test hosts, on which test_lost_hosts.py runs its steps",
@@ -129,16 +134,26 @@ def test_each_command_of_the_manual_has_a_tiny_run_with_its_options():
     assert [(name, option) for name in shown for option in shown[name] - tried[name] - UNTRIED_OPTIONS] == []
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("run", FORKED_RUNS, ids=lambda run: run.command)
+def test_a_tiny_run(run, tmp_path_factory):
+    check(run, forking.programs() / "python", tmp_path_factory)
+
+
 @pytest.mark.processes
 @pytest.mark.slow
-@pytest.mark.parametrize("run", RUNS, ids=lambda run: run.command)
-def test_a_tiny_run(run, tmp_path_factory):
+@pytest.mark.parametrize("run", REAL_RUNS, ids=lambda run: run.command)
+def test_a_tiny_run_with_real_processes(run, tmp_path_factory):
+    check(run, sys.executable, tmp_path_factory)
+
+
+def check(run, python, tmp_path_factory):
     paths = {
         name: getattr(tiny_inputs, name)(tmp_path_factory.mktemp(name)) for name in re.findall(r"{(\w+)}", run.command)
     }
     folders = [*(os.path.dirname(program(name)) for name in run.programs), *os.get_exec_path()]
     done = subprocess.run(
-        [sys.executable, "-m", *(word.format(**paths) for word in shlex.split(f"benchmarks.{run.command}"))],
+        [python, "-m", *(word.format(**paths) for word in shlex.split(f"benchmarks.{run.command}"))],
         cwd=ROOT,
         env=environment() | {"PATH": os.pathsep.join(folders)},
         stdout=subprocess.PIPE,

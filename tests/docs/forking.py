@@ -1,8 +1,8 @@
-"""Spares the commands of pages their imports, which take seconds. One process imports the code, and forks for each.
+"""Spares the commands of pages and benchmarks their imports. One process imports the code, and forks for each.
 
 `programs` returns a folder for `PATH`. Its `gridaccord` and `python` are `stand_in.py`, which hands its arguments,
 streams, folder and environment to a fork, passes signals on, and ends with the fork's exit code.
-As in all tests, a run with `--in-process` takes place on a simulated clock.
+As in all tests, a run with `--in-process` takes place on a simulated clock, and audits in its own process.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import cache
 from importlib import import_module
 from pathlib import Path
@@ -26,6 +26,8 @@ from shutil import rmtree
 from threading import Thread
 
 from benchmarks.processes import ROOT, environment
+from tests.support.inline_audits import inline_audits
+from tests.support.simulated_runs import simulated_runs
 
 _LARGEST_REQUEST = 2**17
 
@@ -83,7 +85,7 @@ def _become(connection: socket.socket) -> list[str]:
         for stream in streams:
             os.close(stream)
         _supervise(program, connection)
-    os.setsid()
+    os.setpgid(0, 0)  # Linux would give a new session its own share of the cores, whatever its priority.
     connection.close()
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
@@ -111,10 +113,14 @@ def _supervise(program: int, connection: socket.socket) -> None:
 
 
 def _run(program: str, *arguments: str) -> None:
-    """Run `gridaccord ...`, `python FILE ...`, `python -c CODE ...` or `python -` as the real programs would."""
+    """Run `gridaccord ...`, or `python` with a file, `-m`, `-c` or `-`, as the real programs would."""
     if Path(program).name == "gridaccord":
         sys.argv = [program, *arguments]
         import_module("gridaccord.cli").main()
+    elif arguments[0] == "-m":
+        sys.argv = list(arguments[1:])
+        sys.path.insert(0, os.getcwd())
+        runpy.run_module(arguments[1], run_name="__main__", alter_sys=True)
     elif arguments[0] in ("-", "-c"):
         code = sys.stdin.read() if arguments[0] == "-" else arguments[1]
         sys.argv = [arguments[0], *arguments[1 + (arguments[0] == "-c") :]]
@@ -127,6 +133,8 @@ def _run(program: str, *arguments: str) -> None:
 
 
 if __name__ == "__main__":
+    gc.set_threshold(50_000)  # As in `tests/conftest.py`.
     _import_commands()
-    with import_module("tests.support.simulated_runs").simulated_runs():
-        _run(*_become(_next_request(socket.socket(fileno=int(sys.argv[1])))))
+    command = _become(_next_request(socket.socket(fileno=int(sys.argv[1]))))
+    with simulated_runs(), inline_audits() if "--in-process" in command else nullcontext():
+        _run(*command)

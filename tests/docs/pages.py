@@ -54,6 +54,7 @@ WALKS = [
 _PART = re.compile(r"^(?P<heading>#+ .*)$|^(?P<indent> *)```(?P<info>\S.*)\n(?P<text>[\s\S]*?)^(?P=indent)```$", re.M)
 _FILE = re.compile(r"[#%] (\S+\.\w+)\n")
 _ADDRESS = re.compile(r"127\.0\.0\.1:(7\d\d\d)")
+_STARTS_NODES = re.compile(r"gridaccord (serve |run (?!.*--in-process))")
 _MEASURED = re.compile(
     r"""\b[0-9a-f]{12,}\b                   # digests and keys
     | \d{4}-\d\d-\d\d\ \d\d:\d\d:\d\d       # times of blocks
@@ -106,6 +107,11 @@ def blocks(page: str) -> list[Block]:
             found.append(block)
             is_output_next = block.runs
     return found
+
+
+def needs_processes(pages: Sequence[str]) -> bool:
+    """Return whether these pages start real nodes, or a run on Ray."""
+    return any(_STARTS_NODES.search(block.text) for page in pages for block in blocks(page) if block.runs)
 
 
 def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:

@@ -9,7 +9,7 @@ import sys
 
 def main() -> int:
     folder, name = os.path.split(sys.argv[0])
-    if name == "python" and sys.argv[1].startswith("-") and sys.argv[1] not in ("-", "-c"):
+    if name == "python" and sys.argv[1].startswith("-") and sys.argv[1] not in ("-", "-c", "-m"):
         os.execv(sys.executable, [sys.executable, *sys.argv[1:]])
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
         connection.connect(f"{folder}/socket")

@@ -6,11 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import WALKS, walk
+from tests.docs.pages import WALKS, needs_processes, walk
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
+
+CASES = [pytest.param(pages, marks=pytest.mark.processes if needs_processes(pages) else ()) for pages in WALKS]
 
 
-@pytest.mark.parametrize("pages", WALKS, ids=lambda pages: pages[0])
+@pytest.mark.parametrize("pages", CASES, ids=lambda pages: pages[0])
 def test_a_reader_gets_what_the_page_shows(pages: list[str], tmp_path: Path, pytestconfig: pytest.Config) -> None:
     walk(pages, tmp_path, rewrite=pytestconfig.getoption("--rewrite"))

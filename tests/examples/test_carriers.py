@@ -15,7 +15,6 @@ WALK = ["examples/carriers/README", "guides/carriers", "examples/five_carriers/R
 TEXT = text_of(*WALK)
 
 
-@pytest.mark.processes
 @proves("carriers/day.yaml")
 def test_the_first_hour_of_three_carriers_is_billed_as_worked_out(walked: Path) -> None:
     """The combined plant burns its 150 MW of gas. The heat pump makes the rest of the heat, and coal of the power."""
@@ -44,7 +43,6 @@ def test_the_added_converters_run_at_their_limits() -> None:
         assert line in TEXT
 
 
-@pytest.mark.processes
 @proves("five_carriers/winter.yaml")
 def test_a_windy_winter_night_has_the_prices_of_its_converters(walked: Path) -> None:
     """Wind costs 1 and gas 36. Boilers make the last heat, wells the town's water, and desalination the city's."""
@@ -63,7 +61,6 @@ def test_a_windy_winter_night_has_the_prices_of_its_converters(walked: Path) -> 
     assert list(paid_eur["load-valley-gas"]) == pytest.approx(list(-gas_mw * 36 / 0.99), abs=0.01)
 
 
-@pytest.mark.processes
 @in_a_browser
 def test_the_report_draws_the_flows_and_the_stores(walked: Path, tmp_path: Path) -> None:
     text, complaints = opened(walked / "results/week/report.html", tmp_path)

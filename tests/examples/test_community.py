@@ -30,7 +30,6 @@ def of_households(bills: pd.DataFrame, groups: str, column: str) -> pd.DataFrame
     return by_interval(bills[bills.resource.str.match(f"load-({groups})-")], column, of="owner")
 
 
-@pytest.mark.processes
 @proves("community/day.yaml")
 def test_each_household_of_the_town_pays_110_whatever_the_price(walked: Path, bills: pd.DataFrame) -> None:
     used_mwh = -of_households(bills, "ash", "metered_mwh").sum()
@@ -40,7 +39,6 @@ def test_each_household_of_the_town_pays_110_whatever_the_price(walked: Path, bi
     assert cost_eur.to_dict() == pytest.approx((110 * used_mwh).to_dict(), abs=1e-4)
 
 
-@pytest.mark.processes
 def test_the_owner_of_the_wind_turbine_gets_the_fixed_price(walked: Path, bills: pd.DataFrame) -> None:
     mast = bills[bills.resource == "unit-mast"]
     payments = table(walked / "community", "contracts").query("contract == 'wind for the town'")
@@ -49,7 +47,6 @@ def test_the_owner_of_the_wind_turbine_gets_the_fixed_price(walked: Path, bills:
     assert mast.credit_eur.sum() + payments.paid_eur.sum() == pytest.approx(70 * wind_mwh, abs=1e-4)
 
 
-@pytest.mark.processes
 def test_neighbours_share_their_solar_energy_at_50(walked: Path, bills: pd.DataFrame) -> None:
     """Buyers and sellers each have the same part of their energy shared. The contract replaces the market's price."""
     metered_mwh = of_households(bills, "elm|oak", "metered_mwh")
@@ -65,7 +62,6 @@ def test_neighbours_share_their_solar_energy_at_50(walked: Path, bills: pd.DataF
     assert sold_mwh["elm-001"].sum() > bought_mwh["elm-001"].sum()
 
 
-@pytest.mark.processes
 def test_the_event_pays_100_for_each_mwh_below_the_evening_before(walked: Path, bills: pd.DataFrame) -> None:
     """The premium is for at most 1 kW in four hours."""
     used_mwh = -of_households(bills, "ash", "metered_mwh")
@@ -79,7 +75,6 @@ def test_the_event_pays_100_for_each_mwh_below_the_evening_before(walked: Path, 
     assert f"use {100 * saved_mwh.sum() / before_mwh.sum():.0f} % less" in TEXT
 
 
-@pytest.mark.processes
 def test_one_price_is_better_for_the_first_household(bills: pd.DataFrame) -> None:
     used_mwh = -of_households(bills, "ash", "metered_mwh")["ash-001"]
     one_price_eur = 110 * used_mwh.sum()

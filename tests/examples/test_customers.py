@@ -19,7 +19,6 @@ ANNOUNCED = {
 }
 
 
-@pytest.mark.processes
 @proves("five_buses/contracts.yaml")
 def test_three_contracts_pay_their_terms(walked: Path) -> None:
     payments = table(walked / "watched", "contracts")

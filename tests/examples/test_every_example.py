@@ -13,6 +13,7 @@ import pytest
 
 from coordinator.node.api import alerts
 from coordinator.node.api.member_alerts import AbsentPeers
+from tests.docs.pages import needs_processes
 from tests.examples.support import EXAMPLES
 from tests.examples.surprises import surprises_in, unannounced
 
@@ -39,6 +40,14 @@ def test_every_walk_is_followed() -> None:
     for module in modules():
         tests = [test for name, test in vars(module).items() if name.startswith("test_")]
         assert hasattr(module, "WALK") == any("walked" in test.__code__.co_varnames for test in tests), module
+
+
+def test_only_walks_with_real_nodes_have_the_mark_for_processes() -> None:
+    for module in modules():
+        for name, test in vars(module).items():
+            if name.startswith("test_") and "walked" in test.__code__.co_varnames:
+                marks = {mark.name for mark in getattr(test, "pytestmark", ())}
+                assert ("processes" in marks) == needs_processes(module.WALK), name
 
 
 def logged(level: str, event: str, **fields: str) -> str:

@@ -23,7 +23,6 @@ def cost_eur(demand_mw: pd.Series) -> float:
     return np.interp(demand_mw, supply_mw, np.cumsum([0, *np.diff(supply_mw) * [20, 24, 28, 32, 36, 40]])).sum()
 
 
-@pytest.mark.processes
 @proves("flexibility/week.yaml")
 def test_vehicles_that_wait_charge_in_the_cheapest_hours(walked: Path) -> None:
     swept = pd.read_parquet(walked / "planning/results.parquet")

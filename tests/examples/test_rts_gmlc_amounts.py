@@ -18,7 +18,6 @@ JANUARY = "2020-01-27"
 JULY = "2020-07-06-ties-0.4"
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("case", [JANUARY, JULY])
 def test_the_table_of_the_readme_has_the_optimum(walked: Path, case: str) -> None:
     hours = optimum(case)

@@ -24,7 +24,6 @@ def hourly_kwh(meter: str) -> pd.DataFrame:
     return kwh.diff().shift(-1).dropna() if meter == "M3" else kwh
 
 
-@pytest.mark.processes
 @proves("street/tariffs.yaml")
 def test_each_invoice_has_the_total_that_follows_by_hand(walked: Path) -> None:
     hours = pd.concat({meter: hourly_kwh(meter) for meter in set(METERS.values())}, axis=1).swaplevel(axis=1)

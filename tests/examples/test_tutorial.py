@@ -10,8 +10,10 @@ import numpy as np
 import pandas as pd
 import pytest
 
+import gridaccord as ga
 from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur
-from tests.examples.support import EXAMPLES, by_interval, proves, series, table, text_of
+from tests.examples.support import EXAMPLES, by_interval, proves, series, simulated, table, text_of
+from tests.examples.surprises import surprises_in
 
 pytestmark = pytest.mark.slow
 
@@ -20,11 +22,21 @@ ANNOUNCED = {r"rest on only \d+ samples": "With only 50 samples, the commands wa
 TEXT = text_of(*WALK)
 
 
-@pytest.mark.processes
 @proves("five_buses/day.yaml")
-def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(walked: Path) -> None:
+def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(tmp_path: Path) -> None:
+    ga.run(EXAMPLES / "five_buses/day.yaml", tmp_path / "first", in_process=True)
+    assert surprises_in(tmp_path) == []
+    check_first_run(tmp_path / "first")
+
+
+@pytest.mark.processes
+def test_the_first_run_pays_the_same_on_ray(walked: Path) -> None:
+    check_first_run(walked / "results/first")
+
+
+def check_first_run(run: Path) -> None:
     dispatch, prices = cleared()
-    paid_eur = by_interval(table(walked / "results/first", "bills"), "paid_micro") / 1e6
+    paid_eur = by_interval(table(run, "bills"), "paid_micro") / 1e6
     expected = {f"load-{bus}": -DEMAND_MW[bus] * prices[bus] for bus in DEMAND_MW}
     expected |= {"unit-steam": 22 * dispatch.steam, "unit-diesel": 64 * dispatch.diesel, "unit-turbine": 0 * WIND_MW}
     expected["unit-breeze"] = WIND_MW * prices.town
@@ -100,11 +112,12 @@ def shown_numbers(row: str, count: int) -> list[float]:
     return [float(number.replace(",", "")) for number in numbers]
 
 
-@pytest.mark.processes
 @proves("tie_line/base.yaml", "tie_line/line.yaml")
-def test_the_second_line_saves_what_two_merit_orders_give(walked: Path) -> None:
+def test_the_second_line_saves_what_two_merit_orders_give() -> None:
     base = pd.Series(two_regions(200))
     line = pd.Series(two_regions(400))
+    for file, by_hand in (("tie_line/base.yaml", base), ("tie_line/line.yaml", line)):
+        assert simulated(file).totals["total_cost"] == pytest.approx(by_hand.cost, abs=1)
     gain = line - base
     for row, name in (("total cost EUR", "cost"), ("curtailed MWh", "curtailed")):
         assert shown_numbers(row, 3) == pytest.approx([base[name], line[name], gain[name]], abs=1)

@@ -63,7 +63,6 @@ def safe_mw(time):
     return -minimize(lambda kw: -kw.sum(), sun_kw / 2, method="SLSQP", bounds=bounds, constraints=headroom).fun / 1000
 
 
-@pytest.mark.processes
 @proves("village/day.yaml")
 def test_the_market_delivers_the_most_that_the_voltages_allow(walked):
     sizes_mw = pd.Series({bus: {"mill": 0.014, "church": 0.010, "farm": 0.030}[bus[:-2]] for bus in SUN_MW})
@@ -78,7 +77,6 @@ def test_the_market_delivers_the_most_that_the_voltages_allow(walked):
     assert f"delivers {safe_kwh - capped_kwh:.0f} kWh more" in TEXT
 
 
-@pytest.mark.processes
 @proves("village/noon.yaml")
 def test_at_noon_the_ends_of_the_lanes_are_curtailed_and_earn_nothing(noon):
     bills = table(noon, "bills")
@@ -90,7 +88,6 @@ def test_at_noon_the_ends_of_the_lanes_are_curtailed_and_earn_nothing(noon):
     assert paid_eur["unit-wind"] == pytest.approx(2 * 7 * 90)
 
 
-@pytest.mark.processes
 def test_the_check_of_the_whole_grid_agrees_with_the_market(noon):
     tables = ga.read_tables(noon)
     stated, checked = (
@@ -101,7 +98,6 @@ def test_the_check_of_the_whole_grid_agrees_with_the_market(noon):
     assert read_ac_summary(noon)["within_limits"]
 
 
-@pytest.mark.processes
 @in_a_browser
 def test_the_report_draws_each_bus_and_names_who_was_curtailed(noon, tmp_path):
     text, complaints = opened(noon / "report.html", tmp_path)

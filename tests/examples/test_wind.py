@@ -13,11 +13,7 @@ from tests.gridaccord.test_report import in_a_browser, opened
 
 pytestmark = pytest.mark.slow
 
-WALK = ["guides/day-ahead", "guides/daily-plans"]
-ANNOUNCED = {
-    "^output: 2024-03-01T07:00:00 +valley .* estimated": "No meters report here, so the energy is estimated",
-    "tolerates no fault": "`init` warns that its chains have too few validators",
-}
+WALK = ["guides/day-ahead"]
 TEXT = text_of(*WALK)
 FORECAST = series("wind/grid").astype(float)
 WIND_MW = series("wind/grid", "actual")["available:park"]
@@ -67,7 +63,6 @@ def least_cost_eur() -> float:
     return program.getObjectiveValue()
 
 
-@pytest.mark.processes
 @proves("wind/better_forecast.py")
 def test_a_perfect_forecast_costs_little_more_than_the_optimum(walked: Path) -> None:
     """The market plans day by day."""
@@ -78,7 +73,6 @@ def test_a_perfect_forecast_costs_little_more_than_the_optimum(walked: Path) -> 
     assert f"saves {100 * (1 - perfect_eur / wrong_eur):.0f} %" in TEXT
 
 
-@pytest.mark.processes
 @proves("wind/morning.yaml")
 def test_the_park_sells_its_forecast_and_buys_back_what_it_lacks(walked: Path) -> None:
     run = walked / "late-wind"
@@ -96,7 +90,6 @@ def test_the_park_sells_its_forecast_and_buys_back_what_it_lacks(walked: Path) -
     assert list(by_interval(bills, "metered_mwh").filter(like="unit-").sum(axis=1)) == pytest.approx(list(demand_mw))
 
 
-@pytest.mark.processes
 @in_a_browser
 def test_the_report_draws_both_stages(walked: Path, tmp_path: Path) -> None:
     text, complaints = opened(walked / "late-wind/report.html", tmp_path)

@@ -210,7 +210,6 @@ def until(holds):
         time.sleep(0.5)
 
 
-@pytest.mark.processes
 def test_successors_serve_payments_and_the_market(format_2):
     equip(format_2 / "consortium")
     before = contents("consortium")
