@@ -1,7 +1,8 @@
 """Settings of all tests. Property tests draw the same examples on every machine, and print the failing one.
 
-Tests with the mark `slow` run with `make test ALL=1` only, and first. A slow test with the mark `sample(3, keep=[17])`
+Tests with the mark `slow` run with `make test ALL=1` and in CI. A slow test with the mark `sample(3, keep=[17])`
 runs for three values of its parameter `seed`, which the commit's hash draws, and for the seeds that have ever failed.
+Of the tests with the mark `processes`, CI runs those that name a subject, as `processes(ci="tls")` does.
 
 A run with `in_process` takes place on a simulated clock and network, and a verification audits its ledgers in the
 test's own process. With the mark `real_time`, both work as they do for users.
@@ -23,7 +24,16 @@ from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.inline_audits import inline_audits
 from tests.support.programs import LACKS
-from tests.support.selection import commit_of, function_of, group_of, in_order, runs_in_ci, undrawn
+from tests.support.selection import (
+    SUBJECTS,
+    commit_of,
+    function_of,
+    group_of,
+    in_order,
+    runs_in_ci,
+    subject_of,
+    undrawn,
+)
 from tests.support.simulated_runs import simulated_runs
 
 settings.register_profile(
@@ -38,6 +48,8 @@ settings.load_profile("gridaccord")
 signal.signal(signal.SIGINT, signal.default_int_handler)
 # The Ray clusters of tests are at the loopback address. Without this, a driver would look for them at the outer one.
 os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
+# Each core has a worker already, and idle threads of NumPy would spin. Workers and their children inherit this.
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # At Python's 700 new objects between two collections, the collector takes a seventh of the time.
 gc.set_threshold(50_000)
 
@@ -48,6 +60,10 @@ _GROUPS = "groups.json"
 """In this temporary file, a worker names the group of each test for the scheduler."""
 _FUNCTIONS = "functions.json"
 """In this temporary file, a worker lists all test functions, and whether CI runs each."""
+_SUBJECTS = "subjects.json"
+"""In this temporary file, a worker names the subject of each test, if it has one."""
+_NICENESS = 5
+"""The priority of computing tests beside real processes. They get a third of the time that a real process gets."""
 _ONLY_WITH_ALL = "long tests with real processes, which `make test ALL=1` runs"
 _NO_VECTORS = "the shared test vectors are not beside the repository"
 
@@ -92,6 +108,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         is_due = {function_of(item.nodeid): False for item in items}
         is_due |= {function_of(item.nodeid): True for item in items if item not in beyond_ci}
         _note(config, _FUNCTIONS).write_text(json.dumps(is_due))
+        _note(config, _SUBJECTS).write_text(json.dumps({item.nodeid: subject_of(item) for item in items}))
         _note(config, _GROUPS).write_text(json.dumps({item.nodeid: group_of(item) for item in items}))
     takes_all_seeds = config.getoption("--all-seeds") or any("[" in argument for argument in config.args)
     commit = commit_of(config.rootpath)
@@ -100,6 +117,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     left_out |= {item for item in items if item.nodeid in passed}
     config.hook.pytest_deselected(items=list(left_out))
     items[:] = in_order([item for item in items if item not in left_out])
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Let computing workers give way to real processes, which have deadlines.
+
+    A process cannot regain its priority. It need not, because the tests with real processes come first.
+    """
+    is_beside_processes = hasattr(item.config, "workerinput") and item.session.items[0].get_closest_marker("processes")
+    if is_beside_processes and not item.get_closest_marker("processes"):
+        os.nice(max(0, _NICENESS - os.nice(0)))
 
 
 def pytest_collection_finish() -> None:
@@ -123,7 +151,14 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadScope
     return _Groups(config, log)
 
 
-def pytest_sessionfinish(session: pytest.Session) -> None:
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_sessionfinish(session: pytest.Session):
+    """Conclude after pytest's own summary, so that the count is in the last lines."""
+    yield
+    _conclude(session)
+
+
+def _conclude(session: pytest.Session) -> None:
     """Remember the tests that have passed. With `--ci`, count the functions that did not run, and why."""
     config = session.config
     reporter = config.pluginmanager.get_plugin("terminalreporter")
@@ -146,6 +181,10 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         reporter.write_line(f"  {count}: {reason}")
     if unexpected := {*left_out, *skips.values()} - {_ONLY_WITH_ALL, _NO_VECTORS}:
         reporter.write_line(f"not allowed: {'; '.join(sorted(unexpected))}", red=True)
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    subjects = json.loads(_note(config, _SUBJECTS).read_text())
+    if untested := {*SUBJECTS} - {subjects.get(test) for test in passed}:
+        reporter.write_line(f"no test with real processes has passed for: {', '.join(sorted(untested))}", red=True)
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 

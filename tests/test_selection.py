@@ -1,5 +1,6 @@
 """CI leaves out only what it says: seeds that are not drawn, and long tests with real processes."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -8,11 +9,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.programs import program
-from tests.support.selection import commit_of, drawn
+from tests.support.selection import SUBJECTS, commit_of, drawn
 
 ROOT = Path(__file__).parents[1]
 SUITE = """
 import pytest
+from tests.support.selection import SUBJECTS
 
 def test_quick(): pass
 
@@ -22,13 +24,39 @@ def test_quick(): pass
 def test_family(seed): pass
 
 @pytest.mark.slow
-@pytest.mark.processes(ci="tls")
-def test_short(): pass
+@pytest.mark.parametrize("subject", [pytest.param(one, marks=pytest.mark.processes(ci=one)) for one in SUBJECTS])
+def test_short(subject): pass
 
 @pytest.mark.slow
 @pytest.mark.processes
 def test_long(): pass
 """
+BEYOND_CI = {
+    "several hosts": """
+        actors/cluster/test_confinement benchmarks/test_lost_hosts coordinator/node/setup/test_founding_hosts
+    """,
+    "nodes of older releases": "releases/test_live_upgrade releases/test_new_terms",
+    "real nodes": """
+        benchmarks/test_idle_chain benchmarks/test_tiny_runs coordinator/node/byzantine/test_validators
+        coordinator/node/network/test_attacks coordinator/node/network/test_failover
+        coordinator/node/network/test_interface coordinator/node/network/test_refusals
+        coordinator/node/readings/test_kills coordinator/node/test_real_processes coordinator/treasury/test_live
+        docs/test_walks examples/test_consortium examples/test_daily_plans examples/test_founding examples/test_gateway
+        gridaccord/billing/invoices/test_live gridaccord/billing/readings/test_live_node
+        gridaccord/operation/gateway/test_live_bidding gridaccord/runs/runner/test_interruptions
+        gridaccord/runs/runner/test_ready gridaccord/web/test_consent gridaccord/web/test_pages test_other_machines
+    """,
+    "Ray": """
+        actors/cluster/test_ray_cluster actors/cluster/test_shared_disk actors/cluster/test_warming_up
+        examples/test_notebooks examples/test_tutorial gridaccord/inputs/series_files/test_scenarios
+        gridaccord/runs/runner/test_daily_plans gridaccord/runs/runner/test_examples gridaccord/runs/runner/test_groups
+        gridaccord/runs/runner/test_machines gridaccord/runs/runner/test_processes gridaccord/runs/runner/test_runs
+        gridaccord/runs/runner/test_two_stages gridaccord/simulation/test_on_ray
+        gridaccord/studies/adequacy/test_sampling gridaccord/studies/benefit/test_by_hand
+        gridaccord/studies/parts/test_jobs gridaccord/studies/sweep/test_sweeping
+    """,
+}
+"""The files with tests that CI leaves out, by what these tests start. Length alone is no reason."""
 
 
 def run(folder, *options, more=""):
@@ -37,6 +65,18 @@ def run(folder, *options, more=""):
     (folder / "test_suite.py").write_text(SUITE + more)
     command = [sys.executable, "-m", "pytest", "-n", "1", "-v", *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+
+
+def test_each_subject_is_in_ci_and_only_listed_files_leave_tests_out():
+    marks = {
+        (file.relative_to(ROOT / "tests").with_suffix("").as_posix(), subject)
+        for file in (ROOT / "tests").rglob("*.py")
+        if file != Path(__file__)
+        for subject in re.findall(r'mark\.processes(?:\(ci="(\w+)"\))?', file.read_text(encoding="utf-8"))
+    }
+    assert {subject for _, subject in marks if subject} == {*SUBJECTS}
+    listed = set(" ".join(BEYOND_CI.values()).split())
+    assert {file for file, subject in marks if not subject} == listed, "remove the mark, or update BEYOND_CI"
 
 
 def test_each_commit_draws_other_seeds_until_all_have_run():
@@ -59,9 +99,12 @@ def test_the_commit_is_read_from_loose_and_packed_references(tmp_path):
 def test_ci_leaves_out_only_long_tests_with_real_processes(tmp_path):
     first = run(tmp_path, "--ci")
     assert first.returncode == 0, first.stdout
-    assert "of 4 test functions, left out: 1\n  1: long tests with real processes" in first.stdout
+    assert first.stdout.splitlines()[-2:] == [
+        "of 4 test functions, left out: 1",
+        "  1: long tests with real processes, which `make test ALL=1` runs",
+    ]
     assert "PASSED test_suite.py::test_family[7]" in first.stdout
-    assert " 5 passed" in first.stdout
+    assert " 10 passed" in first.stdout
     second = run(tmp_path, "--rest")
     assert "PASSED test_suite.py::test_long" in second.stdout
     assert " 1 passed" in second.stdout
@@ -72,4 +115,11 @@ def test_a_skip_fails_ci(tmp_path):
     ran = run(tmp_path, "--ci", more="\ndef test_lazy(): pytest.skip('no mood')\n")
     assert "  1: no mood" in ran.stdout
     assert "not allowed: no mood\n" in ran.stdout
+    assert ran.returncode == 1
+
+
+@pytest.mark.slow
+def test_a_subject_without_a_test_fails_ci(tmp_path):
+    ran = run(tmp_path, "--ci", "-k", "not wheel")
+    assert ran.stdout.endswith("no test with real processes has passed for: wheel\n")
     assert ran.returncode == 1

@@ -1,4 +1,4 @@
-"""Chooses the tests of a run, groups them for the cores, and counts the test functions that no run has passed."""
+"""Chooses the tests of a run, orders them, and groups them for the cores."""
 
 from __future__ import annotations
 
@@ -10,6 +10,11 @@ from pathlib import Path
 import pytest
 
 from gridaccord_base.release import release
+
+SUBJECTS = ("tls", "kill", "ray", "wheel", "gateway", "upgrade")
+"""CI tests each of these with real processes."""
+_LONGEST_FIRST = ("tests/examples/", "tests/docs/", "tests/benchmarks/", "tests/releases/")
+"""The folders with the longest groups of tests. A long group that began late would leave the other cores idle."""
 
 
 def commit_of(root: Path) -> str:
@@ -65,17 +70,14 @@ def runs_in_ci(item: pytest.Item) -> bool:
 
 
 def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:
-    """Return the tests with real processes, those of earlier releases, other slow files, and then the quick files."""
+    """Return the tests with real processes, then the slow files, beginning with long ones, and then the quick files."""
     slow_files = {item.path for item in items if item.get_closest_marker("slow")}
 
     def place(item: pytest.Item) -> tuple[bool, ...]:
-        return (
-            not item.get_closest_marker("processes"),
-            item.path.parent.name != "releases",
-            item.path not in slow_files,
-        )
+        is_real = bool(item.get_closest_marker("processes"))
+        return is_real, item.path in slow_files, *map(item.nodeid.startswith, _LONGEST_FIRST)
 
-    return sorted(items, key=place)
+    return sorted(items, key=place, reverse=True)
 
 
 def _rank(commit: str, name: object) -> bytes:
