@@ -53,7 +53,8 @@ MEANINGS = {
     "ConsortiumChain.epoch_length": "Blocks in an epoch. Validators change between epochs.",
     "ConsortiumChain.parameters": "Limits for meter readings: `clock_limit_ms`, `late_limit_s`, `early_limit_s`. "
     "`gateway_batches: owners` lets a gateway sign a batch once for the devices that its organization owns. "
-    "With a `stepper`, `gates_for_readings: 2` lets readings arrive while the next interval trades.",
+    "With a `stepper`, `gates_for_readings: 2` lets readings arrive while the next interval trades. "
+    "A run also sets `last_gate_s`, the start of its last interval.",
     "ChainSettlement.role": "`hub` or `region`. A chain without a role exchanges no payments with others.",
     "ChainSettlement.limits": "For a region: its largest debt to the others by asset, such as `{EUR: 5000 EUR}`.",
     "ChainSettlement.openers": "For a region: organizations that may submit payments from its accounts. By default "

@@ -166,7 +166,7 @@ def _measurements(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Ite
     if trusting := sum(row["tolerated_faults"] == 0 for row in ended):
         yield f"In {trusting} of {len(ended)} runs, the chains tolerate no fault; four validators tolerate one."
     if shared := sum(row["shared_cpus"] for row in ended):
-        yield f"In {shared} of {len(ended)} runs, nodes shared CPUs, which lengthens their times; see `shared_cpus`."
+        yield f"In {shared} of {len(ended)} runs, nodes shared CPUs, which changes times and counts; see `shared_cpus`."
 
 
 def _problem(progress: _Progress) -> str:

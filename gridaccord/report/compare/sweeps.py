@@ -125,7 +125,7 @@ def _warnings(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
         "had fewer than four validators, so their chains tolerate no fault": sum(
             row.get("tolerated_faults") == 0 for row in rows
         ),
-        "had nodes that shared CPUs, which lengthens their times; see the column `shared_cpus`": sum(
+        "had nodes that shared CPUs, which changes their times and counts; see the column `shared_cpus`": sum(
             bool(row.get("shared_cpus")) for row in rows
         ),
     }

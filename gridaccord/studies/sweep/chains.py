@@ -47,7 +47,7 @@ PLACEMENT = (
         "shared_cpus",
         pa.bool_(),
         "",
-        "whether a run on the real network had fewer `cpus`, or one process. Its times are then longer",
+        "whether a run on the real network had fewer `cpus`, or one process. This changes its times and counts",
     ),
     Column("seconds", pa.float64(), "s", "real duration of the run, with its start and its verification"),
 )
