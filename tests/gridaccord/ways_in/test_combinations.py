@@ -109,7 +109,7 @@ def study_with(options):
         case = ga.read_case(case)
         ratings = {("rating", "de"): case.table.columns["demand", "c"]}
         case = replace(case, series=Series(case.table.times, {**case.table.columns, **ratings}))
-    return ga.Study(case, intervals=2, devices={"meters": 100}, **keys)
+    return ga.Study(case, intervals=2, **{"devices": {"meters": 100}} | keys)
 
 
 def simulate(study):

@@ -44,7 +44,7 @@ def test_a_market_continues_without_a_minority_and_halts_without_a_quorum(tmp_pa
         fault("partition", "alpha bravo", 1, seconds=5),
         fault("delay", "alpha bravo", 2, delay_ms=40),
     ]
-    log = run(scenario_file(tmp_path, intervals=3, faults=faults), tmp_path / "run", "--in-process")
+    log = run(scenario_file(tmp_path, intervals=3, faults=faults, overlap=False), tmp_path / "run", "--in-process")
     assert [one["alone"] for one in of_kind(log, "interval_ended")] == [[], [], []]
     order = [one["kind"] for one in log if one["kind"] in ("interval_ended", "recovered")]
     assert order == ["interval_ended", "recovered", "recovered", "interval_ended", "interval_ended", "recovered"]

@@ -198,24 +198,30 @@ def logged_misfits(folder: Path) -> set[tuple[str, str, str | None]]:
     return {(one["region"], one["place"], one["blame"]) for one in found}
 
 
-def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy(tmp_path: Path) -> None:
-    faults = [{"kind": "slow_meters", "interval": 0, "intervals": 6, "share": 1, "factor": 0.5}]
+@pytest.mark.parametrize(("overlap", "hours"), [(False, 6), (True, 7)])
+def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy(overlap, hours, tmp_path):
+    """With an overlap, the readings of the fourth hour are due one gate later."""
+    faults = [{"kind": "slow_meters", "interval": 0, "intervals": hours, "share": 1, "factor": 0.5}]
     market = {"suspects": {"period_s": 4 * 3600, "losses_per_mille": 0}}
-    scenario = scenario_file(tmp_path, intervals=6, faults=faults, market=market)
+    scenario = scenario_file(
+        tmp_path, intervals=hours, overlap=overlap, organizations=4 if overlap else 1, faults=faults, market=market
+    )
     log = run(scenario, tmp_path / "run", "--in-process", "--json")
     assert of_kind(log, "refused_readings") == []
     assert json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))["failures"] == []
     tables = read_tables(tmp_path / "run" / FOLDER)
-    assert tables["misfits"]["place"].to_pylist() == ["load-b.feeder"] * 6
+    assert tables["misfits"]["place"].to_pylist() == ["load-b.feeder"] * hours
     assert ("south", "load-b.feeder", None) in logged_misfits(tmp_path / "run")
     (suspect,) = tables["suspects"].to_pylist()
     assert (suspect["region"], suspect["bus"], suspect["device"]) == ("south", "b", None)
     assert suspect["missing_share"] == pytest.approx(0.5, abs=0.01)
     bills = [row for row in tables["bills"].to_pylist() if row["resource"] == "load-b"]
     shares = [row["metered_mwh"] / row["scheduled_mwh"] for row in bills]
-    assert shares == pytest.approx([*[0.5] * 5, 1]), "suspected after four hours, and billed from the next gate on"
-    assert [row["substituted"] for row in bills] == [*[False] * 5, True]
-    assert suspect["billed_from"] == bills[5]["interval"]
+    assert shares == pytest.approx([*[0.5] * (hours - 1), 1]), (
+        "suspected after four hours, and billed from the next gate on"
+    )
+    assert [row["substituted"] for row in bills] == [*[False] * (hours - 1), True]
+    assert suspect["billed_from"] == bills[-1]["interval"]
     assert {row["score"] for row in tables["scores"].to_pylist() if row["region"] == "north"} == {1000}
 
 
