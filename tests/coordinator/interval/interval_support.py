@@ -84,8 +84,11 @@ class IntervalNet:
     """The most that each region may owe on the hub."""
     recovers: bool = False
     """True if owners are charged for every deficit of their neutral account."""
+    computes_once: bool = False
+    """True if one validator of each chain computes, and all sign its messages. That suffices for a test of amounts."""
 
     def __post_init__(self) -> None:
+        self._computing = VALIDATORS[:1] if self.computes_once else VALIDATORS
         names = self.cut.interconnection.region_names
         self.public = self._publish(self.cut)
         self._first_grids = [(grid, self.public) for grid in self.cut.regions]
@@ -206,7 +209,7 @@ class IntervalNet:
 
     def restart_hub(self) -> None:
         """Restart all hub validators."""
-        self.hub_duties = {name: self.new_hub_duty(name) for name in VALIDATORS}
+        self.hub_duties = {name: self.new_hub_duty(name) for name in self._computing}
 
     def new_hub_duty(self, name: str) -> HubDuty:
         """Return the duty of a validator that starts now. It reads the hub's blocks since the last interval ended."""
@@ -229,7 +232,7 @@ class IntervalNet:
         self.region_duties[number] = self._duties(number)
 
     def _duties(self, number: int) -> dict[str, RegionDuty]:
-        return {name: self.new_region_duty(number, name) for name in VALIDATORS}
+        return {name: self.new_region_duty(number, name) for name in self._computing}
 
     def new_region_duty(self, number: int, name: str) -> RegionDuty:
         """Return the duty of a region's validator that starts now."""
@@ -272,7 +275,7 @@ class IntervalNet:
         view = self.hub.state.view
         awake = {name: duty for name, duty in self.hub_duties.items() if (-1, name) not in self.idle_validators}
         topics = {topic for duty in awake.values() if (topic := duty.topic(view)) is not None}
-        return signed_by_a_quorum(self.hub, self.hub, awake, topics)
+        return self._signed_by_a_quorum(self.hub, self.hub, awake, topics)
 
     def _step_region(self, number: int) -> None:
         region, duties = self.regions[number], self.region_duties[number]
@@ -294,7 +297,7 @@ class IntervalNet:
             if (number, name) not in self.idle_validators
         }
         topics = {topic for draft in drafts.values() for topic in draft.messages}
-        requests = [("v0", request) for request in signed_by_a_quorum(region, region, drafts, topics)]
+        requests = [("v0", request) for request in self._signed_by_a_quorum(region, region, drafts, topics)]
         requests += [("v2", ("escrow_event", proof)) for proof in self._new_hub_events(number)]
         region.grow(requests)
 
@@ -309,7 +312,23 @@ class IntervalNet:
             if (number, name) not in self.idle_validators
         }
         topics = {topic for draft in drafts.values() for topic in draft.messages}
-        return signed_by_a_quorum(region, self.hub, drafts, topics)
+        return self._signed_by_a_quorum(region, self.hub, drafts, topics)
+
+    def _signed_by_a_quorum(
+        self, source: IntervalChain, target: IntervalChain, authors: Mapping[str, Author], topics: Iterable[Topic]
+    ) -> list[Request]:
+        """Return one statement for each topic: the first message that a quorum of the chain's validators signs."""
+        statements = []
+        for topic in sorted(topics):
+            messages = (author.message(topic) for author in authors.values())
+            for message in dict.fromkeys(message for message in messages if message is not None):
+                signers = [name for name, author in authors.items() if author.agrees(topic, message)]
+                if signers and self.computes_once:
+                    signers = list(VALIDATORS)
+                if len(signers) >= len(QUORUM):
+                    statements.append(source.statement(topic, message, target, signers))
+                    break
+        return statements
 
     def _new_hub_events(self, number: int) -> list[bytes]:
         return self._relay(self.hub, self.regions[number], Opened, Decided, Closed)
@@ -350,18 +369,3 @@ class IntervalNet:
     def agreements(self) -> list[Agreed]:
         """Return all agreements on the hub, in their order."""
         return [message for _, message in self.hub_messages() if isinstance(message, Agreed)]
-
-
-def signed_by_a_quorum(
-    source: IntervalChain, target: IntervalChain, authors: Mapping[str, Author], topics: Iterable[Topic]
-) -> list[Request]:
-    """Return one statement for each topic: the first message that a quorum of the chain's validators signs."""
-    statements = []
-    for topic in sorted(topics):
-        messages = (author.message(topic) for author in authors.values())
-        for message in dict.fromkeys(message for message in messages if message is not None):
-            signers = [name for name, author in authors.items() if author.agrees(topic, message)]
-            if len(signers) >= len(QUORUM):
-                statements.append(source.statement(topic, message, target, signers))
-                break
-    return statements

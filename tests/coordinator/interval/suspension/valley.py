@@ -64,6 +64,7 @@ class Valley:
             _OPENS_S,
             HUB_NUMBERS | {"step_s": 4},
             real=True,
+            computes_once=True,
             recovers=True,
             gate_closure_s=1,
             **settings,

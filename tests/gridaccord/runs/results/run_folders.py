@@ -78,6 +78,7 @@ class RunMaker:
             day[0][0].start_s,
             dict(HUB_NUMBERS),
             real=True,
+            computes_once=True,
             parameters={"late_limit_s": str(10**9)},
             fallback=fallback,
             tie_meters=TIE_METERS,
