@@ -111,7 +111,7 @@ def scenario_of(name: str, folder: Path, hours: int, tiny: bool) -> Row:
     }
 
 
-def _example(folder: Path, hours: int, tiny: bool) -> Row:
+def example_keys(folder: Path, hours: int, tiny: bool) -> Row:
     """Return the keys of the scenario of `make run`."""
     folder.mkdir(parents=True)
     keys: Row = yaml.safe_load(_EXAMPLE.read_text(encoding="utf-8"))
@@ -123,7 +123,7 @@ def measured(name: str, folder: Path, hours: int | None = None, tiny: bool = Fal
     """Carry out a run in a new folder, and return its row."""
     hours = hours or (2 if tiny else RUNS[name][1] if name in RUNS else 24)
     progress(f"{name}: {hours} hours in {folder}")
-    keys = scenario_of(name, folder, hours, tiny) if name in RUNS else _example(folder, hours, tiny)
+    keys = scenario_of(name, folder, hours, tiny) if name in RUNS else example_keys(folder, hours, tiny)
     return {"name": name, "hours": hours} | measured_command(keys, folder)
 
 

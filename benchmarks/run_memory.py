@@ -55,14 +55,14 @@ def measured(config: Config, folder: Path) -> Row:
     return row | measured_command(scenario, folder)
 
 
-def measured_command(scenario: Mapping[str, object], folder: Path) -> Row:
-    """Run the command for a scenario with these keys. Return its time and memory, or its error."""
+def measured_command(scenario: Mapping[str, object], folder: Path, tree: Path = ROOT) -> Row:
+    """Run the command of a source tree for a scenario with these keys. Return its time and memory, or its error."""
     file, run, log = folder / "scenario.yaml", folder / "run", folder / "output.log"
     used: Clocks = {}
     file.write_text(yaml.safe_dump(scenario), encoding="utf-8")
     command = [sys.executable, "-m", "gridaccord.cli", "run", str(file), "-o", str(run)]
-    variables, started = environment() | {"PYTHONPATH": str(ROOT)}, time.monotonic()
-    with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out, cwd=ROOT, env=variables) as process:
+    variables, started = environment() | {"PYTHONPATH": str(tree)}, time.monotonic()
+    with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out, cwd=tree, env=variables) as process:
         peak_s, peak = max(_samples(process, used), key=lambda sample: sample[1].total())
     row: Row = {"peak_mb": peak.total(), "peak_at_s": peak_s, **{f"{role}_mb": peak[role] for role in Role}}
     if process.returncode:

@@ -74,8 +74,10 @@ FORKED_RUNS = (
     Run("pypsa_examples {pypsa_network}", r"\| day \| 4 \|"),
     Run("random_commitment --cases 1", "broken limits: 0\n.*above it: 0"),
     Run("tree --regions 2,4 --group-size 2 --intervals 1", "PASS  objective equals the central optimum", "CPU for"),
+    Run("simulated_network validators regions --tiny", "PASS  2 validators verify.*\nPASS  2 regions verify"),
 )
 REAL_RUNS = (
+    Run("simulated_network day timing --against HEAD --tiny", "PASS  load changes no count", "share of|networks agree"),
     Run(
         "soak --memory-only --intervals 28 --window 8 --folder {empty}",
         "PASS  late readings corrected all bills",
