@@ -29,7 +29,7 @@ import typer
 from benchmarks.against import checked_out
 from benchmarks.cases import Column, Criterion, case_path, conclude, print_table, progress
 from benchmarks.large_runs import example_keys
-from benchmarks.processes import ROOT
+from benchmarks.processes import ROOT, environment
 from benchmarks.run_memory import measured_command
 
 _Keys = dict[str, Any]
@@ -86,7 +86,11 @@ def _simulated(keys: _Keys) -> _Keys:
 
 def _day(runs: Measurements, against: str | None, tiny: bool) -> Iterator[Criterion]:
     keys = _FIVE_BUSES | {"intervals": 1} if tiny else example_keys(runs.folder / "example", 24, tiny)
-    real = runs.run("day, real", keys, checked_out(against, runs.folder / "earlier") if against else ROOT)
+    tree = checked_out(against, runs.folder / "earlier") if against else ROOT
+    # A fresh tree would otherwise pay for its bytecode.
+    packages = ("actors", "coordinator", "gridaccord", "topology")
+    subprocess.run([sys.executable, "-m", "compileall", "-qj0", *packages], cwd=tree, env=environment(), check=True)
+    real = runs.run("day, real", keys, tree)
     simulated = runs.run("day, simulated", _simulated(keys))
     for name in ("prices", "bills"):
         first, second = (
