@@ -62,6 +62,8 @@ class Recorder:
         finality_s = [round(seconds, 5) for seconds in samples.since(self._samples[chain_id])]
         self._samples[chain_id] = samples.count
         self._end_period([ChainWork(host.genesis.name, [*map(_contents, finalized)], finality_s)])
+        if runtime().is_simulated:
+            self._flush()  # A virtual second can cover a whole run.
 
     async def _keep_writing(self) -> None:
         while True:
@@ -70,6 +72,9 @@ class Recorder:
 
     def _write(self) -> None:
         self._end_period([])
+        self._flush()
+
+    def _flush(self) -> None:
         append_periods(self._file, self._unwritten)
         self._unwritten.clear()
 

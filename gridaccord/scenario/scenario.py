@@ -534,6 +534,15 @@ class Scenario(Strict):
             check_combination(ValueError, used, {Option.KILL_FAULTS: f"`faults[{number}]` ({fault.kind})"})
         return self
 
+    @model_validator(mode="after")
+    def _simulated_time_passes(self) -> Scenario:
+        for key in PACE_KEYS if self.cluster.is_simulated else ():
+            pace = getattr(self, key)
+            if not (pace.heartbeat_ms or pace.minimum_interval_ms):
+                problem = "on the simulated network, empty blocks would follow each other while the clock stands still"
+                raise ValueError(f"{key}.heartbeat_ms is 0: {problem}; give at least 1")
+        return self
+
     @property
     def stores(self) -> dict[str, Store]:
         """All stores, keyed by their place in the scenario file, such as `batteries[0]`."""

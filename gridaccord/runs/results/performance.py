@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 
@@ -147,8 +148,7 @@ def write_performance(run: Path) -> dict[str, int]:
     folder = RunFolder(run)
     files = sorted(folder.logs.glob(f"*{SUFFIX}"))
     events = read_events(run)
-    spans = _trading_spans(events)
-    if not files or not spans:
+    if not files or not (spans := _trading_spans(run, events)):
         return {}
     measured = _Measurements(spans, _payment_times_s(run, events), is_simulated=folder.is_simulated())
     for file in files:
@@ -169,13 +169,18 @@ def run_performance(run: Path) -> dict[str, float | str | None]:
     return {column.name: whole[column.name] for column in MEASURED}
 
 
-def _trading_spans(events: Sequence[Event]) -> list[Span]:
+def _trading_spans(run: Path, events: Sequence[Event]) -> list[Span]:
     """Return the time in which each part of a run has traded. A run has a further part each time that it is resumed."""
     parts: list[list[float]] = [[]]
-    for event in events:
+    for before, event in pairwise([Event(), *events]):
         kind = event["kind"]
         if kind == "run_started":
             parts.append([])
+        elif kind == "bills_made" and before.get("kind") == "bills_open":
+            # The driver's vain wait for a further bill is no trading.
+            billed_s = (at.timestamp() for at in read_table(run, "bills", "billed_at")["billed_at"].unique())
+            until_s = milliseconds(event["at"]) / 1000
+            parts[-1] += sorted(at_s for at_s in billed_s if parts[-1] and parts[-1][-1] < at_s <= until_s)
         elif kind == "interval_opened" or (parts[-1] and kind in ("interval_ended", "bills_made")):
             parts[-1].append(milliseconds(event["at"]) / 1000)
     return [(times_s[0], times_s[-1]) for times_s in parts if len(times_s) > 1]

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from actors.backends.backend import Backend
 from coordinator.consensus.validators import quorum
 from gridaccord.runs.runner.events import Events
-from gridaccord.scenario.scenario import Fault, FaultKind, Scenario
+from gridaccord.scenario.scenario import PACE_KEYS, Fault, FaultKind, Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 
@@ -33,9 +33,11 @@ def check_network_faults(scenario: Scenario) -> None:
 
 
 def network_warnings(scenario: Scenario) -> list[str]:
-    """Return a warning for each setting that has no effect, because a single organization sends no messages."""
+    """Return a warning for each timeout that is too short for the delay, and for each setting without an effect."""
     if len(scenario.organizations) > 1:
-        return []
+        hasty = [f"{key}.delay_ms" for key in PACE_KEYS if getattr(scenario, key).delay_ms < scenario.cluster.delay_ms]
+        problem = "so validators may give up on blocks that are still on their way"
+        return [f"{key} is below cluster.delay_ms, {problem}; raise it" for key in hasty]
     places = ["cluster.delay_ms"] if scenario.cluster.delay_ms else []
     between = (FaultKind.DELAY, FaultKind.BYZANTINE)
     places += [f"faults[{number}]" for number, fault in enumerate(scenario.faults) if fault.kind in between]

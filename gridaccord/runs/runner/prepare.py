@@ -109,6 +109,7 @@ def prepare(
         market = with_stored_targets(folder, market)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
+    patient = with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses))
     if case is not None:
         check_sizes(days)
         store_case(folder, scenario, case)
@@ -128,7 +129,7 @@ def prepare(
         ports, tree = _ports(scenario), groups if is_tree else None
         with founding(scenario):
             write_consortium(
-                with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses)),
+                patient,
                 market.region_of_site,
                 market.intervals,
                 stores,
@@ -156,7 +157,7 @@ def prepare(
         (
             *market.warnings,
             *about_feeders,
-            *network_warnings(scenario),
+            *network_warnings(patient),
             *about_strategies,
             *about_contracts,
             *plan_warnings(days),

@@ -183,5 +183,6 @@ def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
 
 def network_notes(table: pa.Table) -> list[str]:
     """Return a note on the runs of a sweep whose times are virtual, if there are any."""
-    simulated = table["network"].to_pylist().count("simulated") if "network" in table.column_names else 0
-    return [f"in {simulated} of {len(table)} runs, {SIMULATED_NOTE}"] if simulated else []
+    networks = table["network"].drop_null().to_pylist() if "network" in table.column_names else []
+    simulated = networks.count("simulated")
+    return [f"in {simulated} of {len(networks)} runs, {SIMULATED_NOTE}"] if simulated else []

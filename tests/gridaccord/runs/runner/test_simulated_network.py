@@ -1,6 +1,7 @@
 """With `cluster.network: simulated`, the scenario and its seed decide every count and time of a run."""
 
 import asyncio
+import shutil
 import signal
 import socket
 import subprocess
@@ -22,8 +23,9 @@ from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
 from gridaccord.runs.results.run_grid import open_run
 from gridaccord.runs.runner import driver
+from gridaccord.runs.runner.network import network_warnings
 from tests.actors.cluster.ray_nodes import environment
-from tests.gridaccord.runs.runner.support import METERS, interrupt, scenario_file
+from tests.gridaccord.runs.runner.support import METERS, events, interrupt, of_kind, scenario_file
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 
@@ -148,6 +150,35 @@ def test_an_interrupted_run_ends_with_the_bills_of_a_run_in_a_notebook(tmp_path)
 
 
 @pytest.mark.slow
+def test_a_run_that_is_killed_in_its_first_virtual_second_keeps_its_clock_and_its_counts(tmp_path):
+    class Copying(ga.RunListener):
+        def event(self, kind, fields):
+            if kind == "interval_ended" and fields["number"] == 0:
+                shutil.copytree(tmp_path / "whole", tmp_path / "killed")
+
+    scenario = small(tmp_path)
+    ga.run(scenario, tmp_path / "whole", listener=Copying())
+    resumed = ga.run(scenario, tmp_path / "killed", resume=True)
+    assert resumed.verified
+    times = [event["at"] for event in events(resumed.folder)]
+    assert times == sorted(times)
+    assert resumed.tables["performance"]["readings"][0].as_py() == 3 * METERS
+
+
+@pytest.mark.slow
+def test_the_wait_for_a_bill_that_never_comes_is_no_trading(tmp_path):
+    result = ga.run(small(tmp_path, faults=[FAULTS[1] | {"intervals": 2}]), tmp_path / "run")
+    (waited,) = of_kind(events(result.folder), "bills_made")
+    assert result.tables["performance"]["trading_s"][0].as_py() < 2 < waited["seconds"]
+
+
+def test_a_delay_beyond_the_pace_gets_a_warning(tmp_path):
+    file = small(tmp_path, organizations=4, cluster=SIMULATED | {"delay_ms": 300}, pace={"delay_ms": 300})
+    (warning,) = network_warnings(ga.read_scenario(file))
+    assert warning.startswith("hub_pace.delay_ms is below cluster.delay_ms")
+
+
+@pytest.mark.slow
 def test_an_interval_that_never_ends_is_an_error(tmp_path, monkeypatch):
     monkeypatch.setattr(driver, "_STUCK_BLOCKS", 0)
     monkeypatch.setattr(RegionGateway, "trade", lambda *_: asyncio.Event().wait())
@@ -162,9 +193,10 @@ def test_an_interval_that_never_ends_is_an_error(tmp_path, monkeypatch):
         ({"faults": [FAULTS[1], {"kind": "kill_fleet", "region": "north", "interval": 0}]}, "`faults[1]` (kill_fleet)"),
         ({"cluster": SIMULATED | {"address": "auto"}}, "leave out `address`"),
         ({"cluster": SIMULATED | {"processes": 2}}, "leave out `processes`"),
+        ({"hub_pace": {"heartbeat_ms": 0}}, "hub_pace.heartbeat_ms is 0"),
     ],
 )
-def test_what_needs_real_processes_is_refused_by_name(keys, named, tmp_path):
+def test_what_needs_real_processes_or_real_time_is_refused_by_name(keys, named, tmp_path):
     ran = gridaccord("run", small(tmp_path, **keys), "-o", tmp_path / "run")
     assert (ran.code, len(ran.err.splitlines())) == (1, 1)
     assert named in ran.err
