@@ -1,4 +1,4 @@
-"""What a node takes from its computer: the time, random numbers, threads, and the checks of signatures.
+"""Gives a node the services of its computer: the time, random numbers, threads, and the checks of signatures.
 
 Nodes and runs ask `runtime()` for these, so that a simulation can put its own in their place. A replacement holds only
 in the context that has made it. Other threads, libraries and a user's code keep the real clock and real randomness.
