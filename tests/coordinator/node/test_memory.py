@@ -30,6 +30,7 @@ SHORTER_CYCLES = {
     "coordinator.node.chain.host._FORGET_BLOCKS": 16,
     "coordinator.consensus.core.certify.STORED_PAYLOADS": 16,
     "coordinator.node.node._SHARED_SIGNATURES": 32,
+    "actors.simulated.computer._VOTES_KEPT": 32,
     "coordinator.interval.metering.recent_theft._INTERVALS": 4,
 }
 """With their real sizes, these stores take hundreds of intervals to fill."""
@@ -66,7 +67,7 @@ def held_bytes(node):
     size = 0
     while waiting:
         one = waiting.pop()
-        is_simulation = str(type(one).__module__).startswith(("benchmarks", "tests"))
+        is_simulation = str(type(one).__module__).startswith(("actors.simulated", "benchmarks", "tests"))
         if id(one) not in seen and not is_simulation and not isinstance(one, NOT_OF_A_NODE):
             seen.add(id(one))
             size += sys.getsizeof(one)
@@ -92,7 +93,7 @@ class Sizes(RunListener):
 def test_a_node_stops_growing_after_the_correction_window(tmp_path, monkeypatch, nodes):
     for name, size in SHORTER_CYCLES.items():
         monkeypatch.setattr(name, size)
-    monkeypatch.setattr(consortium, "_choices", lambda scenario: {"late_limit_s": str(WINDOW * 300)})
+    monkeypatch.setattr(consortium, "_choices", lambda *_: {"late_limit_s": str(WINDOW * 300)})
     monkeypatch.setattr(Driver, "_pace_s", lambda driver: 3.0)  # Timers and settlements end only if time passes.
     shutil.copytree(soak.GRID, tmp_path / "grid", ignore=shutil.ignore_patterns("series.csv"))
     scenario = soak.scenario_of(INTERVALS, tmp_path / "grid", WINDOW, has_kills=False) | {"organizations": ["alpha"]}

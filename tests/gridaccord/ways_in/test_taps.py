@@ -95,15 +95,15 @@ def positions(result):
 
 def test_a_resumed_run_keeps_the_position(tmp_path, monkeypatch):
     scenario = chain_scenario(tmp_path, [(15, 0), (6, 8), (6, 8), (6, 8)])
-    announce = Driver._announce_grid_changes
+    announce = Driver._announce
 
-    async def interrupt(driver, number):
+    async def interrupt(driver, number, heights):
         if number == 2:
             raise ga.GridAccordError("interrupted")
-        await announce(driver, number)
+        await announce(driver, number, heights)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Driver, "_announce_grid_changes", interrupt)
+        patch.setattr(Driver, "_announce", interrupt)
         with pytest.raises(ga.GridAccordError, match="interrupted"):
             ga.run(scenario, tmp_path / "run", in_process=True)
     result = ga.run(scenario, tmp_path / "run", in_process=True, resume=True)
@@ -114,13 +114,13 @@ def test_a_resumed_run_keeps_the_position(tmp_path, monkeypatch):
 def test_a_report_of_the_operator_counts_once(tmp_path, monkeypatch):
     scenario = chain_scenario(tmp_path, [(15, 0), (6, 8), (6, 8), (15, 0), (6, 8)])
 
-    async def report(driver, number):
+    async def report(driver, number, heights):
         if number == 1:
             taps = (TapEntry(branch="transformer", position=0).change,)
             (region,) = driver._regions.values()
             await region.change_grid(GridChange("report", driver._run.intervals[2].start_s, taps=taps))
 
-    monkeypatch.setattr(Driver, "_announce_grid_changes", report)
+    monkeypatch.setattr(Driver, "_announce", report)
     result = ga.run(scenario, tmp_path / "run", in_process=True)
     assert positions(result) == [-1, -1, 0, -1, -1]
     assert result.dispatch["solar"].iloc[2] == pytest.approx(6.56, abs=0.01)

@@ -17,7 +17,9 @@ from tests.support.simulation import simulated
 
 @pytest.mark.slow
 @simulated()
-def test_readings_are_pruned_and_a_node_that_joins_later_reports_it(tmp_path: Path) -> None:
+def test_readings_are_pruned_and_a_node_that_joins_later_reports_it(tmp_path: Path, monkeypatch) -> None:
+    # A copy that arrives after its block stays this long, and its node would serve it.
+    monkeypatch.setattr("coordinator.node.readings.batches._KEPT_BLOCKS", 64)
     parameters = {"late_limit_s": "4", "early_limit_s": "1"}
     with Cluster(tmp_path, pace={"delay_ms": 100, "heartbeat_ms": 50}, parameters=parameters) as cluster:
 
