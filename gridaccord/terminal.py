@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import printable_lines
+from gridaccord_base.verdicts import caution, diagnostic_lines
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -16,10 +19,28 @@ if TYPE_CHECKING:
 _CONTROLS = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 """Control characters, and marks that reverse the direction of text. Tabs and the ends of lines pass."""
 
+Strict = Annotated[bool, typer.Option("--strict", help="Fail on a suspect input or an inexact result.")]
+Accept = Annotated[
+    list[str] | None,
+    typer.Option("--accept", metavar="CODE", help="Exempt this code, or CODE:SUBJECT, from --strict. May be repeated."),
+]
+
 
 def echo(message: object = "", *, err: bool = False, nl: bool = True) -> None:
     """Print a message. Control characters appear as the escapes of JSON, so JSON keeps its meaning."""
     typer.echo(_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", str(message)), err=err, nl=nl)  # noqa: TID251
+
+
+def show_caution(diagnostics: Iterable[Diagnostic]) -> None:
+    """Begin a summary with the figures that may be wrong, if there are any."""
+    if sentence := caution(diagnostics):
+        echo(f"CAUTION: {sentence}")
+
+
+def show_diagnostics(diagnostics: Iterable[Diagnostic], *, err: bool = True, in_full: bool = False) -> None:
+    """Print diagnostics, also with `--quiet`. A command without `--json` must print them `in_full`."""
+    for line in diagnostic_lines([*diagnostics], in_full=in_full):
+        echo(line, err=err)
 
 
 def table_console(width: int | None, *, highlight: bool = True) -> Console:

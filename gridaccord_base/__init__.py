@@ -2,6 +2,8 @@
 
 errors      the base class of all errors, and the error for unusable settings
 text        makes the text of others safe to print, and suggests names
+diagnostics  the type of all warnings, with its codes and kinds
+verdicts    judges a result by its diagnostics
 setting_errors  explains errors in settings files
 settings    reads and checks YAML files of settings
 combinations  the table of options that do not work together

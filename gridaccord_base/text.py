@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
 _FEW = 12
+_SHOWN_IDS = 5
 
 
 def printable(text: str) -> str:
@@ -20,6 +21,12 @@ def some_of(names: Sequence[str], most: int = 5) -> str:
     """List the first names, and count the others: `a, b and 3 more`."""
     more = len(names) - most
     return ", ".join(names[:most]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def counted(problem: str, ids: Sequence[str], count: int | None = None) -> str:
+    """Return one line about many elements: the problem, the number of elements, and the first few ids."""
+    count = len(ids) if count is None else count
+    return f"{problem}: {count} ({', '.join(ids[:_SHOWN_IDS])}{', ...' if count > _SHOWN_IDS else ''})"
 
 
 def nearest(given: str, known: Iterable[str], likeness: float = 0.6) -> str | None:

@@ -1,16 +1,7 @@
 """The error for unusable grid data, and warnings about many elements."""
 
-from collections.abc import Sequence
-
 from gridaccord_base.errors import GridAccordError
-
-_SHOWN_IDS = 5
-
-
-def counted(problem: str, ids: Sequence[str], count: int | None = None) -> str:
-    """Return one warning about many elements: the problem, the number of elements, and the first few ids."""
-    count = len(ids) if count is None else count
-    return f"{problem}: {count} ({', '.join(ids[:_SHOWN_IDS])}{', ...' if count > _SHOWN_IDS else ''})"
+from gridaccord_base.text import counted as counted
 
 
 class GridError(GridAccordError, ValueError):

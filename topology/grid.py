@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic, restored
 from topology.account import Entry, reported
 from topology.series import WHOLE_CASE, Actual, Key, Series
 from topology.series import SeriesRow as SeriesRow
@@ -815,6 +816,11 @@ class Case:
     """For each store, the powers that the file does not limit. The reader has derived them from the store's size."""
     free_energy_stores: tuple[str, ...] = field(default=(), compare=False, repr=False)
     """The stores whose first energy is free, and differs from that in the file."""
+
+    @property
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """The `warnings` with their codes. A program or a stored case may have put plain strings among them."""
+        return tuple(map(restored, self.warnings))
 
     @property
     def unit_stores(self) -> tuple[UnitStore, ...]:

@@ -62,10 +62,12 @@ from gridaccord.scenario.stores import (
     Vehicle,
     WaterPump,
 )
+from gridaccord.strictness import AcceptedCodes, strictness_of
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.identities import counted_settings
 from gridaccord_base.settings import File, Name, Strict, read_settings
+from gridaccord_base.verdicts import Strictness
 from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL, LAYOUTS
@@ -483,6 +485,10 @@ class Scenario(Strict):
     """Divides a study, or each combination of a sweep, into parts of this many days, which run side by side."""
     overlap: bool = True
     """Whether the next interval of a run trades while the readings of the previous interval are delivered."""
+    strict: bool = False
+    """Whether a suspect input or an inexact result is an error."""
+    accept: AcceptedCodes = ()
+    """The codes of diagnostics that `strict` lets pass. `CODE:SUBJECT` accepts a code for one subject."""
     _held: HeldCase | None = PrivateAttr(None)
 
     @field_validator("organizations", mode="before")
@@ -551,6 +557,14 @@ class Scenario(Strict):
     @property
     def has_tie_meters(self) -> bool:
         return self.devices.tie_meters or meters_ties(self.faults)
+
+    @property
+    def strictness(self) -> Strictness:
+        return Strictness(self.strict, self.accept)
+
+    def with_strictness(self, strict: bool, accept: Sequence[str] | None) -> Scenario:
+        """Return the scenario with the options `--strict` and `--accept` added. Raises ConfigurationError."""
+        return self.model_copy(update=vars(strictness_of(strict, accept, self.strictness)))
 
     @property
     def held_case(self) -> Case | None:
@@ -626,9 +640,10 @@ class Scenario(Strict):
     def identity(self) -> dict[str, JsonValue]:
         """The settings that identify the scenario. Each file appears as a hash of its content, not as a path.
 
-        `cluster.address`, `cluster.processes` and `cluster.spread` are left out.
+        `cluster.address`, `cluster.processes` and `cluster.spread` are left out. So are `strict` and `accept`,
+        which change no figure: a result that has failed the strict check can be resumed with an accepted code.
         """
-        settings = counted_settings(self)
+        settings = {key: value for key, value in counted_settings(self).items() if key not in ("strict", "accept")}
         cluster = counted_settings(self.cluster)
         left_out = ("address", "processes", "spread")
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}

@@ -1,0 +1,106 @@
+"""Judges a result by its diagnostics: the sentence that comes first, the lines below it, and the strict check."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import get_args
+
+from gridaccord_base.diagnostics import Diagnostic, Figure, Kind
+from gridaccord_base.errors import GridAccordError
+
+_LINES_OF_KIND = 4
+"""Events and unused input get this many lines each, and one more line that counts the rest."""
+_LINES_OF_CODE = 5
+"""A doubt about each of a thousand meters must not push the other doubts off the screen."""
+
+
+class StrictError(GridAccordError):
+    """A strict result has a suspect input or is inexact. `diagnostics` has those that were not accepted."""
+
+    def __init__(self, diagnostics: Sequence[Diagnostic]) -> None:
+        self.diagnostics = tuple(diagnostics)
+        first = diagnostics[0]
+        more = f" (and {len(diagnostics) - 1:,} more)" if diagnostics[1:] else ""
+        codes = ", ".join(dict.fromkeys(diagnostic.code for diagnostic in diagnostics))
+        super().__init__(
+            f"strict: {first.message}; {first.remedy}{more}. To go on anyway, give --accept or `accept`: {codes}"
+        )
+
+
+@dataclass(frozen=True)
+class Strictness:
+    """The keys `strict` and `accept`. An entry of `accept` is `CODE`, or `CODE:SUBJECT` for one subject."""
+
+    strict: bool = False
+    accept: Collection[str] = ()
+
+    def accepts(self, diagnostic: Diagnostic) -> bool:
+        by_subject = [f"{diagnostic.code}:{subject}" in self.accept for subject in diagnostic.subjects]
+        return diagnostic.code in self.accept or (bool(by_subject) and all(by_subject))
+
+    def refused(self, diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
+        if not self.strict:
+            return []
+        return [diagnostic for diagnostic in doubts(diagnostics) if not self.accepts(diagnostic)]
+
+    def check(self, diagnostics: Iterable[Diagnostic]) -> None:
+        """Raise StrictError if any of the diagnostics is refused."""
+        if refused := self.refused(diagnostics):
+            raise StrictError(refused)
+
+
+def doubts(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
+    """Return the suspect inputs and the inexact results."""
+    return [diagnostic for diagnostic in diagnostics if diagnostic.kind.casts_doubt]
+
+
+def caution(diagnostics: Iterable[Diagnostic]) -> str:
+    """Return the sentence that names the figures in doubt. It is empty if there is no doubt."""
+    doubtful = doubts(diagnostics)
+    if not doubtful:
+        return ""
+    affected = {figure for diagnostic in doubtful for figure in diagnostic.affects}
+    figures = [figure for figure in get_args(Figure) if figure in affected]
+    counts = Counter(diagnostic.kind for diagnostic in doubtful)
+    causes = [f"{counts[kind]:,} {kind.words}{'s' * (counts[kind] > 1)}" for kind in Kind if counts[kind]]
+    return f"{_joined(figures)} may be wrong, because of {_joined(causes)}"
+
+
+def diagnostic_lines(diagnostics: Sequence[Diagnostic], *, in_full: bool = False) -> Iterator[str]:
+    """Yield the lines for a terminal, with the doubts first. Unless `in_full`, long lists are cut and counted."""
+    for kind in Kind:
+        of_kind = [diagnostic for diagnostic in dict.fromkeys(diagnostics) if diagnostic.kind is kind]
+        shown = set(of_kind if in_full else _chosen(of_kind, kind))
+        yield from (_line(diagnostic) for diagnostic in of_kind if diagnostic in shown)
+        if hidden := Counter(diagnostic.code for diagnostic in of_kind if diagnostic not in shown):
+            yield f"{_label(kind)}: and {hidden.total():,} more; --json lists all [{kind.words}: {', '.join(hidden)}]"
+
+
+def _chosen(diagnostics: Sequence[Diagnostic], kind: Kind) -> list[Diagnostic]:
+    """Choose the lines of one kind. Each code gets its first line before any code gets a second line."""
+    seen = Counter[str]()
+    rank = {}
+    for diagnostic in diagnostics:
+        seen[diagnostic.code] += 1
+        rank[diagnostic] = seen[diagnostic.code]
+    if kind.casts_doubt:
+        return [diagnostic for diagnostic in diagnostics if rank[diagnostic] <= _LINES_OF_CODE]
+    ranked = sorted(diagnostics, key=rank.__getitem__)
+    # A line that counts a single diagnostic would save no room.
+    return ranked if len(ranked) <= _LINES_OF_KIND + 1 else ranked[:_LINES_OF_KIND]
+
+
+def _line(diagnostic: Diagnostic) -> str:
+    kind = diagnostic.kind
+    text = f"{diagnostic.message}; {diagnostic.remedy}" if kind.casts_doubt else diagnostic
+    return f"{'note' if diagnostic.is_note else _label(kind)}: {text} [{kind.words}: {diagnostic.code}]"
+
+
+def _label(kind: Kind) -> str:
+    return "note" if kind is Kind.UNUSED_INPUT else "warning"
+
+
+def _joined(words: Sequence[str]) -> str:
+    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
