@@ -2,6 +2,7 @@
 
 Nothing in this package knows about offers, payments or keys.
 
+codes         the codes of the diagnostics
 arrays        array types
 units         conversion from megawatts to whole watts
 errors        errors that name the place in the input and the remedy
