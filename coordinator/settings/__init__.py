@@ -1,5 +1,6 @@
 """The settings of chains that both scenarios and consortium files have. Reading them loads no node and no chain.
 
+codes          the codes of diagnostics about contracts
 amounts        money as people write it
 chains         the pace of a chain, and its rules for suspected meters and for connections
 contract_file  contracts in YAML files

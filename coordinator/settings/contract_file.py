@@ -29,7 +29,9 @@ from coordinator.economy.price_units import prices_below_a_cent
 from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
 from coordinator.interval.statements.sites import Site
 from coordinator.market.offers import MICRO
+from coordinator.settings import codes
 from coordinator.settings.amounts import micro_units
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
@@ -114,7 +116,7 @@ class ContractTerms(Strict):
                 problem = "the meter's region has no resource at bus" if known is buses else "there is no region"
                 raise ConfigurationError(f"contract {self.name}: {key}: {problem} {name}{suggestion(name, known)}")
 
-    def warnings(self, site_of: Callable[[str], Site], owner: str | None = None) -> list[str]:
+    def warnings(self, site_of: Callable[[str], Site], owner: str | None = None) -> list[Diagnostic]:
         """Return a warning for each term that hardly means what its author expects.
 
         `site_of` gives the site of a resource. `owner` is that of the first one, unless it has to accept the contract.
@@ -123,10 +125,10 @@ class ContractTerms(Strict):
         problems = [*self._meter_problems(terms, site_of), *self._value_problems(terms)]
         if owner not in (None, self.payer, self.payee) and (self.covers_percent or terms.uses("billed")):
             problem = f"it replaces the market's price for {self.resources[0]}, but its owner {owner} is no party"
-            problems.append(f"{problem}; make {owner} the payer or the payee")
-        return [f"contract {self.name}: {problem}" for problem in problems]
+            problems.append(codes.CONTRACT_WITHOUT_OWNER(problem, [self.name], f"make {owner} the payer or the payee"))
+        return [problem.at(f"contract {self.name}") for problem in problems]
 
-    def overlap_warnings(self, of_meter: Iterable[ContractTerms]) -> list[str]:
+    def overlap_warnings(self, of_meter: Iterable[ContractTerms]) -> list[Diagnostic]:
         """Return a warning if this contract refunds a whole bill whose price another one of its meter also replaces.
 
         The chain refuses shares that exceed 100 percent, but cannot see this without `covers_percent`.
@@ -134,19 +136,25 @@ class ContractTerms(Strict):
         others = [one for one in of_meter if one is not self and one.begins < self.ends and self.begins < one.ends]
         if self.covers_percent or not others or not self.terms().uses("billed"):
             return []
-        remedy = "give each its share in `covers_percent`, or leave one out"
+        problem = f"contract {self.name}: it uses the market's whole bill for {self.resources[0]}"
+        remedy = codes.OVERLAPPING_CONTRACTS.remedy
         return [
-            f"contract {self.name}: it uses the market's whole bill for {self.resources[0]}, but contract {one.name}"
-            f" also replaces that price; {remedy}"
+            codes.OVERLAPPING_CONTRACTS(
+                f"{problem}, but contract {one.name} also replaces that price", [self.name], remedy
+            )
             for one in others
             if one.covers_percent or one.terms().uses("billed")
         ][:1]
 
-    def home_warnings(self, is_registered: Callable[[str, str], bool]) -> list[str]:
+    def home_warnings(self, is_registered: Callable[[str, str], bool]) -> list[Diagnostic]:
         """Return a warning for each party that is not known to be registered in the region that keeps its money."""
         return [
-            f"contract {self.name}: {party} is not known as a participant of {region}, so its money there would go to"
-            f" whoever registers this name; make sure that it is registered, or remove `{side}_region`"
+            codes.CONTRACT_PARTY_UNKNOWN(
+                f"contract {self.name}: {party} is not known as a participant of {region}, so its money there would go"
+                " to whoever registers this name",
+                [self.name],
+                f"make sure that it is registered, or remove `{side}_region`",
+            )
             for side, party, region in (
                 ("payer", self.payer, self.payer_region),
                 ("payee", self.payee, self.payee_region),
@@ -154,26 +162,30 @@ class ContractTerms(Strict):
             if region and not is_registered(party, region)
         ]
 
-    def _meter_problems(self, terms: Terms, site_of: Callable[[str], Site]) -> Iterator[str]:
+    def _meter_problems(self, terms: Terms, site_of: Callable[[str], Site]) -> Iterator[Diagnostic]:
         first = self.resources[0]
         counted = self.resources if terms.uses(*_OF_GROUP) else (first,) if terms.uses(*_OF_METER) else ()
         if converter := next((name for name in counted if site_of(name).converts), None):
             problem = f"{converter} is a converter, so the energy that it draws counts as injected"
-            yield f"{problem}, and its `price` is the worth of its outputs less that of its input; check the formula"
+            problem += ", and its `price` is the worth of its outputs less that of its input"
+            yield codes.CONTRACT_ON_CONVERTER(problem, [self.name], "check the formula")
         elif (carrier := site_of(first).product) != ELECTRICITY and terms.uses(*_OF_ELECTRICITY):
             problem = f"{first} trades {carrier}, but `mean_price` and `mark_price` are those of electricity"
-            yield f"{problem}; use `price` for that of {carrier}"
+            yield codes.CONTRACT_PRICE_OF_OTHER_CARRIER(problem, [self.name], f"use `price` for that of {carrier}")
 
-    def _value_problems(self, terms: Terms) -> Iterator[str]:
+    def _value_problems(self, terms: Terms) -> Iterator[Diagnostic]:
         currency = self.currency or "EUR"
         for name, value in prices_below_a_cent(terms.formula, self.values).items():
-            problem = f"{value} counts in millionths, so it is below a cent; write {value * MICRO}"
+            problem = f"{value} counts in millionths, so it is below a cent"
+            place = "formula"
+            remedy = f"write {value * MICRO}"
             if name in self.values:
-                yield f"values.{name}: {problem}, or `{value} {currency}/MWh` with `currency: {currency}`"
-            else:
-                yield f"formula: {problem}"
+                place = f"values.{name}"
+                remedy += f", or `{value} {currency}/MWh` with `currency: {currency}`"
+            yield codes.CONTRACT_PRICE_WITHOUT_UNIT(problem, [self.name], remedy).at(place)
         if self.zone == "UTC" and self.begins.utcoffset() and (fact := next(filter(terms.uses, _OF_CALENDAR), None)):
-            yield f"`begins` is a local time, but `{fact}` counts in UTC; give a `zone`, or write `begins` in UTC"
+            problem = f"`begins` is a local time, but `{fact}` counts in UTC"
+            yield codes.CONTRACT_WITHOUT_ZONE(problem, [self.name], codes.CONTRACT_WITHOUT_ZONE.remedy)
 
     def terms(self) -> Terms:
         """Return the terms as the chain stores them. Raises ConfigurationError."""

@@ -59,6 +59,7 @@ from coordinator.node.setup.members import Member, Organization, certify_member,
 from coordinator.node.setup.roles import members_by_hub
 from coordinator.node.setup.tree_genesis import public_tree
 from coordinator.runtime import runtime
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from topology.grid import Case
@@ -71,13 +72,14 @@ def create_consortium(
     base: Path = Path(),
     case: Case | None = None,
     *,
-    warn: Callable[[str], None] = lambda text: None,
+    warn: Callable[[Diagnostic], None] = lambda diagnostic: None,
+    approve: Callable[[Consortium], None] = lambda consortium: None,
 ) -> Consortium:
     """Create the consortium in a folder that does not exist yet. Raises ConfigurationError, GridError.
 
     Paths in the consortium file are relative to `base`. In the returned consortium, `organizations` also includes the
     organizations listed under `members`. `case` replaces the content of the grid's files. `warn` gets each warning
-    about the initial contracts.
+    about the initial contracts. `approve` then gets the consortium; if either raises an error, nothing is created.
     """
     ready = [read_settings(base / member, Member) for member in consortium.members]
     consortium = consortium.model_copy(update={"organizations": (*consortium.organizations, *ready)})
@@ -89,6 +91,9 @@ def create_consortium(
     partial = unfinished(output)
     if partial.exists():
         raise ConfigurationError(f"{partial}: left over from an init that was interrupted; remove it")
+    for warning in _contract_warnings(consortium, grid) if grid else ():
+        warn(warning)
+    approve(consortium)
     try:
         partial.mkdir(parents=True, mode=0o700)
         _write(consortium, grid, tree, partial, now)
@@ -96,16 +101,14 @@ def create_consortium(
         shutil.rmtree(partial, ignore_errors=True)
         raise
     partial.rename(output)
-    for warning in _contract_warnings(consortium, grid) if grid else ():
-        warn(warning)
     return consortium
 
 
-def _contract_warnings(consortium: Consortium, grid: CutGrid) -> Iterator[str]:
+def _contract_warnings(consortium: Consortium, grid: CutGrid) -> Iterator[Diagnostic]:
     organizations = {one.name for one in consortium.organizations}
     others = {(one.name, name) for name, chain in consortium.regions.items() for one in chain.participants}
     yield from contract_warnings(grid.settings.contracts, grid.resources, grid.cut.network)
-    by_name: dict[str, list[str]] = {}
+    by_name: dict[str, list[Diagnostic]] = {}
     for one in grid.settings.contracts:
         if warnings := one.home_warnings(lambda party, region: party in organizations or (party, region) in others):
             by_name.setdefault(one.name, warnings)

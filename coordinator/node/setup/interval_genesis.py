@@ -36,6 +36,7 @@ from coordinator.node.setup.roles import Sections
 from coordinator.runtime import runtime
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import PENALTY_KEYS, monitoring_of
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart
@@ -330,7 +331,7 @@ def check_contracts(agreed: Sequence[ContractTerms], resources: Mapping[str, lis
 
 def contract_warnings(
     agreed: Sequence[ContractTerms], resources: Mapping[str, list[dict[str, Any]]], network: DcNetwork
-) -> list[str]:
+) -> list[Diagnostic]:
     """Return the warnings about initial contracts. Copies with one name get one set of warnings."""
     if not agreed:
         return []
@@ -339,7 +340,7 @@ def contract_warnings(
     by_meter: dict[str, list[ContractTerms]] = {}
     for one in agreed:
         by_meter.setdefault(one.resources[0], []).append(one)
-    by_name: dict[str, list[str]] = {}
+    by_name: dict[str, list[Diagnostic]] = {}
     for one in agreed:
         owner = entries[one.resources[0]]["owner"]
         if not by_name.get(one.name):
