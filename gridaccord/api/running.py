@@ -21,6 +21,7 @@ from gridaccord.ledgers.errors import RunError
 from gridaccord.locking import locked_folder
 from gridaccord.runs.results.tables import FOLDER
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 
 if TYPE_CHECKING:
@@ -46,7 +47,9 @@ class RunResult:
     totals: Mapping[str, float | None]
     verification: Verification = field(repr=False)
     warnings: tuple[str, ...] = ()
-    """The warnings about the results, such as shed demand, each with its intervals and its cause."""
+    """The texts of the `diagnostics`, without the notes on defaults."""
+    diagnostics: tuple[Diagnostic, ...] = field(default=(), repr=False)
+    """How far the result can be trusted: all that was found about its input, its plans and its intervals."""
 
     @property
     def verified(self) -> bool:
@@ -118,7 +121,7 @@ def run(
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
     from gridaccord.report.day_tasks import DayTasks
-    from gridaccord.report.incidents import read_warnings
+    from gridaccord.report.incidents import read_diagnostics, read_warnings
     from gridaccord.runs.results.checks.ac import check_ac_inputs
     from gridaccord.runs.results.checks.audits import Auditors
     from gridaccord.runs.results.overview import production_totals
@@ -145,7 +148,9 @@ def run(
         warnings = tuple(read_warnings(folder.path))
         for text in warnings:
             _warn(listener, text)
-        return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification, warnings)
+        diagnostics = tuple(read_diagnostics(folder.path))
+        totals = production_totals(folder.path)
+        return RunResult(folder.path, folder.path / REPORT, totals, verification, warnings, diagnostics)
 
 
 def _warn(listener: RunListener, text: str) -> None:

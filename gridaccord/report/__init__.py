@@ -4,6 +4,7 @@ totals     the totals, as the command prints them
 lines      the figures of outages and losses
 links      a link with losses as one link between real buses
 figures    the data for the charts, from the tables of a run
+diagnostics  the data for the top of any page: how far its result can be trusted
 ac         the findings of the AC check
 day_ahead  the figures of the day-ahead stage
 layout     the positions of buses in a drawing

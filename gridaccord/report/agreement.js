@@ -156,7 +156,7 @@ function showVerdict() {
   const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
   const verdict = document.getElementById("verdict");
   verdict.href = "#proof";
-  verdict.className = `verdict ${failed || !checked ? "bad" : "good"}`;
+  verdict.className = `verdict ${failed || !checked ? "bad" : DOUBTS.length ? "warned" : "good"}`;
   verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : ""}: ${number(checked)} conditions hold`);
 }
 

@@ -20,9 +20,10 @@ from gridaccord.ledgers.errors import RunError
 from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.day_tasks import DayTasks
+from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
-from gridaccord.report.incidents import read_warnings, write_warnings
+from gridaccord.report.incidents import read_diagnostics, read_warnings, write_warnings
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
 from gridaccord.report.stores import store_figures
@@ -155,7 +156,7 @@ def write_report(
         found["names"] = shown_names(market.identities)
     found["unseen"] = list(unseen)
     found["apart"] = is_apart
-    found["warnings"] = read_warnings(run)
+    found |= page_diagnostics(read_diagnostics(run))
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     facts |= {"trust:": trust} if trust else {}

@@ -43,6 +43,7 @@ from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Rost
 from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_reactive_prices
 from gridaccord.simulation.incidents.log import Notice
 from gridaccord.simulation.incidents.monitor import Monitor
+from gridaccord_base.diagnostics import Diagnostic, restored
 from topology.units import W_PER_MW, watts
 
 _FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
@@ -75,6 +76,11 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     counts = write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows})
     complete_manifest(run, counts)
     return counts
+
+
+def read_diagnostics(run: Path) -> list[Diagnostic]:
+    """Return the diagnostics of a run whose report has been written."""
+    return [*map(restored, read_warnings(run))]
 
 
 def read_warnings(run: Path) -> list[str]:

@@ -28,12 +28,6 @@ function showHead() {
   put("facts", Object.entries(DATA.facts).map(([name, value]) => `${name} ${value}`).join(" · "));
 }
 
-function showWarnings() {
-  if (!DATA.warnings?.length) return ["warned", "warnings"].forEach((id) => document.getElementById(id).remove());
-  put("warned", `⚠ ${plural(DATA.warnings.length, "warning")}`);
-  put("warning-list", DATA.warnings.map((text) => el("li", {}, `${text[0].toUpperCase()}${text.slice(1)}.`)));
-}
-
 function congestionCauses() {
   if (STUDY) return "with a limit of the grid that binds";
   const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`;
@@ -51,14 +45,14 @@ function showTiles() {
   const inHours = (value) => number(value, value % 1 ? 1 : 0);
   const emitted = TOTALS.co2_t ? ["; it emits ", el("data", { "data-figure": "co2_t", "data-value": TOTALS.co2_t }, number(TOTALS.co2_t)), " t CO₂"] : [];
   put("tiles",
-    money("Total cost", "total_cost_eur", TOTALS.total_cost_eur, "with flexed and shed demand, and stored energy"),
-    money("Production cost", "production_eur", TOTALS.production_cost_eur, ["fuel and other costs of production", ...emitted]),
-    tile(`Average price${electric}`, ["lmp_weighted", TOTALS.lmp_weighted], number(TOTALS.lmp_weighted, 2), PER_MWH, "demand-weighted average LMP"),
-    tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", PER_MWH, `lowest and highest ${STUDY && !DATA.has_map ? "price of an area" : "LMP of all buses"}`),
-    power(`Demand served${electric}`, "demand_mwh", `peak ${powerText(Math.max(0, ...demand))}`),
-    power("Curtailed", "curtailed_mwh", "wind, sun and other free energy that was not taken"),
-    power("Energy not served", "shed_mwh", STUDY?.adequacy ? "without random outages" : "demand that could not be supplied", true),
-    tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, congestionCauses()));
+    markedIfDoubtful(money("Total cost", "total_cost_eur", TOTALS.total_cost_eur, "with flexed and shed demand, and stored energy"), "costs"),
+    markedIfDoubtful(money("Production cost", "production_eur", TOTALS.production_cost_eur, ["fuel and other costs of production", ...emitted]), "costs", ...(TOTALS.co2_t ? ["emissions"] : [])),
+    markedIfDoubtful(tile(`Average price${electric}`, ["lmp_weighted", TOTALS.lmp_weighted], number(TOTALS.lmp_weighted, 2), PER_MWH, "demand-weighted average LMP"), "prices"),
+    markedIfDoubtful(tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", PER_MWH, `lowest and highest ${STUDY && !DATA.has_map ? "price of an area" : "LMP of all buses"}`), "prices"),
+    markedIfDoubtful(power(`Demand served${electric}`, "demand_mwh", `peak ${powerText(Math.max(0, ...demand))}`), "dispatch"),
+    markedIfDoubtful(power("Curtailed", "curtailed_mwh", "wind, sun and other free energy that was not taken"), "dispatch"),
+    markedIfDoubtful(power("Energy not served", "shed_mwh", STUDY?.adequacy ? "without random outages" : "demand that could not be supplied", true), "dispatch"),
+    markedIfDoubtful(tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, congestionCauses()), "flows", "dispatch", "security"));
 }
 
 function showSurpluses() {

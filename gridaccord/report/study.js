@@ -5,8 +5,8 @@ function showSimulated() {
   put("verdict", STUDY.complete ? "Simulation: no chain has verified it" : "Unfinished simulation");
   document.getElementById("verdict").classList.add(STUDY.complete ? "warned" : "bad");
   if (!STUDY.adequacy) return;
-  const estimate = (name, key, unit, format) => tile(name, [key, STUDY.adequacy[key]], format(STUDY.adequacy[key], 2), unit,
-    `with random outages; standard error ${format(STUDY.adequacy[`${key}_error`], 2)}`);
+  const estimate = (name, key, unit, format) => markedIfDoubtful(tile(name, [key, STUDY.adequacy[key]], format(STUDY.adequacy[key], 2), unit,
+    `with random outages; standard error ${format(STUDY.adequacy[`${key}_error`], 2)}`), "adequacy");
   document.getElementById("tiles").append(estimate("Loss of load (LOLE)", "lole_h", "h", number), estimate("Energy not served (EENS)", "eens_mwh", ENERGY_UNIT, scaled));
 }
 
