@@ -1,5 +1,6 @@
 """The actors of a run, on Ray or in one process: devices, regions and validators.
 
+codes        the codes of this package's diagnostics
 fleet/       the model of a region's devices: offers, dispatch, readings
 look_ahead/  one linear program that plans all stores together
 cluster/     the machines and processes on which the actors run

@@ -6,9 +6,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field, model_validator
 
+from actors import codes
 from gridaccord_base.settings import Name, Strict
 
-SIMULATED_NOTE = "the network was simulated, so times are virtual, and computing takes no time"
+SIMULATED_NOTE = codes.SIMULATED_NETWORK("the network was simulated, so times are virtual, and computing takes no time")
 
 
 class Cluster(Strict):

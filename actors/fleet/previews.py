@@ -9,11 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from copy import deepcopy
 from random import Random
 
+from actors import codes
 from actors.fleet.plan import FleetPlan, Position
 from actors.fleet.strategies import StrategyOffers
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from topology.validation import counted
+from gridaccord_base.diagnostics import Diagnostic
 
 _Copies = dict[str, StrategyOffers]
 
@@ -30,7 +31,7 @@ class Previews:
         self._originals = _copied(strategies)
         uncopied = [strategy.name for name, strategy in strategies.items() if name not in self._originals]
         problem = "units that plans expect to offer at cost, because `copy.deepcopy` cannot copy their strategy"
-        self.warnings = (counted(problem, uncopied),) if uncopied else ()
+        self.warnings = (codes.UNCOPYABLE_STRATEGY.counted(problem, uncopied),) if uncopied else ()
         # A plan asks about a running unit, and stores about one without a minimum. Each question has its own copies,
         # so that a strategy that counts its calls gets one for each interval.
         self._copies: dict[bool, _Copies] = {}
@@ -63,7 +64,7 @@ class Previews:
         return strategy.offer_ahead(self._intervals[number], cost, number * self._parts)
 
 
-def preview_warnings(plans: Iterable[FleetPlan]) -> tuple[str, ...]:
+def preview_warnings(plans: Iterable[FleetPlan]) -> tuple[Diagnostic, ...]:
     """Return the warnings that previews of the strategies in these plans would have. Raises FleetError."""
     entries = (entry for plan in plans for entry in plan.entries if entry.strategy)
     return Previews({entry.name: StrategyOffers(entry.strategy, Random(0)) for entry in entries}, ()).warnings

@@ -1,5 +1,6 @@
 """Scenario files, and the market that they describe: the case, its intervals, and the fleets.
 
+codes          the codes of this package's diagnostics
 packing        turns the numbers and classes of a Python program into values of a scenario
 clock          the local time of each interval, and the entry that it has in the lists of devices
 parties        the YAML keys for households, communities and events

@@ -14,8 +14,9 @@ import numpy as np
 
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.offers import Offer
+from gridaccord.scenario import codes
 from topology.arrays import FloatArray
-from topology.errors import GridError, counted
+from topology.errors import GridError
 from topology.grid import Case, CostRow, Grid, Resource
 from topology.series import DURATION, WEIGHT, Series
 from topology.units import watts
@@ -153,8 +154,8 @@ def with_free_inverters(case: Case) -> Case:
     if not (free := dict.fromkeys(tied_inverters(case))):
         return case
     costs = tuple(cost._replace(polynomial=(0.0,)) if cost.resource in free else cost for cost in case.costs)
-    warning = counted("units that cost nothing with `voltage`, so that only a limit curtails them", [*free])
-    return replace(case, costs=costs, warnings=(*case.warnings, warning))
+    problem = "units that cost nothing with `voltage`, so that only a limit curtails them"
+    return replace(case, costs=costs, warnings=(*case.warnings, codes.FREE_INVERTERS.counted(problem, [*free])))
 
 
 def interval_at(intervals: Sequence[MarketInterval], time: str | None, source: str) -> MarketInterval:

@@ -15,6 +15,8 @@ from math import gcd
 from typing import overload
 
 from coordinator.interval.statements.topics import Interval
+from gridaccord.scenario import codes
+from gridaccord_base.diagnostics import Diagnostic
 from topology.series import SECONDS_PER_HOUR, Series
 
 _HOURS_OF_DAY = 24
@@ -74,16 +76,19 @@ class Clock(Sequence[Interval]):
         entries, *_ = (self._fitting_readings(len(listed)) or self._guessed_readings(len(listed))).values()
         return [listed[entry] for entry in entries]
 
-    def doubt(self, count: int) -> str:
+    def list_warnings(self, device: str, key: str, count: int) -> list[Diagnostic]:
         """Return what happens to a list of so many values, if its author may have meant something else."""
+        values = f"the {count} values of `{key}`"
         fitting = self._fitting_readings(count)
         if not fitting and count == _HOURS_OF_DAY < len(self) and self.case_step_s != SECONDS_PER_HOUR:
             remedy = f"for a daily pattern, give one for each interval of {self.case_step_s / 60:g} minutes"
-            return f"repeat every {count * self._guessed_steps_s(count)[0] / SECONDS_PER_HOUR:g} hours; {remedy}"
+            hours = count * self._guessed_steps_s(count)[0] / SECONDS_PER_HOUR
+            return [codes.AMBIGUOUS_DEVICE_LIST(f"{values} repeat every {hours:g} hours", [device], remedy)]
         (meaning, entries), *others = (fitting or self._guessed_readings(count)).items()
         for other in (other for other, its_entries in others if its_entries != entries):
-            return f"are read as {meaning}, not as {other}; to be sure, give one for each interval of the whole case"
-        return ""
+            remedy = "to be sure, give one for each interval of the whole case"
+            return [codes.AMBIGUOUS_DEVICE_LIST(f"{values} are read as {meaning}, not as {other}", [device], remedy)]
+        return []
 
     def _fitting_readings(self, count: int) -> _Readings:
         if count == 1 or self.is_plain:

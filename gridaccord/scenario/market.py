@@ -13,6 +13,7 @@ from actors.fleet.roles import HOUSEHOLD, Identity, Role, unit_identities
 from actors.fleet.storage import check_store
 from coordinator.commitment.model import Effort
 from coordinator.settings.security import monitoring_of
+from gridaccord.scenario import codes
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     Focus,
@@ -64,7 +65,6 @@ from topology.dc import DcNetwork
 from topology.grid import Case, Convention, load_name
 from topology.regions import check_feeders, outages_across_regions
 from topology.terminals import case_with_terminals
-from topology.validation import counted
 from topology.varying import Emissions, with_feeder_values
 
 MOST_UNDATED_HOURS = 87_840
@@ -207,11 +207,12 @@ def _market(
             raise ConfigurationError(f"{count} stores have the name {name}; rename all but one")
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
-    notes = tuple(warnings_about(scenario, case, network, parameters, region_count))
+    notes = tuple(warnings_about(scenario, case, network, parameters, region_count, intervals))
     if central:
-        notes += (counted("outages that a coupling cannot carry, so the grid is solved centrally", central),)
+        problem = "outages that a coupling cannot carry, so the grid is solved centrally"
+        notes += (codes.SOLVED_CENTRALLY.counted(problem, central),)
     for key, store in scenario.stores.items():
-        notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, clock))
+        notes += tuple(doubt.at(key) for doubt in doubts_about(store, clock))
     planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))
     ends_s = (intervals[0].start_s, intervals[-1].end_s) if case.cycle_values else ()
     return ScenarioMarket(

@@ -9,10 +9,12 @@ from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.settings.security import security_options
 from gridaccord.inputs.variants.stores import free_energy_warnings
+from gridaccord.scenario import codes
 from gridaccord.scenario.case_plan import (
     FleetParameters,
 )
 from gridaccord.scenario.cases import (
+    MarketInterval,
     tied_inverters,
 )
 from gridaccord.scenario.day_ahead.inputs import (
@@ -28,6 +30,7 @@ from gridaccord.scenario.scenario import (
 from gridaccord.scenario.stores import CaseStore, Store
 from gridaccord.scenario.units import dearest_per_mwh, rules_for
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.ac.feeders import feeder_warnings, loss_warnings
@@ -35,13 +38,15 @@ from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
 from topology.grid import Case, load_name
 from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
-from topology.validation import counted
 
 
-def pricing_warnings(unused: Sequence[str]) -> list[str]:
+def pricing_warnings(unused: Sequence[str]) -> list[Diagnostic]:
     """Return a warning for each of these files and keys for zones."""
     rules = {name: "zonal" if name == BORDERS else "flow-based" for name in unused}
-    return [f"{name} is not used; it is for studies and sweeps with `pricing: {rule}`" for name, rule in rules.items()]
+    return [
+        codes.UNUSED_ZONAL_INPUT(f"{name} is not used", [name], f"it is for studies and sweeps with `pricing: {rule}`")
+        for name, rule in rules.items()
+    ]
 
 
 def check_keys(scenario: Scenario, on_chains: bool) -> None:
@@ -85,8 +90,13 @@ def checked_rules(scenario: Scenario, case: Case, on_chains: bool) -> MarketRule
 
 
 def warnings_about(
-    scenario: Scenario, case: Case, network: DcNetwork, parameters: FleetParameters, regions: int
-) -> Iterator[str]:
+    scenario: Scenario,
+    case: Case,
+    network: DcNetwork,
+    parameters: FleetParameters,
+    regions: int,
+    intervals: Sequence[MarketInterval],
+) -> Iterator[Diagnostic]:
     """Yield the warnings about the case, and about what its market leaves out."""
     rules = parameters.rules
     of_case = {CaseStore.of(row).resource for row in case.stores}
@@ -102,24 +112,31 @@ def warnings_about(
     yield from loss_warnings(case.grid, case.reactive, network)
     yield from voltage_warnings(case)
     if case.series and (tied := tied_inverters(case)):
-        yield counted("units that may be curtailed without need, because all cost the same (give costs)", tied)
+        yield codes.TIED_INVERTERS.counted("units that may be curtailed without need, because all cost the same", tied)
     if case.stores and scenario.idle_stores and not scenario.commitment:
-        problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
-        yield counted(problem, [store.id for store in case.stores])
+        idle = [store.id for store in case.stores]
+        if len(intervals) > 1:
+            yield codes.IDLE_STORES.counted("stores that stay idle", idle, codes.IDLE_STORES.remedy)
+        else:
+            problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
+            yield codes.STORES_IN_ONE_INTERVAL.counted(problem, idle)
     if not scenario.day_ahead:
         yield from unbought_warnings(case, is_planned=scenario.commitment)
         if case.actual is not None:
-            yield f"the actual values ({case.actual.name}) are not used; they are for a market with `day_ahead`"
+            problem = f"the actual values ({case.actual.name}) are not used"
+            yield codes.UNUSED_ACTUAL_VALUES(problem, [case.actual.name], "they are for a market with `day_ahead`")
     if scenario.commitment and not (scenario.day_ahead or scenario.segments):
         planned = committed_units(case)
         if curved := [one.resource for one in case.costs if one.resource in planned and any(one.polynomial[2:])]:
-            problem = "planned units whose quadratic costs set prices in ten steps (`day_ahead` or `segments` is finer)"
-            yield counted(problem, curved)
+            problem = "planned units whose quadratic costs set prices in ten steps"
+            yield codes.COARSE_PLAN_STEPS.counted(problem, curved)
     if rules.price_cap_micro_per_mwh > MarketRules().price_cap_micro_per_mwh and not scenario.value_of_lost_load:
         lost = rules.value_of_lost_load_micro_per_mwh // MICRO
-        yield f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"
+        problem = f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"
+        yield codes.RAISED_VALUE_OF_LOST_LOAD(problem, ["value_of_lost_load"])
     if scenario.regions.isdecimal() and int(scenario.regions) != regions:
-        yield f"automatic regions: asked for {scenario.regions}, but the grid is divided into {regions}"
+        problem = f"automatic regions: asked for {scenario.regions}, but the grid is divided into {regions}"
+        yield codes.OTHER_REGION_COUNT(problem, ["regions"])
 
 
 def check_devices_fit(scenario: Scenario, case: Case, stores: Sequence[Store]) -> None:

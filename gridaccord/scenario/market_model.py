@@ -46,6 +46,7 @@ from gridaccord.scenario.scenario import (
     Fault,
 )
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs
+from gridaccord_base.diagnostics import Diagnostic
 from topology.ac.feeders import market_network, with_reactive_of
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
@@ -98,7 +99,7 @@ class ScenarioMarket:
     plans: Mapping[str, FleetPlan]
     outages: tuple[Fault, ...] = ()
     """The outages in the series of the case, which regions announce on their chains."""
-    notes: tuple[str, ...] = ()
+    notes: tuple[Diagnostic, ...] = ()
     """The warnings about the case, and about what the market leaves out of it."""
     is_stored: bool = False
     """Whether a stored run has chosen the focus and the forecast."""
@@ -148,13 +149,13 @@ class ScenarioMarket:
         return fmean(one.hours / (one.duration_s / SECONDS_PER_HOUR) for one in self.intervals)
 
     @property
-    def warnings(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[Diagnostic, ...]:
         """The `notes`, the files that chains do not use, and a bound for the error of the steps of quadratic costs."""
         grid = self.case.grid
         unused = [name for name, rows in ((BORDERS, grid.borders), (SHIFT_KEYS, grid.shift_keys)) if rows]
         return (*self.notes, *pricing_warnings(unused), *self.step_warnings(grid.resource_names.values()))
 
-    def step_warnings(self, units: Iterable[str]) -> tuple[str, ...]:
+    def step_warnings(self, units: Iterable[str]) -> tuple[Diagnostic, ...]:
         """Return a bound for the error that steps cause, if no clearing refines those of these resources."""
         names = set(units)
         intervals = self.intervals if names and has_quadratic_costs(self.case) else ()

@@ -12,16 +12,18 @@ import numpy as np
 
 from coordinator.commitment.costs import shares_micro
 from coordinator.market.sites import injection_at_buses
+from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.combinations import Option, check_combination, refusals
+from gridaccord_base.diagnostics import without
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import IntArray
+from topology.codes import CASE_WITHOUT_COSTS, UNIT_WITHOUT_COST
 from topology.dc import DcNetwork
 from topology.grid import LINK_LOSSES, Case, CostRow, Grid, Resource
 from topology.units import W_PER_MW, watts
-from topology.validation import counted
 from topology.varying import COSTS
 
 _NO_COSTS = "the case has no costs, so it keeps its saved dispatch as far as the limits allow; costs count MW of change"
@@ -84,11 +86,11 @@ def at_saved_point(case: Case, network: DcNetwork) -> Case:
         units.append(replace(unit, min_mw=points[0][0], max_mw=points[-1][0], saved_mw=saved_w / W_PER_MW))
         costs += [CostRow(unit.id, points=points)] * (len(points) > 1)
         beyond += [unit.id] * (not limits_w[0] <= saved_w <= limits_w[1])
-    warnings = [text for text in case.warnings if not any(words in text for words in ("no costs", "without a cost"))]
-    warnings += [] if case.has_costs else [_NO_COSTS]
-    warnings += (
-        [counted("units whose saved power is beyond their limits, and may stay there", beyond)] if beyond else []
-    )
+    warnings = [*without(case.diagnostics, CASE_WITHOUT_COSTS, UNIT_WITHOUT_COST)]
+    warnings += [] if case.has_costs else [codes.SAVED_DISPATCH_KEPT(_NO_COSTS)]
+    if beyond:
+        problem = "units whose saved power is beyond their limits, and may stay there"
+        warnings.append(codes.SAVED_POWER_BEYOND_LIMITS.counted(problem, beyond))
     grid = replace(case.grid, resources=tuple(units))
     return replace(
         without_series(case, COSTS if case.series else ()), grid=grid, costs=(*costs,), warnings=(*warnings,)

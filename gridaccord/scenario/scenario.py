@@ -49,6 +49,7 @@ from gridaccord.inputs.series_files.cases import Period, with_series_files
 from gridaccord.inputs.series_files.keys import SeriesFile
 from gridaccord.inputs.variants.cases import with_changes
 from gridaccord.inputs.variants.keys import Change
+from gridaccord.scenario import codes
 from gridaccord.scenario.parties import Community, Event, HouseholdGroup
 from gridaccord.scenario.stores import (
     Battery,
@@ -64,6 +65,7 @@ from gridaccord.scenario.stores import (
 )
 from gridaccord.strictness import AcceptedCodes, strictness_of
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.identities import counted_settings
 from gridaccord_base.settings import File, Name, Strict, read_settings
@@ -96,12 +98,12 @@ class Devices(Strict):
     """Whether both ends of each tie-line have a meter. The faults `slow_tie_meter` and `false_bills` imply this key."""
 
     @property
-    def notes_on_defaults(self) -> list[str]:
+    def notes_on_defaults(self) -> list[Diagnostic]:
         """A case without a scenario file has no flexible demand, so results point out the default."""
         if self.flexible_share != Devices().flexible_share:
             return []
         default = f"{self.flexible_share * 100:g} % of the demand is flexible, as is the default in a scenario file"
-        return [f"{default}; set `devices: {{flexible_share: 0}}` to get the demand of the bare case"]
+        return [codes.DEFAULT_FLEXIBLE_DEMAND(default, ["flexible_share"], codes.DEFAULT_FLEXIBLE_DEMAND.remedy)]
 
 
 class LoadProfile(Strict):

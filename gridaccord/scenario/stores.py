@@ -21,8 +21,10 @@ from actors.fleet.errors import FleetError
 from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore, PlannedStrategy
 from actors.fleet.strategies import UserObject
 from coordinator.interval.statements.topics import Interval
+from gridaccord.scenario import codes
 from gridaccord.scenario.clock import Clock
 from gridaccord.scenario.packing import packed
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.setting_errors import CLASS_FORM
 from gridaccord_base.settings import Name, Strict
 from topology.dc import DcNetwork
@@ -401,23 +403,26 @@ def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) 
     return replace(planned, limits=(*limits, replace(last, least_wh=final_wh)))
 
 
-def doubts_about(store: Store, clock: Clock) -> Iterator[str]:
+def doubts_about(store: Store, clock: Clock) -> Iterator[Diagnostic]:
     """Yield a warning for each value of a device that is probably not meant as it will be used."""
     for key, values in store:
-        if isinstance(values, tuple) and len(values) > 1 and (doubt := clock.doubt(len(values))):
-            yield f"the {len(values)} values of `{key}` {doubt}"
+        if isinstance(values, tuple) and len(values) > 1:
+            yield from clock.list_warnings(store.resource, key, len(values))
     if (
         isinstance(store, Vehicle)
         and store.local_time is None
         and store.parked(clock, in_local_time=True) != store.parked(clock, in_local_time=False)
     ):
-        yield "`arrives` and `leaves` are in UTC, but the case is not; add `local_time: true`, or `false` to keep UTC"
+        problem = "`arrives` and `leaves` are in UTC, but the case is not"
+        yield codes.VEHICLE_HOURS_IN_UTC(problem, [store.resource], codes.VEHICLE_HOURS_IN_UTC.remedy)
     if isinstance(store, Battery) and store.connection_mw is not None:
         lost_mw = (solar_mw - store.connection_mw - store.power_mw for solar_mw in clock.values(store.solar_mw))
         if lost_mwh := sum(max(power_mw, 0) for power_mw in lost_mw) * _hours(clock):
-            yield f"{lost_mwh:,.6g} MWh of `solar_mw` are lost, because they exceed `connection_mw` plus `power_mw`"
+            problem = f"{lost_mwh:,.6g} MWh of `solar_mw` are lost, because they exceed `connection_mw` plus `power_mw`"
+            yield codes.SOLAR_BEYOND_CONNECTION(problem, [store.resource])
     if isinstance(store, ChpPlant) and store.electric_efficiency + store.heat_efficiency > _CONDENSING:
-        yield "its two efficiencies add up to more than its fuel can give; check them"
+        problem = "its two efficiencies add up to more than its fuel can give"
+        yield codes.CHP_EFFICIENCY_TOO_HIGH(problem, [store.resource], "check them")
 
 
 def _physics(capacity_mwh: float, *shares: float) -> Physics:

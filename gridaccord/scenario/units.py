@@ -23,7 +23,9 @@ from coordinator.market.direct.refinement import focused, step_error
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MICRO, PRICE_LIMIT_MICRO_PER_MWH, MarketRules, Offer, Step, check_offer
 from coordinator.market.quadratic import MOST_EXTRA_STEPS
+from gridaccord.scenario import codes
 from gridaccord.scenario.cases import OFFERS_KEPT, MarketInterval, interval_offers
+from gridaccord_base.diagnostics import Diagnostic
 from topology.grid import Case, CostRow
 from topology.plausibility import slope
 from topology.varying import COSTS
@@ -122,12 +124,15 @@ def _checked(offer: Offer, name: str, rules: MarketRules, *, may_cap: bool, on_c
 _checked_once = lru_cache(OFFERS_KEPT)(_checked)
 
 
-def error_warnings(offers: Iterable[Sequence[Offer]]) -> tuple[str, ...]:
+def error_warnings(offers: Iterable[Sequence[Offer]]) -> tuple[Diagnostic, ...]:
     """Return a warning with the bound of the error that steps cause, given the offers of each interval."""
     cost = price = 0.0
+    stepped: set[str] = set()
     for of_interval in offers:
         errors = [step_error(offer) for offer in of_interval]
+        stepped.update(offer.id for offer, error in zip(of_interval, errors, strict=True) if error.cost_per_h)
         cost = max(cost, sum(one.cost_per_h for one in errors))
         price = max([price, *(one.price_per_mwh for one in errors)])
     bound = f"the error is at most {cost:,.4g} per hour in total cost, and {price:,.4g} per MWh in a unit's offer"
-    return (f"quadratic costs are offered in a limited number of steps: {bound}",) if cost else ()
+    problem = f"quadratic costs are offered in a limited number of steps: {bound}"
+    return (codes.QUADRATIC_COST_STEPS(problem, sorted(stepped)),) if cost else ()

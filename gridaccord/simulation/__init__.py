@@ -2,6 +2,7 @@
 
 Devices behave as in `gridaccord run`, but there are no chains, meters or folders.
 
+codes        the codes of this package's diagnostics
 money        a larger unit of money, for coupling very high prices
 market       the coupling of all regions in one process
 book         the offers of an interval, as arrays

@@ -22,10 +22,11 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.simulation import codes
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray, IntArray
 from topology.grid import ELECTRICITY
 from topology.units import RATIO_BITS, W_PER_MW
-from topology.validation import counted
 
 Operated = Sequence[tuple[str, Unit, UnitPlan]]
 """Each planned unit of a day: its region, its true model in real time, and when and at what power it ran."""
@@ -172,10 +173,14 @@ class DayAccounts:
         return [account for day in self.passed for account in day.accounts]
 
     @property
-    def warnings(self) -> list[str]:
+    def warnings(self) -> list[Diagnostic]:
         """A warning if operators have paid uplift."""
         problem = "regions whose operator pays the side payments, because they have no consumers"
-        return [counted(problem, sorted(self._without_consumers))] if self._without_consumers else []
+        return (
+            [codes.OPERATOR_PAYS_UPLIFT.counted(problem, sorted(self._without_consumers))]
+            if self._without_consumers
+            else []
+        )
 
     def due(self, timed: MarketInterval, power_w: FloatArray, paid_per_h: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Return each resource's cost of starts and stops, and its side payment. Both are zero until a day ends."""

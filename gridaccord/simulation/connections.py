@@ -16,11 +16,12 @@ from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.market.limits import Limits
 from coordinator.market.voltages import Voltages
+from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.setting import Setting
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
-from topology.errors import counted
 from topology.units import W_PER_MW
 
 
@@ -56,10 +57,11 @@ class Connections:
         return shown
 
     @property
-    def warnings(self) -> list[str]:
+    def warnings(self) -> list[Diagnostic]:
         """One warning if a floor has not been safe."""
         names = [name for name, _ in self._below_floor.most_common()]
-        return [counted("connections with a limit below its floor, which is not safe", names)] if names else []
+        problem = "connections with a limit below its floor, which is not safe"
+        return [codes.CONNECTION_BELOW_FLOOR.counted(problem, names)] if names else []
 
 
 def _resources(setting: Setting) -> dict[str, Resource]:

@@ -21,12 +21,15 @@ from pettingzoo import ParallelEnv
 
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import interval_at
+from gridaccord.simulation import codes
 from gridaccord.simulation.outcome import Outcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
+from gridaccord_base.verdicts import StrictError
 from topology.arrays import IntArray
 from topology.units import W_PER_MW
 
@@ -35,9 +38,10 @@ MARKET_FEATURES = ("hour_utc", "demand_mw")
 RESOURCE_FEATURES = ("available_mw", "cost_per_mwh", "stored_mwh", "last_price", "last_power_mw")
 """These values follow for each of the agent's units and stores. The cost is the mean price of its honest offer."""
 _SECONDS_PER_HOUR, _HOURS_PER_DAY = 3600, 24
-_INSIDE_DAY = (
-    "the episode begins inside a planned day, whose starts and uplift are missing from the rewards; "
-    "let `start` be the first interval of a day"
+_INSIDE_DAY = codes.EPISODE_INSIDE_DAY(
+    "the episode begins inside a planned day, whose starts and uplift are missing from the rewards",
+    ["start"],
+    codes.EPISODE_INSIDE_DAY.remedy,
 )
 _Vector = NDArray[np.float32]
 _Infos = dict[str, dict[str, Any]]
@@ -58,11 +62,12 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         strategies: Mapping[Any, object],
         rule: PricingRule,
         max_mark_up: float,
-        warn: Callable[[Sequence[str]], None] | None = None,
+        warn: Callable[[Sequence[Diagnostic]], None] | None = None,
     ) -> None:
         """`setting_of` takes a seed, or None for that of the scenario. Raises ConfigurationError.
 
         `warn` receives only the first warning of each kind, because training repeats an episode very often.
+        With a strict scenario, this call, `reset` and `step` raise StrictError as soon as there is a doubt.
         """
         self._warn = warn
         self._warned: set[str] = set()
@@ -70,6 +75,8 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             raise ConfigurationError(f"max_mark_up: {max_mark_up} is not allowed; give a positive price per MWh")
         self._setting_of, self._strategies, self._rule = setting_of, strategies, rule
         self.setting = setting = setting_of(None)
+        self._start_warnings: tuple[Diagnostic, ...] = ()
+        self._strictness = setting.scenario.strictness
         self._owned = _owned(setting, agents)
         bids = np.isin(setting.tables.names, [setting.steerable[unit] for unit in setting.steered])
         self._steered = {agent: places[bids[places]] for agent, places in self._owned.items()}
@@ -83,6 +90,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             agent: Box(-np.inf, np.inf, (len(MARKET_FEATURES) + len(RESOURCE_FEATURES) * len(own),), np.float32)
             for agent, own in self._steered.items()
         }
+        self._check_strictly(lambda: setting.warnings)
 
     def __deepcopy__(self, memo: dict[int, object]) -> MarketEnv:
         """Return an environment that continues from the same state. It shares the study, which never changes."""
@@ -93,9 +101,16 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         return found
 
     @property
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """The diagnostics of the present episode so far."""
+        if not hasattr(self, "_simulation"):
+            return self.setting.diagnostics
+        return (*self._start_warnings, *self._simulation.diagnostics)
+
+    @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings of the present episode so far."""
-        return self._simulation.warnings if hasattr(self, "_simulation") else self.setting.warnings
+        """The texts of the `diagnostics`, without the notes."""
+        return tuple(warning_texts(self.diagnostics))
 
     def observation_space(self, agent: str) -> Box:
         return self.observation_spaces[agent]
@@ -113,8 +128,11 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             self.setting = self._setting_of(int(seed))
         self._simulation = Simulation(self.setting, self._strategies, self._rule)
         self._simulation.go_to(first)
+        self._start_warnings = ()
         if self._simulation.days and not self._simulation.stages and first not in self.setting.day_starts:
-            self._warn_once({_INSIDE_DAY}, [_INSIDE_DAY])
+            self._start_warnings = (_INSIDE_DAY,)
+            self._warn_once({_INSIDE_DAY.code}, self._start_warnings)
+        self._check_strictly(lambda: self.diagnostics)
         self.agents = list(self.possible_agents)
         return self._observations(None), {agent: {} for agent in self.agents}
 
@@ -140,6 +158,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         log = self._simulation.monitor.log
         if self._warn and (new_kinds := log.kinds - self._warned):
             self._warn_once(new_kinds, [notice.text for notice in log.notices() if notice.kind in new_kinds])
+        self._check_strictly(lambda: self._simulation.interval_warnings)
         profit, is_over = outcome.profit, self._simulation.is_over
         rewards = {agent: float(profit[places].sum()) for agent, places in self._owned.items()}
         infos = {
@@ -158,10 +177,16 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
     def render(self) -> None:
         """Do nothing: the environment has no picture."""
 
-    def _warn_once(self, kinds: set[str], texts: Sequence[str]) -> None:
+    def _check_strictly(self, diagnostics: Callable[[], Sequence[Diagnostic]]) -> None:
+        """End the episode with a StrictError if a doubt is refused. Only a strict one takes the time to look."""
+        if self._strictness.strict and (refused := self._strictness.refused(diagnostics())):
+            self.agents = []
+            raise StrictError(refused)
+
+    def _warn_once(self, kinds: set[str], warnings: Sequence[Diagnostic]) -> None:
         if self._warn and kinds - self._warned:
             self._warned |= kinds
-            self._warn(texts)
+            self._warn(warnings)
 
     def _checked(self, agent: str, action: ArrayLike) -> NDArray[np.float64]:
         if agent not in self._steered:

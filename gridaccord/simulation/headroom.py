@@ -5,13 +5,14 @@ from __future__ import annotations
 import numpy as np
 import scipy.sparse as sp
 
+from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.setting import Setting
+from gridaccord_base.diagnostics import Diagnostic
 from topology.dc import DcNetwork
 from topology.terminals import Pickup
 from topology.units import watts
-from topology.validation import counted
 
 _TOLERANCE_W = 1_000
 
@@ -59,6 +60,6 @@ class Headroom:
         return [unit for (bus, unit), power_w in pairs if power_w > room_w[bus] + _TOLERANCE_W]
 
 
-def headroom_warnings(units: frozenset[str]) -> list[str]:
-    problem = "units without room for their pickup_share, so an outage may overload lines (give others the share)"
-    return [counted(problem, sorted(units))] if units else []
+def headroom_warnings(units: frozenset[str]) -> list[Diagnostic]:
+    problem = "units without room for their pickup_share, so an outage may overload lines"
+    return [codes.PICKUP_WITHOUT_HEADROOM.counted(problem, sorted(units))] if units else []

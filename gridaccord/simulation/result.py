@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from functools import cached_property, partial
 
 import numpy as np
@@ -14,6 +14,7 @@ from rich.progress import track
 
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
+from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.figures.overview import regional_frame
 from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.scenario.market_stages import forecast_and_actual
@@ -24,6 +25,7 @@ from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.simulation import Owner, Simulation
 from gridaccord.simulation.tally import shadow_prices_of_links
 from gridaccord.simulation.zones import ZonalResult
+from gridaccord_base.diagnostics import Diagnostic, note_texts, warning_texts
 from gridaccord_base.errors import GridAccordError
 from topology.ac.check import COLUMNS, Rows
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -150,6 +152,13 @@ class StudyResult:
     """The defaults that have changed the results, although you may not know them, and any rule but `nodal`."""
     own_lmp: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The LMP of each unit and end of a link whose outage is secured. It includes the effect of that outage."""
+    diagnostics: tuple[Diagnostic, ...] = field(repr=False, default=())
+    """All that tells how far the result can be trusted, each with its `code`, `kind`, `subjects` and `remedy`."""
+
+    @property
+    def warnings(self) -> list[str]:
+        """The texts of the `diagnostics`, without the `notes`."""
+        return warning_texts(self.diagnostics)
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -278,10 +287,17 @@ def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
             history.add(simulation.step())
     except GridAccordError as error:
         if history.count:
-            error.result = history.result()
+            error.result = _whole_result(simulation, history)
             error.add_note(f"The attribute `result` of this error has the first {history.count} of {count} intervals.")
         raise
-    return history.result()
+    return _whole_result(simulation, history)
+
+
+def _whole_result(simulation: Simulation, history: Recorder) -> StudyResult:
+    """Return the result with its diagnostics. A part of a study has none, because some depend on all parts."""
+    result = history.result()
+    estimates = stored_value_warnings({str(name): total for name, total in result.totals.items()})
+    return replace(result, diagnostics=(*simulation.diagnostics, *estimates))
 
 
 def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[str, float]) -> StudyResult:
@@ -374,7 +390,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
             mix_mw, index, pd.MultiIndex.from_tuples(simulation.tally.mix_columns, names=("region", "kind"))
         ),
         currency=setting.scenario.market.asset,
-        notes=tuple(setting.notes),
+        notes=tuple(note_texts(setting.notes)),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

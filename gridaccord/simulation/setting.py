@@ -32,6 +32,7 @@ from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario, tree_of
 from gridaccord.scenario.units import has_quadratic_costs
+from gridaccord.simulation import codes
 from gridaccord.simulation.briefing import Foreknowledge
 from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord.simulation.offers import OfferTables
@@ -47,9 +48,11 @@ from gridaccord.simulation.pricing import (
 )
 from gridaccord.simulation.spreads import TrialAuctions
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray
+from topology.codes import UNUSED_KEY
 from topology.grid import LINK_LOSSES, Case, load_name
 from topology.varying import Emissions
 
@@ -327,18 +330,17 @@ class Setting:
         return list(self.plans.days())
 
     @property
-    def notes(self) -> list[str]:
+    def notes(self) -> list[Diagnostic]:
         """What readers of the results may not know: defaults that have changed them, and a rule that pays no LMPs."""
         notes = self.scenario.devices.notes_on_defaults
         if self.rule is nodal:
             return notes
-        return [
-            *notes,
-            f"payments and profits follow the rule {rule_name(self.rule)}, but the average prices and charts show LMPs",
-        ]
+        rule = rule_name(self.rule)
+        message = f"payments and profits follow the rule {rule}, but the average prices and charts show LMPs"
+        return [*notes, codes.PAYMENTS_NOT_AT_LMP(message, [rule])]
 
     @property
-    def warnings(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[Diagnostic, ...]:
         """What the simulation leaves out or approximates."""
         stepped = self.units if self.scenario.segments else (*self._strategic, *self.steered)
         keys = [key for key in SETTLEMENT_KEYS if getattr(self.scenario, key)]
@@ -346,5 +348,10 @@ class Setting:
             *self.market.notes,
             *pricing_warnings(unused_inputs(self.rule, self.market.case.grid, self.scenario.min_margin)),
             *self.market.step_warnings(self.units[one] for one in stepped if one in self.units),
-            *(f"`{key}` have no effect without chains; use `run`" for key in keys),
+            *(UNUSED_KEY(f"`{key}` have no effect without chains", [key], "use `run`") for key in keys),
         )
+
+    @property
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """The `warnings` and the `notes`."""
+        return (*self.warnings, *self.notes)

@@ -61,6 +61,7 @@ from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, se
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.tally import Tally
 from gridaccord.simulation.transfers import loss_refunds_per_h
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
@@ -570,12 +571,22 @@ class Simulation:
         return (self.stages.totals(real_cost=0.0) if self.stages else {}) | self._connections.totals
 
     @property
-    def warnings(self) -> tuple[str, ...]:
-        """The warnings of the setting, and those about the intervals so far."""
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """The `warnings`, and the notes of the setting."""
+        return (*self.warnings, *self.setting.notes)
+
+    @property
+    def warnings(self) -> tuple[Diagnostic, ...]:
+        """The warnings of the setting, and the `interval_warnings`."""
+        return (*self.setting.warnings, *self.interval_warnings)
+
+    @property
+    def interval_warnings(self) -> tuple[Diagnostic, ...]:
+        """The warnings about the intervals so far, and about their plans."""
         planned = self.days.warnings if self.days else ()
         own = (*planned, *self._connections.warnings, *headroom_warnings(self._without_headroom))
         own += self.setting.previews.warnings if self.setting.previews else ()
-        return (*self.setting.warnings, *own, *self.monitor.warnings)
+        return (*own, *self.monitor.warnings)
 
 
 def _since(before: Mapping[str, float], now: Mapping[str, float]) -> dict[str, float]:

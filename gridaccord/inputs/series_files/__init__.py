@@ -1,5 +1,6 @@
 """Reads a column of values by time from a file as a portal exports it, for scenarios, tariffs and gateways.
 
+codes     the codes of this package's diagnostics
 keys      the YAML keys that say how to read a file, and which series it gives
 layout    finds the table in a file, and what the file states about its columns
 times     finds the times of the rows, and the period of each

@@ -12,7 +12,8 @@ from typing import NamedTuple
 import numpy as np
 
 from gridaccord.inputs.meter_files.units import unit_in
-from gridaccord.inputs.series_files.column import Column, open_download, read_column
+from gridaccord.inputs.series_files import codes
+from gridaccord.inputs.series_files.column import Column, about_file, open_download, read_column
 from gridaccord.inputs.series_files.curves import Curve, curve_of, joined
 from gridaccord.inputs.series_files.keys import SeriesFile
 from gridaccord.inputs.series_files.units import (
@@ -25,14 +26,15 @@ from gridaccord.inputs.series_files.units import (
     price_unit_in,
     unit_warnings,
 )
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.text import printable, suggestion
+from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray
 from topology.composites import POWER_OF_CIRCUITS, circuits_named
 from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.csv_folder.layout import SERIES
 from topology.csv_folder.series import is_power
-from topology.errors import GridError, counted
+from topology.errors import GridError
 from topology.grid import ELECTRICITY, Case
 from topology.plausibility import check_plausibility
 from topology.series import DURATION, SECONDS_PER_HOUR, WHOLE_CASE, Key, Series
@@ -68,7 +70,7 @@ _WHOLE_TIME = Period()
 
 class _Reading(NamedTuple):
     curve: Curve
-    warnings: Sequence[str]
+    warnings: Sequence[Diagnostic]
     currencies: frozenset[str]
 
 
@@ -78,7 +80,7 @@ class _Source(NamedTuple):
     name: str
     curve: Curve
     shares: Mapping[Key, float]
-    warnings: Sequence[str]
+    warnings: Sequence[Diagnostic]
 
 
 def with_series_files(
@@ -101,7 +103,8 @@ def with_series_files(
         curve, warnings, currencies = _read(entry)
         if currency and entry.scale == 1 and (others := sorted(currencies - {currency})):
             problem = f"its prices are in {' and '.join(others)}, but were taken as {currency}"
-            warnings = (*warnings, f"{entry.file.name}: {problem}; give the exchange rate as `scale`")
+            doubt = codes.SERIES_IN_OTHER_CURRENCY(problem, remedy=codes.SERIES_IN_OTHER_CURRENCY.remedy)
+            warnings = (*warnings, about_file(entry.file.name, doubt))
         pieces.setdefault(frozenset(shares), []).append(_Source(entry.file.name, curve, shares, warnings))
     sources = [reduce(_joined, sorted(own, key=lambda piece: piece.curve.edges_s[0])) for own in pieces.values()]
     timed = _in_common_time(case, sources, taken)
@@ -111,20 +114,22 @@ def with_series_files(
     from_s = np.array(timed.table.starts_s, dtype=np.int64)
     until_s = from_s + np.array(timed.table.durations_s, dtype=np.int64)
     columns = dict(timed.table.columns)
-    notes = []
+    notes: list[Diagnostic] = []
     for source in sources:
         means = source.curve.means(from_s, until_s)
         columns |= {key: means * share for key, share in source.shares.items()}
-        notes += [*source.warnings, *_use_warnings(timed, source, means)]
+        notes += source.warnings
+        notes += (about_file(source.name, warning) for warning in _use_warnings(timed, source, means))
         if source.curve.is_finer(from_s, until_s):
-            notes.append(f"{source.name}: its values were averaged over the longer intervals of the case")
+            problem = "its values were averaged over the longer intervals of the case"
+            notes.append(about_file(source.name, codes.SERIES_AVERAGED(problem)))
     if replaced := sorted(map(":".join, taken & case.table.columns.keys())):
-        notes.append(counted("series of the case that files replace", replaced))
+        notes.append(codes.SERIES_REPLACED.counted("series of the case that files replace", replaced))
     merged = with_batteries_as_stores(replace(timed, series=Series(timed.table.times, columns)))
-    outdated = _doubts(case)
-    kept = [warning for warning in merged.warnings if warning not in outdated]
-    doubts = [doubt.replace(SERIES, "the series") for doubt in _doubts(merged)]
-    return replace(merged, warnings=tuple(dict.fromkeys(map(printable, (*kept, *notes, *doubts)))))
+    outdated = {(doubt.code, doubt.subjects) for doubt in _doubts(case)}
+    kept = [warning for warning in merged.diagnostics if (warning.code, warning.subjects) not in outdated]
+    doubts = [doubt.changed(message=doubt.message.replace(SERIES, "the series")) for doubt in _doubts(merged)]
+    return replace(merged, warnings=tuple(dict.fromkeys((*kept, *notes, *doubts))))
 
 
 def described(entry: SeriesFile) -> str:
@@ -152,8 +157,8 @@ def _unbroken(source: _Source, from_s: int, until_s: int) -> _Source:
     if not source.curve.gaps:
         return source
     curve = source.curve.unbroken_around(from_s, until_s)
-    warning = f"{source.name}: it has gaps outside the period of the study, so only {curve.span} is read"
-    return source._replace(curve=curve, warnings=(*source.warnings, warning))
+    warning = codes.SERIES_PARTLY_USED(f"it has gaps outside the period of the study, so only {curve.span} is read")
+    return source._replace(curve=curve, warnings=(*source.warnings, about_file(source.name, warning)))
 
 
 def _shares(case: Case, entry: SeriesFile, place: str) -> dict[Key, float]:
@@ -198,8 +203,9 @@ def _parsed(content: bytes, keys: str) -> _Reading:
         if not len(curve.values):
             raise column.table.error(None, f"covers no whole step of {entry.minutes} minutes", "leave out `minutes`")
         if np.ptp(curve.edges_s) < np.ptp(stated.edges_s):
-            notes.append(f"only {curve.span} is used, which has whole steps of {entry.minutes} minutes")
-    warnings = (*column.warnings, *unit_warnings(column, entry), *(f"{entry.file.name}: {note}" for note in notes))
+            problem = f"only {curve.span} is used, which has whole steps of {entry.minutes} minutes"
+            notes.append(codes.SERIES_PARTLY_USED(problem))
+    warnings = (*column.warnings, *unit_warnings(column, entry), *(about_file(entry.file.name, note) for note in notes))
     return _Reading(curve, warnings, currencies_of(column) if entry.element == _PRICE else frozenset())
 
 
@@ -247,7 +253,8 @@ def _cut(case: Case, series: Series, part: slice) -> Case:
     commitment = replace(case.commitment, series={key: values[part] for key, values in case.commitment.series.items()})
     warnings = case.warnings
     if kept.times != series.times:
-        warnings += (f"the files cover only {len(kept.times):,} of the {len(series.times):,} intervals of the case",)
+        problem = f"the files cover only {len(kept.times):,} of the {len(series.times):,} intervals of the case"
+        warnings += (codes.SERIES_PARTLY_USED(problem, [case.grid.name]),)
     return replace(case, series=_lasting(kept, series.durations_s[part]), commitment=commitment, warnings=warnings)
 
 
@@ -258,11 +265,12 @@ def _lasting(series: Series, durations_s: Sequence[int]) -> Series:
     return Series(series.times, {**series.columns, DURATION: np.array(durations_s) / SECONDS_PER_HOUR})
 
 
-def _use_warnings(case: Case, source: _Source, means: FloatArray) -> Iterator[str]:
+def _use_warnings(case: Case, source: _Source, means: FloatArray) -> Iterator[Diagnostic]:
     used_h = sum(case.table.durations_s) / SECONDS_PER_HOUR
     whole_h = np.ptp(source.curve.edges_s) / SECONDS_PER_HOUR
     if used_h < whole_h:
-        yield f"{source.name}: only {used_h:,g} of its {whole_h:,g} hours are used, because other series lack the rest"
+        problem = f"only {used_h:,g} of its {whole_h:,g} hours are used, because other series lack the rest"
+        yield codes.SERIES_PARTLY_USED(problem)
     peak_mw = source.curve.values.max()
     for unit in case.grid.resources:
         if ("available", unit.id) not in source.shares:
@@ -270,14 +278,15 @@ def _use_warnings(case: Case, source: _Source, means: FloatArray) -> Iterator[st
         if means.max() > unit.max_mw * (1 + _ROUNDING):
             cut_mwh = np.maximum(means - unit.max_mw, 0) @ np.array(case.table.durations_s) / SECONDS_PER_HOUR
             problem = f"it reaches {means.max():,g} MW, but {unit.id} has {unit.max_mw:,g}"
-            yield f"{source.name}: {problem}, so {cut_mwh:,g} MWh are cut off; raise its `max_mw`, or add a `scale`"
+            problem += f", so {cut_mwh:,g} MWh are cut off"
+            yield codes.SERIES_ABOVE_CAPACITY(problem, remedy=codes.SERIES_ABOVE_CAPACITY.remedy)
         if 0 < peak_mw < _TINY_SHARE * unit.max_mw:
             problem = f"it gives {unit.id} at most {peak_mw:g} of its {unit.max_mw:g} MW"
-            yield f"{source.name}: {problem}; if the file is for a smaller plant, add a `scale`"
+            yield codes.SERIES_FAR_BELOW_CAPACITY(problem, remedy=codes.SERIES_FAR_BELOW_CAPACITY.remedy)
 
 
-def _doubts(case: Case) -> tuple[str, ...]:
+def _doubts(case: Case) -> tuple[Diagnostic, ...]:
     try:
-        return check_plausibility(replace(case, warnings=()), "series").warnings
+        return check_plausibility(replace(case, warnings=()), "series").diagnostics
     except GridError as error:
         raise GridError("series", "", error.problem, f"{error.remedy}. Check `column`, `unit` and `scale`") from None

@@ -13,9 +13,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gridaccord.inputs.meter_files.units import unit_in
+from gridaccord.inputs.series_files import codes
 from gridaccord.inputs.series_files.keys import ColumnFormat
 from gridaccord.inputs.series_files.layout import NO_VALUE, Download, is_date, parse_download
 from gridaccord.inputs.series_files.times import Periods, periods_of, stated_zone, time_cells, time_columns
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray
 from topology.tables.clock import in_skipped_hour, zone_of
@@ -35,7 +37,7 @@ class Column:
     label: str
     values: FloatArray
     periods: Periods
-    warnings: tuple[str, ...]
+    warnings: tuple[Diagnostic, ...]
 
     def rows_in_order(self) -> NDArray[np.intp]:
         """Return the rows with values in the order of time, without repeated ones. Raises GridError if two overlap."""
@@ -96,11 +98,18 @@ def read_column(
     if periods.is_ambiguous is not None and periods.is_ambiguous.any():
         values[periods.is_ambiguous] = math.nan
         count = np.count_nonzero(periods.is_ambiguous)
-        doubts.append(f"rows that were left out, because their time occurs twice as the clocks go back: {count:,}")
+        problem = f"rows that were left out, because their time occurs twice as the clocks go back: {count:,}"
+        doubts.append(codes.SERIES_AMBIGUOUS_HOUR(problem))
     if form.time_zone and zone and not _has_offsets(_in_zone(table, zone), periods):
-        doubts.append(f"it states the zone {zone}, but was read with `time_zone: {form.time_zone}`")
-    warnings = (*table.warnings, *(f"{Path(table.source).name}: {doubt}" for doubt in doubts))
+        problem = f"it states the zone {zone}, but was read with `time_zone: {form.time_zone}`"
+        doubts.append(codes.SERIES_IN_OTHER_ZONE(problem))
+    warnings = (*table.warnings, *(about_file(Path(table.source).name, doubt) for doubt in doubts))
     return Column(table, download.labels[place], values, periods, warnings)
+
+
+def about_file(name: str, diagnostic: Diagnostic) -> Diagnostic:
+    """Return the diagnostic with a file as its subject, and at the start of its message."""
+    return diagnostic.at(name).changed(subjects=[name])
 
 
 def _in_zone(table: Table, zone: str | None) -> Table:

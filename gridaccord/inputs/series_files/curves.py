@@ -11,7 +11,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord.inputs.series_files import codes
 from gridaccord.inputs.series_files.column import Column
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -105,7 +107,7 @@ def _spelled(time_s: int, offset_s: int) -> str:
     return datetime.fromtimestamp(time_s, timezone(timedelta(seconds=offset_s))).isoformat()
 
 
-def curve_of(column: Column, values: FloatArray, fill_h: float) -> tuple[Curve, list[str]]:
+def curve_of(column: Column, values: FloatArray, fill_h: float) -> tuple[Curve, list[Diagnostic]]:
     """Return a column's converted values, and warnings. Gaps of up to `fill_h` are filled. Raises GridError."""
     rows = column.rows_in_order()
     if not len(rows):
@@ -115,7 +117,8 @@ def curve_of(column: Column, values: FloatArray, fill_h: float) -> tuple[Curve, 
     stated = Curve(np.append(from_s, until_s[-1]), values[rows], column.periods.offsets_s[rows])
     warnings = []
     if outside := np.count_nonzero((column.periods.from_s < from_s[0]) | (column.periods.from_s >= until_s[-1])):
-        warnings.append(f"it has values from {stated.span}; rows without one before or after: {outside:,}")
+        problem = f"it has values from {stated.span}; rows without one before or after: {outside:,}"
+        warnings.append(codes.SERIES_PARTLY_USED(problem))
     gaps_h = (from_s[1:] - until_s[:-1]) / SECONDS_PER_HOUR
     if not gaps_h.any():
         return stated, warnings
@@ -134,7 +137,8 @@ def curve_of(column: Column, values: FloatArray, fill_h: float) -> tuple[Curve, 
     filled[np.searchsorted(edges_s, until_s[:-1][is_open])] = np.nan
     if filled_h.any():
         longest = described(int(filled_h.argmax()))
-        warnings.append(f"gaps of {filled_h.sum():g} h in all were filled; the longest lasts {longest}")
+        problem = f"gaps of {filled_h.sum():g} h in all were filled; the longest lasts {longest}"
+        warnings.append(codes.SERIES_GAPS_FILLED(problem))
     gaps = (Gap(until_s[at], from_s[at + 1], partial(refusal, at)) for at in np.flatnonzero(is_open).tolist())
     offsets_s = stated.offsets_s[np.searchsorted(from_s, edges_s[:-1], "right") - 1]
     return Curve(edges_s, filled, offsets_s, (*gaps,)), warnings

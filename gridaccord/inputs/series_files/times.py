@@ -14,8 +14,10 @@ import numpy as np
 from gridaccord.inputs.meter_files.columns import TimeColumns, end_cells, is_time_of_day
 from gridaccord.inputs.meter_files.units import unit_in
 from gridaccord.inputs.meter_files.words import END, START, TIME, ZONE, words_of
+from gridaccord.inputs.series_files import codes
 from gridaccord.inputs.series_files.keys import ColumnFormat
 from gridaccord.inputs.series_files.layout import RANGE, Download, is_date
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import BoolArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -43,7 +45,7 @@ class Periods(NamedTuple):
     offsets_s: Seconds
     are_certain: bool
     """Whether the lengths are beyond doubt, as an energy needs them."""
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[Diagnostic, ...] = ()
     are_stated: bool = False
     """Whether each row has both its start and its end."""
     is_ambiguous: BoolArray | None = None
@@ -176,12 +178,12 @@ def _stated_stamp(table: Table, columns: TimeColumns, times: Cells) -> str | Non
     return "end"
 
 
-def _stamp_warnings(table: Table, moments: Sequence[datetime]) -> Iterator[str]:
+def _stamp_warnings(table: Table, moments: Sequence[datetime]) -> Iterator[Diagnostic]:
     if len(moments) < 3 or _is_midnight(moments[0]):
         return
     if _is_midnight(moments[0] - (moments[1] - moments[0])) and _is_midnight(moments[-1]):
         problem = "its times were read as starts, but run from one step after midnight to midnight"
-        yield f"{problem}; {table.notation.setting('stamp', 'start or end')}"
+        yield codes.SERIES_STAMPS_LIKE_ENDS(problem, remedy=table.notation.setting("stamp", "start or end"))
 
 
 def _is_midnight(moment: datetime) -> bool:

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from gridaccord.inputs.meter_files.units import unit_in
-from gridaccord.inputs.series_files.column import Column, has_numbers
+from gridaccord.inputs.series_files import codes
+from gridaccord.inputs.series_files.column import Column, about_file, has_numbers
 from gridaccord.inputs.series_files.keys import PowerFormat
 from gridaccord.inputs.series_files.layout import Download
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.series import SECONDS_PER_HOUR
 
@@ -95,7 +97,7 @@ def _unit(column: Column, form: PowerFormat, usual_unit: str | None) -> str:
     return unit
 
 
-def unit_warnings(column: Column, form: PowerFormat) -> Iterator[str]:
+def unit_warnings(column: Column, form: PowerFormat) -> Iterator[Diagnostic]:
     if form.unit and unit_in(column.label) not in (None, form.unit.lower()):
         problem = f"{column.label!r} states another unit, but was read with `unit: {form.unit}`"
-        yield f"{Path(column.table.source).name}: {problem}"
+        yield about_file(Path(column.table.source).name, codes.SERIES_IN_OTHER_UNIT(problem))

@@ -1,5 +1,6 @@
 """A variant of a case: the lines, links, units and stores that a scenario adds, changes or removes.
 
+codes     the codes of this package's diagnostics
 keys      an entry of the scenario's `changes`
 columns   copies, scales and drops the series of one element
 elements  steps that all kinds of elements share

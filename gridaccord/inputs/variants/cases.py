@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from gridaccord.inputs.variants import codes
 from gridaccord.inputs.variants.elements import refusal
 from gridaccord.inputs.variants.keys import Change
 from gridaccord.inputs.variants.lines import with_line, with_link
 from gridaccord.inputs.variants.stores import with_store
 from gridaccord.inputs.variants.units import with_unit
+from gridaccord_base.diagnostics import Diagnostic
 from topology.errors import GridError
 from topology.grid import Case
 from topology.plausibility import check_plausibility
@@ -25,7 +27,7 @@ def with_changes(case: Case, changes: Mapping[int, Change]) -> Case:
     for number, change in changes.items():
         try:
             _check_name(case, change)
-            doubts = [f"changes[{number}]: {doubt}" for doubt in _doubts_about_size(case, change)]
+            doubts = [doubt.at(f"changes[{number}]") for doubt in _doubts_about_size(case, change)]
             case = _EDITORS[change.kind](replace(case, warnings=(*case.warnings, *doubts)), change)
             warnings = validate(case.grid, any_converter=True)
         except GridError as error:
@@ -34,7 +36,7 @@ def with_changes(case: Case, changes: Mapping[int, Change]) -> Case:
     return replace(case, warnings=tuple(dict.fromkeys((*case.warnings, *warnings))))
 
 
-def _doubts_about_size(case: Case, change: Change) -> Iterator[str]:
+def _doubts_about_size(case: Case, change: Change) -> Iterator[Diagnostic]:
     """Yield a warning if a new size probably gives another element than the user means."""
     key = "rating_mw" if change.kind == "line" else "max_mw"
     size_mw = change.values.get(key)
@@ -45,14 +47,16 @@ def _doubts_about_size(case: Case, change: Change) -> Iterator[str]:
     without_size |= {f"link {link.id}" for link in case.grid.links if not (link.min_mw or link.max_mw)}
     if original in without_size:
         if change.kind == "link" and change.min_mw is None:
-            yield f"{original} has no size to scale, so it now carries power in one direction; give `min_mw`"
+            problem = f"{original} has no size to scale, so it now carries power in one direction"
+            yield codes.RESIZED_LINK_ONE_WAY(problem, [change.id], codes.RESIZED_LINK_ONE_WAY.remedy)
         elif change.kind == "unit":
             problem = f"{original} has no size, and so no profile: {size_mw:,g} MW are now available at all times"
-            yield f"{problem}; for wind or sun, add a unit `like` one that is built, or give it `series`"
+            yield codes.RESIZED_UNIT_WITHOUT_PROFILE(problem, [change.id], codes.RESIZED_UNIT_WITHOUT_PROFILE.remedy)
     elif share := case.usable_shares.get(original):
         problem = f"`{key}` is the highest power, which is {share:.3g} of the nominal size of {original}"
         nominal = f"so {size_mw:,g} MW mean a nominal size of {size_mw / share:,.5g} MW"
-        yield f"{problem}, {nominal}; if you meant a nominal size, multiply it by {share:.4g}"
+        remedy = f"if you meant a nominal size, multiply it by {share:.4g}"
+        yield codes.SIZE_NOT_NOMINAL(f"{problem}, {nominal}", [change.id], remedy)
 
 
 def _check_name(case: Case, change: Change) -> None:

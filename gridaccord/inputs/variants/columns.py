@@ -9,6 +9,7 @@ from functools import partial
 import numpy as np
 
 from gridaccord.inputs.variants.keys import Change
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.grid import MINIMUM, Case
 from topology.series import DURATION, SECONDS_PER_HOUR, Actual, Key, Series
@@ -55,6 +56,6 @@ class _Edit:
         columns = self.columns(series.columns) or {DURATION: np.array(series.durations_s) / SECONDS_PER_HOUR}
         return Series(series.times, columns)
 
-    def actual(self, actual: Actual) -> tuple[Series, list[str]]:
+    def actual(self, actual: Actual) -> tuple[Series, list[Diagnostic]]:
         series, warnings = actual.content
         return Series(series.times, self.columns(series.columns)), list(warnings)

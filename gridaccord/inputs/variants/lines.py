@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from gridaccord.inputs.variants import codes
 from gridaccord.inputs.variants.columns import Factors, with_columns
 from gridaccord.inputs.variants.elements import original_of, refusal, scaled, size_factor, with_ac_data, with_element
 from gridaccord.inputs.variants.keys import Change
@@ -66,8 +67,8 @@ def _with_line_in_interfaces(case: Case, line: Branch) -> Case:
         return replace(interface, weights=(*interface.weights, *terms[:1]))
 
     if case.grid.interfaces and not any(direction_of.values()):
-        warning = f"the new line {line.id} counts in no interface, because no line is parallel to it"
-        return replace(case, warnings=(*case.warnings, warning))
+        problem = f"the new line {line.id} counts in no interface, because no line is parallel to it"
+        return replace(case, warnings=(*case.warnings, codes.LINE_OUTSIDE_INTERFACES(problem, [line.id])))
     return replace(case, grid=replace(case.grid, interfaces=tuple(map(extended, case.grid.interfaces))))
 
 

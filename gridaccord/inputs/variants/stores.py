@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from gridaccord.inputs.variants import codes
 from gridaccord.inputs.variants.columns import Factors, with_columns
 from gridaccord.inputs.variants.elements import (
     original_of,
@@ -16,6 +17,7 @@ from gridaccord.inputs.variants.elements import (
     with_reserve_data,
 )
 from gridaccord.inputs.variants.keys import Change
+from gridaccord_base.diagnostics import Diagnostic
 from topology.grid import Case, StoreRow
 from topology.validation import store_remedy
 
@@ -48,10 +50,10 @@ def with_store(case: Case, change: Change) -> Case:
     return with_columns(case, change, factors)
 
 
-def free_energy_warnings(case: Case) -> Iterator[str]:
+def free_energy_warnings(case: Case) -> Iterator[Diagnostic]:
     for store_id in case.free_energy_stores:
         problem = f"`changes` alter the first energy of store {store_id}, which is free and so counts in a saving"
-        yield f"{problem}; to leave it out, let each store end as it began, with the series `min_mwh`"
+        yield codes.FREE_INITIAL_ENERGY(problem, [store_id], f"to leave it out, {codes.FREE_INITIAL_ENERGY.remedy}")
 
 
 def _alters_free_energy(change: Change, original: StoreRow, store: StoreRow) -> bool:
@@ -63,16 +65,17 @@ def _alters_free_energy(change: Change, original: StoreRow, store: StoreRow) -> 
 
 def _doubts_about_power(
     case: Case, change: Change, original: StoreRow, store: StoreRow, derived: tuple[str, ...]
-) -> Iterator[str]:
+) -> Iterator[Diagnostic]:
     """A `Store` of PyPSA has neither a power nor losses. Its `derived` powers fill it in one interval."""
     if change.original is None:
         return
     if derived and store.max_mwh > original.max_mwh:
         problem = f"store {store.id} keeps a power that only suited {original.max_mwh:,g} MWh in one interval"
         keys = " and ".join(f"`{key}`" for key in derived)
-        yield f"{problem}; a `Store` of PyPSA has no limit of its own, so give a higher {keys}"
+        remedy = f"a `Store` of PyPSA has no limit of its own, so give a higher {keys}"
+        yield codes.RESIZED_STORE_KEEPS_POWER(problem, [store.id], remedy)
     carrier_of = case.grid.carrier_of
     has_efficiency = change.charge_efficiency is not None or change.discharge_efficiency is not None
     if carrier_of.get(store.bus) != carrier_of.get(original.bus) and not has_efficiency:
         problem = f"store {store.id} lacks the converters at bus {original.bus}, and so their losses"
-        yield f"{problem}; give `charge_efficiency` and `discharge_efficiency`"
+        yield codes.STORE_WITHOUT_CONVERTERS(problem, [store.id], codes.STORE_WITHOUT_CONVERTERS.remedy)

@@ -19,6 +19,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, mar
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, committed_units
 from gridaccord.scenario.day_ahead.outages import forced_outages, nominal_capacities, renewables
 from gridaccord.scenario.scenario import ForecastErrors, Scenario
+from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
@@ -40,7 +41,7 @@ class ActualValues(NamedTuple):
     case: Case
     intervals: tuple[MarketInterval, ...]
     outages: Mapping[int, Values]
-    warnings: list[str]
+    warnings: list[Diagnostic]
 
 
 def in_real_time(
@@ -151,7 +152,7 @@ def broken_in_real_time(unit: Unit, real: UnitPlan) -> Iterator[tuple[int, str]]
             yield number, problem
 
 
-def _actual_series(scenario: Scenario, case: Case) -> tuple[Series, list[str]]:
+def _actual_series(scenario: Scenario, case: Case) -> tuple[Series, list[Diagnostic]]:
     if case.actual is None:
         return Series(), []
     name, source = case.actual.name, scenario.shown_case
@@ -163,12 +164,16 @@ def _actual_series(scenario: Scenario, case: Case) -> tuple[Series, list[str]]:
     kept = {key: values for key, values in series.columns.items() if key[0] not in scenario.ignore_series}
     series = Series(series.times, kept).completed(source, name)
     try:
-        doubts = check_plausibility(replace(case, series=series, warnings=()), source).warnings
+        doubts = check_plausibility(replace(case, series=series, warnings=()), source).diagnostics
     except GridError as error:
         raise GridError(source, name, error.problem.replace("series.csv", name), error.remedy) from None
     return series, [
-        *warnings,
-        *(f"{name}: {one.replace(' in series.csv', '')}" for one in doubts if "kW" in one or "GW" in one),
+        *map(restored, warnings),
+        *(
+            one.changed(message=one.message.replace(" in series.csv", "")).at(name)
+            for one in doubts
+            if "kW" in one or "GW" in one
+        ),
     ]
 
 

@@ -37,9 +37,11 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Offer
+from gridaccord.scenario import codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.day_ahead.stores import with_reachable_limits
+from gridaccord_base.diagnostics import Diagnostic
 from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
@@ -90,19 +92,19 @@ class PlanCost(NamedTuple):
         return f"{self.hours:g} hours cost {self.cost:,.2f}; {bound} (gap {gap:.2%})"
 
 
-def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) -> str:
+def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) -> Diagnostic | None:
     """Return a warning if a plan misses its gap. Unless one is asked for, only large days and cut searches have one."""
     wanted = day.effort.gap
     is_large = sum(len(plan.units) for plan in turn.plans) * day.assets.count > LARGE_FROM
     if wanted is None and (is_large or day.effort.nodes < DEFAULT_NODES):
         wanted = LARGE_GAP
     if wanted is None or (figures := PlanCost.of("", day, turn, others)) is None:
-        return ""
+        return None
     gap = gap_between(figures.cost, figures.bound)
     if gap <= wanted + _UNSEEN_GAP:
-        return ""
+        return None
     remedy = "give `plan_gap` and enough `plan_nodes`" if day.effort.gap is None else "raise `plan_nodes` or `plan_gap`"
-    return f"the plan has a gap of {gap:.2%}, and misses that of {100 * wanted:g}%; {remedy}"
+    return codes.PLAN_GAP(f"the plan has a gap of {gap:.2%}, and misses that of {100 * wanted:g}%", remedy=remedy)
 
 
 @dataclass(frozen=True)
@@ -194,7 +196,7 @@ class PlannedDay:
         return PlanCost.of(self.intervals[0].time, day, self.stage.planned[day.region].turn, others)
 
     @property
-    def missed_gap(self) -> str:
+    def missed_gap(self) -> Diagnostic | None:
         """The `gap_warning`, if any."""
         day, *others = self.inputs.values()
         return gap_warning(day, self.stage.planned[day.region].turn, others)
@@ -254,7 +256,7 @@ class PlannedDay:
         return next(iter(self.stage.planned.values())).misses
 
     @property
-    def warnings(self) -> Iterator[str]:
+    def warnings(self) -> Iterator[Diagnostic]:
         """What the plans could not achieve."""
         return plan_warnings([self])
 
@@ -282,23 +284,28 @@ def _lower(planned: Output, final: Output) -> Output:
     return Output(planned.min_w, steps if len(steps) <= STEPS_MAX else planned.steps, min_cost)
 
 
-def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[str]:
+def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[Diagnostic]:
     """Yield what the plans could not achieve. Each kind of problem gets one line, about its first day."""
 
-    def line(affected: Sequence[PlannedDay], problem: str) -> str:
+    def line(affected: Sequence[PlannedDay], problem: Diagnostic) -> Diagnostic:
         others = len(affected) - 1
         more = f" (and in {others} more day{'s' * (others > 1)})" if others else ""
-        return f"in the day from {affected[0].intervals[0].time or 'the start'}, {problem}{more}"
+        starts = [day.intervals[0].time or "the start" for day in affected]
+        message = f"in the day from {starts[0]}, {problem.message}{more}"
+        return problem.changed(message=message, subjects=problem.subjects or starts)
 
     if short := [day for day in planned if day.misses]:
         missing_mw = short[0].missing_w / MILLION
-        yield line(short, f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW")
+        problem = f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
+        yield line(short, codes.PLAN_SHORTFALL(problem))
     if unsettled := [day for day in planned if not next(iter(day.stage.planned.values())).is_settled]:
-        yield line(unsettled, f"limits or losses still changed after {MOST_REHEARSALS} rehearsals")
-    if wide := [day for day in planned if day.missed_gap]:
-        yield line(wide, wide[0].missed_gap)
+        problem = f"limits or losses still changed after {MOST_REHEARSALS} rehearsals"
+        yield line(unsettled, codes.PLAN_NOT_SETTLED(problem))
+    if (wide := [day for day in planned if day.missed_gap]) and (first_gap := wide[0].missed_gap):
+        yield line(wide, first_gap)
     if cut := [day for day in planned if day.cut_off]:
-        yield line(cut, counted("units whose series break a ramp or minimum time at once", cut[0].cut_off))
+        problem = counted("units whose series break a ramp or minimum time at once", cut[0].cut_off)
+        yield line(cut, codes.SERIES_BREAK_UNIT_RULES(problem, (unit for day in cut for unit in day.cut_off)))
 
 
 def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:

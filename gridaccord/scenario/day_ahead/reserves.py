@@ -8,11 +8,12 @@ from coordinator.commitment.costs import shares_micro
 from coordinator.commitment.model import MILLION, NO_LIMIT_W, Unit
 from coordinator.commitment.reserves import Holder, Requirement, Reserves
 from coordinator.market.offers import Offer
+from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.stores import CaseStore
+from gridaccord_base.diagnostics import Diagnostic
 from topology.grid import ELECTRICITY, RESERVE, Case, ReserveOffer, ReserveRow, load_name
 from topology.units import watts
-from topology.validation import counted
 
 _Offers = Mapping[str, Sequence[Sequence[Offer]]]
 """The offers of each region in each interval, without those of planned units and stores."""
@@ -25,10 +26,10 @@ def reserve_rows(case: Case) -> list[ReserveRow]:
     return [ReserveRow(RESERVE[1]), *rows] if is_implied else list(rows)
 
 
-def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[str]:
+def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[Diagnostic]:
     """Yield what a market without day-ahead prices leaves out. A plan still holds the upward reserve of all."""
     if names := [one.id for one in case.commitment.reserves if not (is_planned and one.id == RESERVE[1])]:
-        yield counted("reserves that only a market with day_ahead buys", names)
+        yield codes.UNBOUGHT_RESERVES.counted("reserves that only a market with day_ahead buys", names)
 
 
 def required_parts_w(

@@ -34,6 +34,7 @@ from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
 from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
+from gridaccord.simulation import codes
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
@@ -48,6 +49,7 @@ from gridaccord.simulation.day.switching import (
     switch_fast_start_units,
 )
 from gridaccord.simulation.setting import Setting
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.units import watts
 from topology.varying import Values
@@ -111,7 +113,7 @@ class MarketDays:
         self._opened = -1
         self._surplus_period = -1
         self._known_to_stores: _Commitment | None = None
-        self._failures: list[str] = []
+        self._failures: list[Diagnostic] = []
         self._final_offers: dict[str, Output] = {}
         self._forgotten_days = 0
 
@@ -154,7 +156,7 @@ class MarketDays:
         return self._day_ahead.day
 
     @property
-    def warnings(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[Diagnostic, ...]:
         """What the plans so far could not achieve."""
         return (*plan_warnings(self.planned[self._forgotten_days :]), *self._failures[:1], *self.accounts.warnings)
 
@@ -315,7 +317,8 @@ class MarketDays:
                 day = min(day, self._rest_of_day(outages, may_decommit=True), key=lambda plan: plan.missing_w)
         except CommitmentError as error:
             time = self._setting.market.intervals[self._opened].time
-            self._failures.append(f"at {time}, the rest of the day could not be committed again: {error}")
+            problem = f"at {time}, the rest of the day could not be committed again: {error}"
+            self._failures.append(codes.RECOMMITMENT_FAILED(problem, [time]))
             self._latest = _Commitment(self._latest.day, self._latest.first, outages)
             return
         if outages != self._latest.outages or not day.misses:

@@ -9,7 +9,9 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord_base.text import printable, some_of
+from gridaccord.simulation import codes
+from gridaccord_base.diagnostics import Code, Diagnostic
+from gridaccord_base.text import some_of
 
 _LINES_OF_KIND = 3
 _NAMES_SHOWN = 3
@@ -19,28 +21,56 @@ Causes = Mapping[str, Sequence[str]]
 
 
 class Kind(Enum):
-    """A kind of incident, with the first words of its warning. They show the `total` or the `peak` of its sizes."""
+    """A kind of incident, with its code and first words. These show the `total` or the `peak` of its sizes."""
 
-    SHED = "{total} MWh of demand are shed ({names})"
-    MISSING = "stores lack {total} MWh ({names})"
-    MINIMUM = "units run below their minimum or must-take power, by up to {peak} MW ({names})"
-    RAMP = "units exceed their ramps, by up to {peak} MW ({names})"
-    MINIMUM_TIME = "units cut their minimum up or down time, by up to {peak} h ({names})"
-    OVERLOAD = "limits are overloaded, by up to {peak} MW ({names})"
-    FEEDER_RESERVE = "feeders keep a reserve to their limits, and may curtail or shed more than needed ({names})"
-    PRICE_CAP = "prices reach the cap, with up to {peak} per MWh (bus {names})"
-    PRICE_FLOOR = "prices reach the floor, with down to -{peak} per MWh (bus {names})"
-    RESERVE = "up to {peak} MW of reserve cannot be delivered ({names})"
-    UPLIFT = "consumers pay {total} of uplift, which is more than their energy costs ({names})"
-    STORE_UPLIFT = "stores pay {total} of uplift, which lowers their gain by trading ({names})"
-    LOSS_PRICE = "the loss part of prices is inexact, which changes the refund of losses by {total} (near bus {names})"
-    LOSS_SURPLUS = "congestion_rent includes {total} that prices collect beyond the cost of losses (near bus {names})"
-    LOSS_DEFICIT = "congestion_rent lacks {total} that is paid out for losses, but not collected (near bus {names})"
-    FEEDER_LOSSES = "feeders lose {total} MWh more than the market buys ({names})"
-    UNBOUGHT_LOSSES = "nobody buys {total} MWh of losses, which real meters would show as a deficit (region {names})"
-    REACTIVE_PRICE = "units get {total} for reactive power that they do not supply (bus {names})"
-    DEFICIT = "the operators have a deficit of {total} ({names})"
-    REDISPATCH = "stores earn about {total} more with redispatch than their plans would ({names})"
+    SHED = codes.SHED_DEMAND, "{total} MWh of demand are shed ({names})"
+    MISSING = codes.STORE_SHORTFALL, "stores lack {total} MWh ({names})"
+    MINIMUM = (
+        codes.BELOW_MINIMUM_POWER,
+        "units run below their minimum or must-take power, by up to {peak} MW ({names})",
+    )
+    RAMP = codes.RAMP_EXCEEDED, "units exceed their ramps, by up to {peak} MW ({names})"
+    MINIMUM_TIME = codes.MINIMUM_TIME_CUT, "units cut their minimum up or down time, by up to {peak} h ({names})"
+    OVERLOAD = codes.OVERLOAD, "limits are overloaded, by up to {peak} MW ({names})"
+    FEEDER_RESERVE = (
+        codes.FEEDER_RESERVE,
+        "feeders keep a reserve to their limits, and may curtail or shed more than needed ({names})",
+    )
+    PRICE_CAP = codes.PRICE_AT_CAP, "prices reach the cap, with up to {peak} per MWh (bus {names})"
+    PRICE_FLOOR = codes.PRICE_AT_FLOOR, "prices reach the floor, with down to -{peak} per MWh (bus {names})"
+    RESERVE = codes.UNDELIVERED_RESERVE, "up to {peak} MW of reserve cannot be delivered ({names})"
+    UPLIFT = codes.HIGH_UPLIFT, "consumers pay {total} of uplift, which is more than their energy costs ({names})"
+    STORE_UPLIFT = codes.STORE_UPLIFT, "stores pay {total} of uplift, which lowers their gain by trading ({names})"
+    LOSS_PRICE = (
+        codes.INEXACT_LOSS_PRICE,
+        "the loss part of prices is inexact, which changes the refund of losses by {total} (near bus {names})",
+    )
+    LOSS_SURPLUS = (
+        codes.LOSS_SURPLUS_IN_RENT,
+        "congestion_rent includes {total} that prices collect beyond the cost of losses (near bus {names})",
+    )
+    LOSS_DEFICIT = (
+        codes.LOSS_DEFICIT_IN_RENT,
+        "congestion_rent lacks {total} that is paid out for losses, but not collected (near bus {names})",
+    )
+    FEEDER_LOSSES = codes.UNBOUGHT_FEEDER_LOSSES, "feeders lose {total} MWh more than the market buys ({names})"
+    UNBOUGHT_LOSSES = (
+        codes.UNBOUGHT_LOSSES,
+        "nobody buys {total} MWh of losses, which real meters would show as a deficit (region {names})",
+    )
+    REACTIVE_PRICE = (
+        codes.REACTIVE_POWER_IN_PRICE,
+        "units get {total} for reactive power that they do not supply (bus {names})",
+    )
+    DEFICIT = codes.OPERATOR_DEFICIT, "the operators have a deficit of {total} ({names})"
+    REDISPATCH = (
+        codes.STORE_REDISPATCH_GAIN,
+        "stores earn about {total} more with redispatch than their plans would ({names})",
+    )
+
+    def __init__(self, code: Code, words: str) -> None:
+        self.code = code
+        self.words = words
 
 
 class Notice(NamedTuple):
@@ -50,7 +80,7 @@ class Notice(NamedTuple):
     first_s: int
     last_s: int
     intervals: int
-    text: str
+    text: Diagnostic
 
 
 @dataclass
@@ -72,14 +102,14 @@ class _Group:
 
     def notice(self, kind: Kind, label: str = "Cause") -> Notice:
         names = sorted(self.sizes, key=lambda name: (-round(self.sizes[name], 4), name))
-        what = kind.value.format(total=_number(sum(self.sizes.values())), peak=_number(self.peak), names=_few(names))
+        what = kind.words.format(total=_number(sum(self.sizes.values())), peak=_number(self.peak), names=_few(names))
         first_s = min(self.times)
         last_s = max(self.times)
         when = f" at {self.times[first_s]}" if self.times[first_s] else ""
         if first_s != last_s:
             when = f" in {len(self.times):,} intervals from {self.times[first_s]} to {self.times[last_s]}"
         why = (phrase.format(_few([name for name, _ in named.most_common()])) for phrase, named in self.causes.items())
-        text = printable(f"{what}{when}. {label}: {'; '.join(why)}")
+        text = kind.code(f"{what}{when}. {label}: {'; '.join(why)}", names)
         return Notice(kind.name.lower(), first_s, last_s, len(self.times), text)
 
 

@@ -19,6 +19,7 @@ from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval, R
 from gridaccord.simulation.incidents.log import Causes, IncidentLog, Kind
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from gridaccord.simulation.incidents.units import WatchedUnit
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import BoolArray, FloatArray
 from topology.grid import INSIDE
 from topology.units import W_PER_MW
@@ -46,7 +47,7 @@ class Monitor:
         self.lacking_mwh: dict[str, float] = {}
 
     @property
-    def warnings(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[Diagnostic, ...]:
         return tuple(notice.text for notice in self.log.notices())
 
     @property

@@ -1,0 +1,154 @@
+"""The codes of the diagnostics about a scenario, its market and its plans."""
+
+from gridaccord_base.diagnostics import MARKET, Code, Kind
+
+DEFAULT_FLEXIBLE_DEMAND = Code(
+    "default-flexible-demand",
+    Kind.EVENT,
+    "a part of the demand is flexible, as is the default in a scenario file",
+    "set `devices: {flexible_share: 0}` to get the demand of the bare case",
+    is_note=True,
+)
+UNUSED_ZONAL_INPUT = Code(
+    "unused-zonal-input",
+    Kind.UNUSED_INPUT,
+    "a file or key for price zones is not used by this pricing rule",
+    "choose `pricing: zonal` or `pricing: flow-based` in a study or sweep",
+)
+UNUSED_ACTUAL_VALUES = Code(
+    "unused-actual-values",
+    Kind.UNUSED_INPUT,
+    "the case has actual values, but the market has only one stage",
+    "set `day_ahead`",
+)
+TIED_INVERTERS = Code(
+    "tied-inverters",
+    Kind.SUSPECT_INPUT,
+    "a network without costs gives inverters the cost of all other units, so they may be curtailed without need",
+    "give the units costs",
+    MARKET,
+)
+FREE_INVERTERS = Code(
+    "free-inverters",
+    Kind.EVENT,
+    "with `voltage`, the inverters of a network without costs produce for free",
+    "give the units costs",
+)
+IDLE_STORES = Code(
+    "idle-stores",
+    Kind.INEXACT_RESULT,
+    "the stores of the case stay idle, although they could move energy between the intervals",
+    "give `couple` the option --bidding-stores, or use a study without `idle_stores`",
+    MARKET,
+)
+STORES_IN_ONE_INTERVAL = Code(
+    "stores-in-one-interval",
+    Kind.EVENT,
+    "the stores of the case stay idle, because a single interval is cleared",
+    "study several intervals",
+)
+UNBOUGHT_RESERVES = Code(
+    "unbought-reserves",
+    Kind.INEXACT_RESULT,
+    "the case requires reserves that this market does not hold",
+    "use a market with `day_ahead`",
+    MARKET,
+)
+COARSE_PLAN_STEPS = Code(
+    "coarse-plan-steps",
+    Kind.INEXACT_RESULT,
+    "the quadratic costs of planned units set prices in ten steps",
+    "set `day_ahead` or `segments` for finer steps",
+    MARKET,
+)
+QUADRATIC_COST_STEPS = Code(
+    "quadratic-cost-steps",
+    Kind.INEXACT_RESULT,
+    "quadratic costs are offered in steps that no clearing refines",
+    "give piecewise linear costs, or use a study without `segments`, strategies and agents",
+    MARKET,
+)
+RAISED_VALUE_OF_LOST_LOAD = Code(
+    "raised-value-of-lost-load",
+    Kind.EVENT,
+    "some costs exceed the usual price cap, so the value of lost load is higher too",
+    "set `value_of_lost_load`, or `cap_offers`",
+)
+OTHER_REGION_COUNT = Code(
+    "other-region-count",
+    Kind.EVENT,
+    "the grid is divided into another number of regions than was asked for",
+    "give each bus an area, and use these as regions",
+)
+SOLVED_CENTRALLY = Code(
+    "solved-centrally",
+    Kind.EVENT,
+    "a coupling cannot carry some outages, so the grid is solved centrally",
+    "to couple the regions, leave these outages out of `security`",
+)
+SAVED_DISPATCH_KEPT = Code(
+    "saved-dispatch-kept",
+    Kind.EVENT,
+    "a case without costs keeps its saved dispatch as far as it can, and costs count MW of change",
+    "for a market, give the units costs",
+)
+SAVED_POWER_BEYOND_LIMITS = Code(
+    "saved-power-beyond-limits",
+    Kind.SUSPECT_INPUT,
+    "the saved power of some units is beyond their limits",
+    "correct their limits, or the saved dispatch",
+    ("dispatch", "flows"),
+)
+AMBIGUOUS_DEVICE_LIST = Code(
+    "ambiguous-device-list",
+    Kind.SUSPECT_INPUT,
+    "a device's list of values can be read in several ways",
+    "give one value for each interval of the whole case",
+    MARKET,
+)
+VEHICLE_HOURS_IN_UTC = Code(
+    "vehicle-hours-in-utc",
+    Kind.SUSPECT_INPUT,
+    "the hours of a vehicle count in UTC, but the case has another time zone",
+    "add `local_time: true`, or `false` to keep UTC",
+    MARKET,
+)
+SOLAR_BEYOND_CONNECTION = Code(
+    "solar-beyond-connection",
+    Kind.EVENT,
+    "solar power is lost, because neither the connection nor the battery can take it",
+    "raise `connection_mw` or `power_mw`",
+)
+CHP_EFFICIENCY_TOO_HIGH = Code(
+    "chp-efficiency-too-high",
+    Kind.SUSPECT_INPUT,
+    "the efficiencies of a CHP plant add up to more than its fuel can give",
+    "lower `electric_efficiency` or `heat_efficiency`",
+    MARKET,
+)
+PLAN_SHORTFALL = Code(
+    "plan-shortfall",
+    Kind.EVENT,
+    "a day-ahead plan misses demand, a limit or the reserve",
+    "add capacity, or lower the reserve",
+)
+PLAN_NOT_SETTLED = Code(
+    "plan-not-settled",
+    Kind.INEXACT_RESULT,
+    "limits or losses still changed after the last rehearsal of a plan",
+    "check the day's dispatch for overloads and shed demand, which a better plan might avoid",
+    MARKET,
+)
+PLAN_GAP = Code(
+    "plan-gap",
+    Kind.INEXACT_RESULT,
+    "the search has not proved that a plan is as close to the optimum as wanted",
+    "raise `plan_nodes` or `plan_gap`",
+    MARKET,
+)
+SERIES_BREAK_UNIT_RULES = Code(
+    "series-break-unit-rules",
+    Kind.EVENT,
+    "the series of a unit force it to break a ramp or minimum time as a day begins",
+    "let the series change more slowly, or raise `look_ahead_h`",
+)

@@ -1,0 +1,173 @@
+"""The codes of the diagnostics about a simulation, and about the incidents of any market."""
+
+from gridaccord_base.diagnostics import MARKET, Code, Kind
+
+SHED_DEMAND = Code(
+    "shed-demand",
+    Kind.EVENT,
+    "some demand is not served",
+    "remove the cause that the message names, or add supply at these buses",
+)
+STORE_SHORTFALL = Code(
+    "store-shortfall",
+    Kind.EVENT,
+    "the owner of a store lacks energy, such as a car that leaves short",
+    "remove the cause that the message names, or lower the store's needs",
+)
+BELOW_MINIMUM_POWER = Code(
+    "below-minimum-power",
+    Kind.EVENT,
+    "units run below their minimum or must-take power",
+    "lower these minimums, or add demand or storage",
+)
+RAMP_EXCEEDED = Code(
+    "ramp-exceeded",
+    Kind.EVENT,
+    "planned units change their power faster than their ramps allow",
+    "remove the cause that the message names, or add flexible units",
+)
+MINIMUM_TIME_CUT = Code(
+    "minimum-time-cut",
+    Kind.EVENT,
+    "planned units start or stop before their minimum time has passed",
+    "remove the cause that the message names, or add flexible units",
+)
+OVERLOAD = Code(
+    "overload",
+    Kind.EVENT,
+    "a flow exceeds its limit",
+    "raise the limit, or add offers that can relieve it",
+)
+FEEDER_RESERVE = Code(
+    "feeder-reserve",
+    Kind.INEXACT_RESULT,
+    "the voltages of a feeder did not settle, so it keeps a reserve to its limits",
+    "widen the band of the tap changer, or flatten the Q(U) curve",
+    MARKET,
+)
+PRICE_AT_CAP = Code(
+    "price-at-cap",
+    Kind.EVENT,
+    "prices reach the cap",
+    "remove the cause that the message names, or add supply at these buses",
+)
+PRICE_AT_FLOOR = Code(
+    "price-at-floor",
+    Kind.EVENT,
+    "prices reach the floor",
+    "remove the cause that the message names, or add demand at these buses",
+)
+UNDELIVERED_RESERVE = Code(
+    "undelivered-reserve",
+    Kind.EVENT,
+    "holders cannot deliver the reserve that they have sold",
+    "check the outages and the real-time offers of these holders",
+)
+HIGH_UPLIFT = Code(
+    "high-uplift",
+    Kind.EVENT,
+    "the consumers of a region pay more uplift than their energy costs",
+    "choose larger `regions`, so that more consumers share it",
+)
+STORE_UPLIFT = Code(
+    "store-uplift",
+    Kind.INEXACT_RESULT,
+    "stores pay a share of the uplift, which their plans do not expect",
+    "for their gain by trading alone, add this amount to their profit",
+    ("dispatch", "payments"),
+)
+INEXACT_LOSS_PRICE = Code(
+    "inexact-loss-price",
+    Kind.INEXACT_RESULT,
+    "the loss part of prices does not fit the flows",
+    "allow for an error of this amount in the refund of losses",
+    ("prices", "payments"),
+)
+LOSS_SURPLUS_IN_RENT = Code(
+    "loss-surplus-in-rent",
+    Kind.INEXACT_RESULT,
+    "`congestion_rent` includes a surplus from losses that is not refunded",
+    "for the rent of congestion alone, subtract this amount",
+    ("payments",),
+)
+LOSS_DEFICIT_IN_RENT = Code(
+    "loss-deficit-in-rent",
+    Kind.INEXACT_RESULT,
+    "`congestion_rent` covers a deficit from losses",
+    "for the rent of congestion alone, add this amount",
+    ("payments",),
+)
+UNBOUGHT_FEEDER_LOSSES = Code(
+    "unbought-feeder-losses",
+    Kind.INEXACT_RESULT,
+    "feeders lose much more energy than the market buys",
+    "take the losses from the AC check",
+    MARKET,
+)
+UNBOUGHT_LOSSES = Code(
+    "unbought-losses",
+    Kind.INEXACT_RESULT,
+    "nobody buys some losses while a region clears its own market",
+    "add this energy to the region's losses, and its value to the costs",
+    ("costs", "dispatch", "payments"),
+)
+REACTIVE_POWER_IN_PRICE = Code(
+    "reactive-power-in-price",
+    Kind.INEXACT_RESULT,
+    "a unit's price includes the effect of the reactive power of the load at its bus",
+    "connect the unit to a bus of its own",
+    ("prices", "payments"),
+)
+OPERATOR_DEFICIT = Code(
+    "operator-deficit",
+    Kind.EVENT,
+    "operators buy positions back for more than the lines earn",
+    "if a line's outage or lower rating is known a day ahead, put it into the forecast",
+)
+STORE_REDISPATCH_GAIN = Code(
+    "store-redispatch-gain",
+    Kind.INEXACT_RESULT,
+    "redispatch pays stores more than their plans would earn",
+    "subtract this amount from the profit of stores and the cost of redispatch",
+    ("payments",),
+)
+OPERATOR_PAYS_UPLIFT = Code(
+    "operator-pays-uplift",
+    Kind.EVENT,
+    "a region has no consumers, so its operator pays the side payments",
+    "choose `regions` that each have consumers",
+)
+RECOMMITMENT_FAILED = Code(
+    "recommitment-failed",
+    Kind.INEXACT_RESULT,
+    "the rest of a day could not be committed again, so units keep the earlier plan",
+    "remove the conflict that the message names",
+    MARKET,
+)
+CONNECTION_BELOW_FLOOR = Code(
+    "connection-below-floor",
+    Kind.EVENT,
+    "the limit of a connection is below its floor, because the floor is not safe",
+    "lower the floor in `connection_limits`, or reinforce the feeder",
+)
+PICKUP_WITHOUT_HEADROOM = Code(
+    "pickup-without-headroom",
+    Kind.INEXACT_RESULT,
+    "units lack the room to pick up their share of an outage",
+    "give the `pickup_share` to units that have room",
+    ("costs", "prices", "dispatch", "security"),
+)
+EPISODE_INSIDE_DAY = Code(
+    "episode-inside-day",
+    Kind.INEXACT_RESULT,
+    "an episode begins inside a planned day, so its rewards lack that day's starts and uplift",
+    "let `start` be the first interval of a day",
+    ("costs", "payments"),
+)
+PAYMENTS_NOT_AT_LMP = Code(
+    "payments-not-at-lmp",
+    Kind.EVENT,
+    "payments follow another rule than `nodal`, but average prices and charts show LMPs",
+    "read the rule's prices in the frame `prices`",
+    is_note=True,
+)
