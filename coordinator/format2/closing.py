@@ -26,9 +26,11 @@ from coordinator.escrow.protocol.types import (
     decode_event,
 )
 from coordinator.format2.blocks import translated_receipt
+from coordinator.format2.codes import PENDING_AT_MIGRATION
 from coordinator.format2.predecessor import BOOKS, CLAIMS, HUB_ACCOUNTS, POSITIONS
 from coordinator.ledger.formats.records import ACCOUNT, ESCROW, Account, Escrow, account_owner
 from coordinator.ledger.storage.store import Store
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 
 GO_ON = "let the nodes of the earlier release run for another minute, stop them, and migrate again"
@@ -44,7 +46,7 @@ class ClosingBooks:
 
     accounts: dict[tuple[str, str], Account]
     amounts: Counter[tuple[str, str, str]]
-    notes: list[str] = field(default_factory=list)
+    notes: list[Diagnostic] = field(default_factory=list)
 
     def credit(self, owner: str, asset: str, amount: int) -> None:
         """Add an amount to an account."""
@@ -87,9 +89,10 @@ def _is_paid(opened: Opened, outcome: Outcome | None) -> bool:
     return opened.opening.open.kind is Kind.NETTING if outcome is None else outcome is Outcome.COMMIT
 
 
-def _note(opened: Opened, outcome: Outcome | None) -> str:
+def _note(opened: Opened, outcome: Outcome | None) -> Diagnostic:
     end = "paid" if _is_paid(opened, outcome) else "cancelled"
-    return f"{opened.opening.open.kind.name.lower()} {opened.sid} was still open, and is now {end}"
+    message = f"{opened.opening.open.kind.name.lower()} {opened.sid} was still open, and is now {end}"
+    return PENDING_AT_MIGRATION(message, [str(opened.sid)])
 
 
 def _close_hub(books: ClosingBooks, hub: Store) -> None:

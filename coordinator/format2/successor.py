@@ -18,6 +18,7 @@ from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.format2 import predecessor
 from coordinator.format2.closing import GO_ON, MigrationError, closing_books
+from coordinator.format2.codes import PENDING_AT_MIGRATION
 from coordinator.format2.state import TranslatedState
 from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.region import books as region
@@ -39,6 +40,7 @@ from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import VERSION_2
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
+from gridaccord_base.diagnostics import Diagnostic
 
 _CARRIED = (
     *(PARTICIPANT, KEY, REPUTATION, MISCONDUCT),
@@ -64,7 +66,7 @@ class Successor:
 
     old: Store
     genesis: Genesis
-    notes: tuple[str, ...]
+    notes: tuple[Diagnostic, ...]
 
 
 def successor_of(old: Store, hub: Successor | None, modules: Sequence[Module]) -> Successor:
@@ -157,11 +159,12 @@ def _carried(view: View) -> Iterator[tuple[bytes, bytes]]:
                 yield key, value
 
 
-def _left_behind(old: Store, view: View) -> Iterator[str]:
+def _left_behind(old: Store, view: View) -> Iterator[Diagnostic]:
     if committee(view, PENDING) != committee(view, CURRENT):
-        yield "a change of validators had not taken effect; signal it again"
+        yield PENDING_AT_MIGRATION("a change of validators had not taken effect", [old.genesis.name], "signal it again")
     if waiting := sum(1 for _ in old.state.tree.items(hub_books.PREFIX + b"exchange/")):
-        yield f"{waiting} intervals still waited for readings of tie-lines; their exchange stays paid as scheduled"
+        message = f"{waiting} intervals still waited for readings of tie-lines; their exchange stays paid as scheduled"
+        yield PENDING_AT_MIGRATION(message, [old.genesis.name])
 
 
 def _started(content: dict[str, Any], modules: Sequence[Module], old: Store) -> tuple[Genesis, View]:

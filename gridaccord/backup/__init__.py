@@ -1,5 +1,6 @@
 """Backs up a node's folder while the node runs, and restores it so that the node cannot vote twice.
 
+codes            the codes of diagnostics
 folder           the content of a backup, and how to write and check it
 saving           makes a backup
 restoring        restores a node's folder, or one of its ledgers

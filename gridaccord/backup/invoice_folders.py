@@ -10,6 +10,7 @@ from pathlib import Path
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.home import Home
+from gridaccord.backup import codes
 from gridaccord.backup.folder import LEDGER, BackupError, Manifest, is_occupied, new_folder, read_manifest
 from gridaccord.backup.restoring import copy_checked, prepare_node
 from gridaccord.backup.saving import files_below, save_files
@@ -28,6 +29,7 @@ from gridaccord.billing.invoices.ledger import (
 from gridaccord.billing.invoices.tariffs import TARIFFS
 from gridaccord.billing.invoices.validator import forget_unfinished_blocks, has_one_validator
 from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord_base.diagnostics import Diagnostic
 
 _REPLACED = f"{OWN_LEDGER}.replaced-"
 _LEFT_OUT = ("drafts/", _REPLACED, f"{OWN_LEDGER}.unfinished")
@@ -74,15 +76,17 @@ def restore_own_ledger(backup: Path, folder: Path, chain: str) -> Path | None:
         return old.rename(tempfile.mkdtemp(prefix=_REPLACED, dir=old.parent)) if old.exists() else None
 
 
-def ledger_note(folder: Path, *, is_restored: bool) -> str:
-    """Return what the user must know about the ledger in a backup, or an empty text."""
+def ledger_note(folder: Path, *, is_restored: bool) -> Diagnostic | None:
+    """Return what the user must know about the ledger in a backup, if anything."""
     if (folder / ELSEWHERE).exists():
-        return f"the ledger is not in this backup, but in that of the node {place_of(folder)[0]}"
+        node = str(place_of(folder)[0])
+        return codes.LEDGER_NOT_IN_BACKUP(f"the ledger is not in this backup, but in that of the node {node}", [node])
     if not is_restored or not ledger_path(folder).exists():
-        return ""
+        return None
     with open_view(ledger_path(folder)) as view:
         last = SupplyBooks.of(view).last_number(SUPPLIER)
-    return f"the ledger ends with number {last}; if you have issued more, give `invoice` the last as --after-number"
+    remedy = codes.LAST_RESTORED_INVOICE.remedy
+    return codes.LAST_RESTORED_INVOICE(f"the ledger ends with number {last}", [str(last)], remedy)
 
 
 def _copy(backup: Path, prefix: str, target: Path) -> None:

@@ -16,7 +16,9 @@ from coordinator.consensus.header import decode_header
 from coordinator.consensus.journal import PledgeRecord, decode_record, encode_record
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.ledger.storage.files import replace_file
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.stamps import Format, FormatError
+from topology.codes import UNUSED_FILE
 
 FORMAT = Format("recovery-report")
 VALID_DAYS = 3
@@ -61,7 +63,7 @@ def write_report(path: Path, filed: Filed, signer: Signer) -> None:
     replace_file(path, json.dumps(FORMAT.stamped(signed), indent=1).encode())
 
 
-def read_reports(folder: Path) -> tuple[dict[Path, Filed], list[str]]:
+def read_reports(folder: Path) -> tuple[dict[Path, Filed], list[Diagnostic]]:
     """Return the newest valid report of each chain and key, and a line about each file that is not used."""
     found = []
     unused = []
@@ -69,18 +71,24 @@ def read_reports(folder: Path) -> tuple[dict[Path, Filed], list[str]]:
         try:
             filed = _read(path)
         except FormatError as error:
-            unused.append(str(error))
+            unused.append(UNUSED_FILE(str(error), [str(path)]))
         except OSError as error:
-            unused.append(f"{path}: {error.strerror}; check its permissions")
+            unused.append(UNUSED_FILE(f"{path}: {error.strerror}", [str(path)], "check its permissions"))
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
-            unused.append(f"{path}: is no report of `gridaccord recover`, or is damaged; ask for the file again")
+            unused.append(
+                UNUSED_FILE(
+                    f"{path}: is no report of `gridaccord recover`, or is damaged",
+                    [str(path)],
+                    "ask for the file again",
+                )
+            )
         else:
             found.append((filed.time_ms, path, filed))
     newest: dict[tuple[bytes, bytes], tuple[Path, Filed]] = {}
     for _, path, filed in sorted(found, key=lambda one: one[:2], reverse=True):
         kept, _ = newest.setdefault((filed.report.final.chain_id, filed.report.key), (path, filed))
         if kept != path:
-            unused.append(f"{path}: is replaced by {kept}")
+            unused.append(UNUSED_FILE(f"{path}: is replaced by {kept}", [str(path)]))
     return dict(newest.values()), unused
 
 

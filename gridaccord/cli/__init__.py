@@ -3,6 +3,7 @@
 Results go to standard output, progress and errors to standard error. The exit code is 1 after an expected error, and 2
 after a wrong option.
 
+strict_check    stops a strict command before it creates or signs anything
 audit_progress  shows the progress of an audit
 consortium/     commands that create and operate a consortium
 accounts/       commands for payments, bills and contracts

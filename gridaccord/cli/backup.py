@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from coordinator.node.setup.home import Home
+from gridaccord.backup import codes
 from gridaccord.backup.folder import LEDGER, Manifest, read_manifest
 from gridaccord.backup.invoice_folders import (
     has_invoices,
@@ -21,7 +23,8 @@ from gridaccord.backup.restoring import can_rejoin, restore_ledger, restore_node
 from gridaccord.backup.saving import save
 from gridaccord.billing.invoices.ledger import is_invoice_folder, ledger_path, place_of
 from gridaccord.billing.invoices.validator import has_one_validator
-from gridaccord.terminal import echo
+from gridaccord.terminal import echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 
 _HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of the node, or a folder of invoices.")]
 _Json = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
@@ -37,8 +40,8 @@ def backup(
     """Back up a node's keys, settings and ledgers, or a folder of invoices. The node may keep running."""
     saving = save_invoices if is_invoice_folder(home) else save
     manifest = saving(home, output, lambda name: _progress(f"copying {name}", quiet))
-    _warn(home, manifest, is_restored=False)
-    _show(manifest, f"{output}: backup of {manifest.node}, with its private keys", as_json)
+    diagnostics = [*_diagnostics(home, manifest, is_restored=False)]
+    _show(manifest, f"{output}: backup of {manifest.node}, with its private keys", diagnostics, as_json)
 
 
 def restore(
@@ -63,8 +66,8 @@ def restore(
     else:
         result = f"{home}: restored one ledger; the replaced files are in {restore_ledger(source, Home(home), chain)}"
         manifest.heights = {chain: manifest.heights[chain]}
-    _warn(home, manifest, is_restored=True)
-    _show(manifest, result, as_json)
+    diagnostics = [*_diagnostics(home, manifest, is_restored=True)]
+    _show(manifest, result, diagnostics, as_json)
 
 
 def _progress(text: str, quiet: bool) -> None:
@@ -72,19 +75,21 @@ def _progress(text: str, quiet: bool) -> None:
         echo(text, err=True)
 
 
-def _warn(folder: Path, manifest: Manifest, *, is_restored: bool) -> None:
+def _diagnostics(folder: Path, manifest: Manifest, *, is_restored: bool) -> Iterator[Diagnostic]:
     if has_invoices(manifest):
         if note := ledger_note(folder, is_restored=is_restored):
-            echo(f"note: {note}", err=True)
+            yield note
         if not manifest.heights or has_one_validator(ledger_path(folder)):
             return
     home = Home(place_of(folder)[0] if has_invoices(manifest) else folder)
     for chain in home.settings.chains:
         if chain.name in manifest.heights and not can_rejoin(home.chain_folder(chain.name) / LEDGER):
             problem = "a restored node will never vote on it until all its validators run `gridaccord recover`"
-            echo(f"warning: chain {chain.name} tolerates no fault, so {problem}", err=True)
+            yield codes.RESTORE_NEEDS_RECOVERY(f"chain {chain.name} tolerates no fault, so {problem}", [chain.name])
 
 
-def _show(manifest: Manifest, result: str, as_json: bool) -> None:
+def _show(manifest: Manifest, result: str, diagnostics: Sequence[Diagnostic], as_json: bool) -> None:
+    show_diagnostics(diagnostics, in_full=True)
+    summary = manifest.model_dump(exclude={"sha256"}) | diagnostics_json(diagnostics)
     heights = (f"  {chain}  height {height}" for chain, height in manifest.heights.items())
-    echo(json.dumps(manifest.model_dump(exclude={"sha256"})) if as_json else "\n".join((result, *heights)))
+    echo(json.dumps(summary) if as_json else "\n".join((result, *heights)))

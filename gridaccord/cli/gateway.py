@@ -17,7 +17,10 @@ from gridaccord.locking import locked_folder
 from gridaccord.operation.gateway.gateway import Gateway
 from gridaccord.operation.gateway.plan import ALERT, plan
 from gridaccord.operation.gateway.settings import GatewaySettings
-from gridaccord.terminal import echo
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 
 _NODE_START_S = 60
@@ -31,14 +34,22 @@ def gateway(
     new_keys: Annotated[
         bool, typer.Option("--new-keys", help="Give all meters new keys. Use it once after a key was lost or stolen.")
     ] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
+    strictness = strictness_of(strict, accept)
+    if strict and not check:
+        raise ConfigurationError("--strict: a running gateway never stops for a diagnostic; add --check")
     settings, folder = read_settings(config, GatewaySettings), config.parent
     if not check:
         _wait_for_ledger(Home(folder / settings.home), settings.chain)
-    lines = plan(settings, folder, is_start=not check)
+    diagnostics: list[Diagnostic] = []
+    lines = plan(settings, folder, is_start=not check, warn=diagnostics.append)
     if check:
         echo("\n".join(lines))
+        show_diagnostics(diagnostics, err=False, in_full=True)
+        strictness.check(diagnostics)
         raise typer.Exit(int(any(line.startswith(ALERT) for line in lines)))
     state = state_folder(folder / settings.home, settings.chain)
     with locked_folder(state, create=True):

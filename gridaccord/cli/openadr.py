@@ -15,12 +15,13 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import suits_strict_clients
 from gridaccord.ledgers.run_ledgers import LEDGER, is_region
 from gridaccord.locking import locked_folder
+from gridaccord.operation import codes
 from gridaccord.operation.openadr.clients import Client, Tokens, read_clients, token_key
 from gridaccord.operation.openadr.prices import Program
 from gridaccord.operation.openadr.server import Server, is_local
 from gridaccord.operation.openadr.vtn import Vtn
 from gridaccord.operation.serving.server import listening_address
-from gridaccord.terminal import echo
+from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError
 
 _URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d+)?(/[^\s?#]*)?")
@@ -85,7 +86,7 @@ def _check_certificates(home: Home) -> None:
     ):
         if not suits_strict_clients(certificate):
             problem = "strict clients, such as Python 3.13, reject this certificate of an earlier release"
-            echo(f"warning: {home.path / 'tls' / file}: {problem}; {remedy}", err=True)
+            show_diagnostics([codes.OUTDATED_CERTIFICATE(f"{home.path / 'tls' / file}: {problem}", [file], remedy)])
 
 
 def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:

@@ -20,13 +20,16 @@ from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.node.setup.home import Home
 from gridaccord.cli.clear import Co2Price, LookAhead, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath
+from gridaccord.cli.strict_check import stop_if_refused
 from gridaccord.operation.planning.day import Request, Result
 from gridaccord.operation.planning.forecast import Forecast, read_priced_case
 from gridaccord.operation.planning.planner import Planner
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
-from gridaccord.terminal import echo
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord_base.diagnostics import diagnostics_json
 from topology.dc import build_dc_network
 from topology.grid import Grid
 
@@ -57,20 +60,31 @@ def plan(
     co2_price: Co2Price = 0.0,
     plan_gap: PlanGap = None,
     plan_nodes: PlanNodes = DEFAULT_NODES,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Register your units for a day. As a region's operator, also decide with the other regions which units run.
 
     The operators of all regions run this command at about the same time, with the same --from and --hours.
     If it is interrupted, run it again.
     """
+    strictness = strictness_of(strict, accept)
     planner = Planner(Home(home), chain, (lambda _: None) if quiet else partial(echo, err=True))
     case = read_priced_case(forecast, co2_price, allow_unread=allow_unread)
     expected = Forecast(case, str(forecast), day_ahead, look_ahead, effort=Effort(plan_gap, plan_nodes))
     day = expected.day_from(start, hours)
     values: dict[str, object] = {"region": planner.region, "from": expected.written_time(day.start_s)}
-    result = asyncio.run(_run(planner, Request(expected, day, without or (), alone, again)))
+    request = Request(expected, day, without or (), alone, again, approve=partial(stop_if_refused, strictness))
+    result = asyncio.run(_run(planner, request))
     values |= _values(result, case.grid, is_priced=day_ahead)
-    echo(json.dumps(values, indent=2) if as_json else "\n".join(_lines(values)))
+    if as_json:
+        echo(json.dumps(values | diagnostics_json(result.diagnostics), indent=2))
+    else:
+        show_caution(result.diagnostics)
+        echo("\n".join(_lines(values)))
+        show_diagnostics(result.diagnostics, err=False, in_full=True)
+    # Doubts from the rounds come after the signature, without which the positions of all regions would lapse.
+    strictness.check(result.diagnostics)
 
 
 async def _run(planner: Planner, request: Request) -> Result:
@@ -91,7 +105,7 @@ def _values(result: Result, grid: Grid, *, is_priced: bool) -> dict[str, object]
     if result.planned:
         values |= _summary(result.planned, grid) | {"is_new": result.registered is not None}
     if result.registered:
-        values |= {"left_out": result.left_out, "warnings": result.warnings}
+        values["left_out"] = result.left_out
     return values
 
 
@@ -160,12 +174,10 @@ def _market_lines(found: dict[str, Any]) -> Iterator[str]:
 
 def _lines(found: dict[str, Any]) -> list[str]:
     head = f"region {found['region']}, from {found['from']}"
-    warnings = [f"warning: {line}" for line in found.get("warnings", ())]
     if "units" not in found:
         bids = f", other offers: {found['registered_bids']}" if "registered_bids" in found else ""
         return [
             f"{head}: registered units and stores: {found['registered']}{bids}; the region's operator sets the plan",
-            *warnings,
         ]
     state = "the plan is on the chain" if found["is_new"] else "the plan was set before; --again replaces it"
     marks = {one["name"]: "".join("#" if is_on else "." for is_on in one["on"]) for one in found["units"]}
@@ -179,5 +191,4 @@ def _lines(found: dict[str, Any]) -> list[str]:
         *(_market_lines(found) if "positions" in found else ()),
         *([f"in all regions, {PlanCost(**found['expected'])}"] if "expected" in found else []),
         *(f"planned without region {name}: {reason}" for name, reason in found.get("left_out", {}).items()),
-        *warnings,
     ]

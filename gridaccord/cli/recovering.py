@@ -24,6 +24,9 @@ from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micr
 from gridaccord.backup.report_files import Filed, read_reports, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.terminal import echo
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, warning_texts
+from gridaccord_base.verdicts import diagnostic_lines
+from topology.codes import UNUSED_FILE
 
 WAITING_CODE = 3
 _LOOK_S = 0.5
@@ -103,7 +106,7 @@ def recover(
             is_refused = any(status not in (Status.READY, Status.NO_LOSS, *_WAITING) for status in statuses)
             is_done = member.has_agreed(results) and not any(status in _WAITING for status in statuses)
             is_last = is_done or is_refused or not wait
-            lines = [f"not used: {line}" for line in unused]
+            lines = [*diagnostic_lines(unused, in_full=True)]
             lines += [] if is_last or quiet else [f"{name}: {one.message}" for name, one in results.items()]
             for line in lines:
                 if line not in shown:
@@ -113,7 +116,8 @@ def recover(
                 break
             time.sleep(_LOOK_S)
     if as_json:
-        echo(json.dumps({"chains": {name: asdict(one) for name, one in results.items()}, "unused": unused}))
+        by_chain = {name: asdict(progress) for name, progress in results.items()}
+        echo(json.dumps({"chains": by_chain, "unused": warning_texts(unused), **diagnostics_json(unused)}))
     else:
         echo("\n".join(f"{name}: {line}" for name, one in results.items() for line in (one.message, *one.loss)))
     if is_refused or not is_done:
@@ -150,7 +154,7 @@ class _Member:
         """For each chain, the time before which a report belongs to an earlier recovery."""
         self._losses: dict[str, tuple[str, ...]] = {}
 
-    def advance(self) -> tuple[dict[str, Progress], list[str]]:
+    def advance(self) -> tuple[dict[str, Progress], list[Diagnostic]]:
         """Do all that the folder allows. Return the state of each chain, and a line about each unused file."""
         reports, unused = read_reports(self._folder)
         for chain in self._chains:
@@ -158,7 +162,7 @@ class _Member:
                 self._begin(chain, reports.values())
         ids = {chain.chain_id for chain in self._chains}
         foreign = (path for path, one in reports.items() if one.report.final.chain_id not in ids)
-        unused += [f"{path}: is for another chain" for path in foreign]
+        unused += [UNUSED_FILE(f"{path}: is for another chain", [str(path)]) for path in foreign]
         return {chain.name: self._advance(chain, reports, unused) for chain in self._chains}, unused
 
     @staticmethod
@@ -190,7 +194,7 @@ class _Member:
             write_report(self._folder / f"{chain.name}.{self._own_name}.json", filed, self._signer)
             self._published[chain.name] = filed
 
-    def _advance(self, chain: StoppedChain, reports: Mapping[Path, Filed], unused: list[str]) -> Progress:
+    def _advance(self, chain: StoppedChain, reports: Mapping[Path, Filed], unused: list[Diagnostic]) -> Progress:
         others = {}
         wanted_ms = 0
         for path, filed in reports.items():
@@ -200,7 +204,9 @@ class _Member:
                     others[path] = filed.report
                 else:
                     problem = "is older than this node's last block or loss"
-                    unused.append(f"{path}: {problem}; its member must run `gridaccord recover` again")
+                    unused.append(
+                        UNUSED_FILE(f"{path}: {problem}", [str(path)], "its member must run `gridaccord recover` again")
+                    )
         while True:
             own = chain.standing()
             self._publish(chain, own.report, wanted_ms)
@@ -213,7 +219,9 @@ class _Member:
             chain.write(step.record)
         for path, report in others.items():
             if report.key in recovery.refused:
-                unused.append(f"{path}: a certificate is not valid: {recovery.refused[report.key]}")
+                unused.append(
+                    UNUSED_FILE(f"{path}: a certificate is not valid: {recovery.refused[report.key]}", [str(path)])
+                )
         names = tuple(self._names.get(key, key.hex()[:16]) for key in step.keys)
         header = None if step.plan is None else step.plan.header
         height = None if header is None else header.height

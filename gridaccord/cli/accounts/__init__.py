@@ -1,5 +1,6 @@
 """Commands for payments, bills and contracts.
 
+codes     the codes of diagnostics
 amount    the option `--amount`
 pay       `gridaccord pay`, `outcome`
 party     `gridaccord party`, and the way to a region whose ledger is elsewhere

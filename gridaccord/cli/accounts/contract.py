@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -42,6 +42,7 @@ from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.settings.contract_file import ContractFile, ContractTerms
+from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import (
     Address,
@@ -56,7 +57,9 @@ from gridaccord.cli.consortium.serve import (
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import region_files
 from gridaccord.report.plot import plot_payments
-from gridaccord.terminal import echo, table_console
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import printable, suggestion
@@ -115,14 +118,24 @@ def try_(
     run: Annotated[Path, typer.Option(metavar="RUN", help="The folder of a finished run, or of a node.")],
     plot: Annotated[Path | None, typer.Option(metavar="FILE", help="Draw the payments in this SVG file.")] = None,
     as_json: AsJson = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Show what contracts would have paid in a past run, interval by interval, before anybody agrees to them."""
+    strictness = strictness_of(strict, accept)
     views = [chain.view() for chain in region_files(run)]
+    trials = [_tried(written, views) for written in read_settings(file, ContractFile).contracts]
+    diagnostics = [diagnostic for _, _, of_contract in trials for diagnostic in of_contract]
+    show_diagnostics(diagnostics, in_full=True)
+    strictness.check(diagnostics)
+    if not as_json:
+        show_caution(diagnostics)
     document, charts = [], []
-    for one in read_settings(file, ContractFile).contracts:
-        terms, rows = _tried(one, views)
+    for terms, rows, of_contract in trials:
         total = sum(amount for _, amount in rows)
-        document.append({"contract": terms.name, "total": total / MICRO, "payments": _values(rows)})
+        document.append(
+            {"contract": terms.name, "total": total / MICRO, "payments": _values(rows), **diagnostics_json(of_contract)}
+        )
         title = f"{terms.name}: {terms.payer} pays {terms.payee} {total / MICRO:,.2f}"
         charts.append((printable(title), _values(rows)))
         if not as_json:
@@ -133,13 +146,12 @@ def try_(
         echo(json.dumps(document, indent=2))
 
 
-def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Interval, int]]]:
-    """Apply a contract to a past run. Return its terms, and the payment that it would have made in each interval."""
+def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Interval, int]], list[Diagnostic]]:
+    """Apply a contract to a past run. Return its terms, its payment in each interval, and its diagnostics."""
     books = next((found for found in map(RegionIntervals.of, views) if found.resource(one.resources[0])), None)
     intervals = [] if books is None else [one for one in books.scheduled() if not books.is_settled(one)]
     if books is None or not intervals:
         raise RunError(f"contract {one.name}: no region has a schedule for resource {one.resources[0]}")
-    _warn(one.warnings(partial(site_of_resource, books)))
     period = {
         "begins": _start(intervals[0]),
         "ends": _start(intervals[-1]) + timedelta(seconds=intervals[-1].duration_s),
@@ -162,7 +174,7 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
         month_wh[month] = (earlier_wh[0] + max(0, energy_wh), earlier_wh[1] + max(0, -energy_wh))
     if not rows:
         raise RunError(f"contract {terms.name}: the run has no interval between `begins` and `ends`")
-    return terms, rows
+    return terms, rows, one.warnings(partial(site_of_resource, books))
 
 
 def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
@@ -180,16 +192,27 @@ def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[P
 
 
 @commands.command()
-def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Address = "") -> None:
+def propose(
+    home: HomePath,
+    file: TermsFile,
+    chain: ChainName = "",
+    address: Address = "",
+    strict: Strict = False,
+    accept: Accept = None,
+) -> None:
     """Propose contracts to the other parties. All parties must accept within 30 days."""
+    strictness = strictness_of(strict, accept)
     given, opened = read_settings(file, ContractFile).contracts, Home(home)
     contracts = tuple(one.terms() for one in given)
     name = own_region(opened, chain)
     books = RegionIntervals.of(view_of(opened, name))
+    diagnostics: list[Diagnostic] = []
     for one in given:
         one.check_places({found.bus for found in books.resources().values()}, _all_regions(opened))
-        _warn(one.warnings(partial(site_of_resource, books)))
-        _warn(one.home_warnings(partial(_is_registered, opened)))
+        diagnostics += one.warnings(partial(site_of_resource, books))
+        diagnostics += one.home_warnings(partial(_is_registered, opened))
+    show_diagnostics(diagnostics, in_full=True)
+    strictness.check(diagnostics)
     owners = {found.owner for one in contracts for resource in one.resources if (found := books.resource(resource))}
     parties = {party for one in contracts for party in (one.payer, one.payee)} | owners
     _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
@@ -199,11 +222,6 @@ def _is_registered(home: Home, party: str, region: str) -> bool:
     """Return whether this node knows that a region has a participant."""
     has_chain = region in (one.name for one in (*home.settings.chains, *home.settings.follows))
     return has_chain and participant_of(view_of(home, region), party) is not None
-
-
-def _warn(warnings: Iterable[str]) -> None:
-    for warning in warnings:
-        echo(f"warning: {printable(warning)}", err=True)
 
 
 def _propose(path: Path, address: str, chain: str, kind: str, parties: Collection[str], content: Record) -> None:
@@ -266,27 +284,29 @@ def connect(
     agent = old.agent if who == old.owner else ""
     wanted = NamedResource(resource, Resource(bus, who, kind or old.kind, lowest_w, highest_w, agent))
     if who != old.owner:
-        _warn(_outlasting(books, resource))
-        _warn(_lost_meters(books, resource, old.owner, who))
+        show_diagnostics([*_outlasting(books, resource), *_lost_meters(books, resource, old.owner, who)], in_full=True)
     _propose(home, address, name, CONNECTION, parties, wanted)
 
 
-def _outlasting(books: RegionIntervals, resource: str) -> Iterator[str]:
+def _outlasting(books: RegionIntervals, resource: str) -> Iterator[Diagnostic]:
     """Yield a warning for each contract that would still count the meter of a resource after its sale."""
     for number, found in RegionContracts.of(books.context.view).all().items():
         if resource in found.terms.resources[1:] and found.until_s > books.first_open_s:
             remedy = f"a party can end it with `gridaccord contract end HOME {number.hex()[:12]}`"
-            yield f"contract {found.terms.name} will still count the energy of {resource} after its sale; {remedy}"
+            problem = f"contract {found.terms.name} will still count the energy of {resource} after its sale"
+            yield codes.CONTRACT_OUTLASTS_SALE(problem, [found.terms.name], remedy)
 
 
-def _lost_meters(books: RegionIntervals, resource: str, seller: str, buyer: str) -> Iterator[str]:
+def _lost_meters(books: RegionIntervals, resource: str, seller: str, buyer: str) -> Iterator[Diagnostic]:
     """Yield a warning if a sale leaves a metered resource without a meter that counts."""
     found = meters_by_owner(books.context.view)
     if meters_of_owners(books, found, {resource: seller}) and not meters_of_owners(books, found, {resource: buyer}):
-        yield (
+        yield codes.SALE_WITHOUT_METER(
             f"after the sale, the meters and offers of {seller} no longer count for {resource}, so its energy goes"
-            f" unbilled; as soon as all have accepted, {buyer} must start its gateway with an offer and a new metering"
-            " point, such as `withdrawn.new` or `injected.new`"
+            " unbilled",
+            [resource],
+            f"as soon as all have accepted, {buyer} must start its gateway with an offer and a new metering"
+            " point, such as `withdrawn.new` or `injected.new`",
         )
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from coordinator.node.setup.errors import CallFailed
+from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.amount import amount_micro
 from gridaccord.cli.consortium.serve import (
     Address,
@@ -22,7 +24,10 @@ from gridaccord.cli.consortium.serve import (
     submit_once,
     with_client,
 )
-from gridaccord.terminal import echo
+from gridaccord.cli.strict_check import stop_if_refused
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import ConfigurationError
 
 if TYPE_CHECKING:
@@ -50,11 +55,19 @@ def pay(
     key: SubmitKey = "",
     address: Address = "",
     as_json: AsJson = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Pay from the organization's account in one region to an account in another, either in full or not at all."""
     from coordinator.node.between.paying import hub_of, payment
 
     paid_micro = amount_micro(amount, asset)
+    diagnostics: list[Diagnostic] = []
+    if not amount.endswith(asset):
+        problem = f"--amount {paid_micro} means {paid_micro} millionths of one {asset}"
+        remedy = f"write {paid_micro}{asset} for whole units"
+        diagnostics.append(codes.AMOUNT_WITHOUT_CURRENCY(problem, [amount], remedy))
+    stop_if_refused(strictness_of(strict, accept), diagnostics)
 
     async def work(client: Client, opened: Home) -> None:
         hub = hub_of(opened, source)
@@ -68,12 +81,10 @@ def pay(
             raise CallFailed(
                 f"the hub has the payment, so do not pay again; check it with `{check}` ({error})"
             ) from None
-        _show_settlement(sid, reply, as_json)
+        _show_settlement(sid, reply, as_json, diagnostics)
 
     with_client(home, address, "gateway", work)
-    if not amount.endswith(asset):
-        remedy = f"write {paid_micro}{asset} for whole units"
-        echo(f"warning: --amount {paid_micro} means {paid_micro} millionths of one {asset}; {remedy}", err=True)
+    show_diagnostics(diagnostics)
 
 
 def outcome(
@@ -162,11 +173,13 @@ async def _settlement(client: Client, hub: Genesis, sid: SettlementId, *, wait: 
         await asyncio.sleep(_POLL_S)
 
 
-def _show_settlement(sid: SettlementId, reply: pb.SettlementReply, as_json: bool) -> None:
+def _show_settlement(
+    sid: SettlementId, reply: pb.SettlementReply, as_json: bool, diagnostics: Sequence[Diagnostic] = ()
+) -> None:
     """Print the state of a payment. Raises CallFailed if the payment was aborted."""
     from coordinator.node.between.paying import refusal
 
     document = {"sid": str(sid), "state": reply.state, "reason": reply.reason, "deadline": reply.deadline_height}
-    echo(json.dumps(document) if as_json else f"{sid}  {reply.state}")
+    echo(json.dumps(document | diagnostics_json(diagnostics)) if as_json else f"{sid}  {reply.state}")
     if reply.state == "abort":
         raise CallFailed(f"not paid: {refusal(reply)}")

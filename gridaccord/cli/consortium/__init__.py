@@ -1,5 +1,6 @@
 """Commands that create and operate a consortium.
 
+codes          the codes of diagnostics
 natural_units  reads times, MW and amounts in the contents of transactions
 contents       encodes the contents that users give to `submit` and `signal`
 serve          `gridaccord serve`, `status`, `submit`

@@ -23,7 +23,8 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import validator_of
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
 from gridaccord.ledgers.run_ledgers import node_views
-from gridaccord.terminal import echo
+from gridaccord.terminal import echo, show_diagnostics
+from gridaccord_base.diagnostics import diagnostics_json
 from gridaccord_base.text import printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.dc import UNLIMITED_W
@@ -53,8 +54,8 @@ def amend(
     if not is_agreed:
         check_latest(home, parts)
     is_missing = bool(changed_files(home, amendment, me))
-    for warning in amendment.check(views, {name: Home(home).genesis(name) for name in views}):
-        echo(f"warning: {printable(warning)}", err=True)
+    diagnostics = amendment.check(views, {name: Home(home).genesis(name) for name in views})
+    show_diagnostics(diagnostics, in_full=True)
     if not dry_run:
         # A repetition must not trust an organization again that the operator has shut out meanwhile.
         members = amendment.members_with_keys(views.get(hub)) if is_missing or not is_agreed else []
@@ -66,7 +67,7 @@ def amend(
         amend_settings(home, amendment, me)
     agreed_s = amendment.agreed_from_s(view_of(Home(home), hub)) if hub in views else None
     if as_json:
-        echo(json.dumps(_summary(amendment, agreed_s), indent=2))
+        echo(json.dumps(_summary(amendment, agreed_s) | diagnostics_json(diagnostics), indent=2))
         return
     for line in _described(amendment):
         echo(printable(line))

@@ -5,14 +5,19 @@ from __future__ import annotations
 import datetime
 import json
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.serve import AsJson, Output
-from gridaccord.terminal import echo
-from gridaccord_base.text import printable
+from gridaccord.cli.strict_check import stop_if_refused
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.text import counted
 
 if TYPE_CHECKING:
     from coordinator.node.setup.interval_settings import IntervalSettings
@@ -22,33 +27,41 @@ ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The 
 KeysFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder that `gridaccord member keys` created.")]
 
 
-def init(consortium: ConsortiumFile, output: Output) -> None:
+def init(consortium: ConsortiumFile, output: Output, strict: Strict = False, accept: Accept = None) -> None:
     """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
     from coordinator.node.setup.consortium import Consortium, create_consortium
     from coordinator.node.setup.home import Home
     from coordinator.node.setup.interval_genesis import market_case
     from gridaccord_base.settings import read_settings
 
+    strictness = strictness_of(strict, accept)
     settings = read_settings(consortium, Consortium)
-    about_contracts: list[str] = []
+    intervals = settings.intervals
+    case: Case | None = None
+    diagnostics: list[Diagnostic] = []
+
+    def approve(with_members: Consortium) -> None:
+        nonlocal case
+        diagnostics.extend(with_members.warnings)
+        if intervals:
+            case = market_case(intervals, consortium.parent)
+            diagnostics.extend(_grid_diagnostics(case, intervals, consortium.parent))
+        stop_if_refused(strictness, diagnostics)
+
     now = datetime.datetime.now(datetime.UTC)
-    created = create_consortium(settings, output, now, consortium.parent, warn=about_contracts.append)
+    created = create_consortium(settings, output, now, consortium.parent, warn=diagnostics.append, approve=approve)
     for organization in created.organizations:
         echo(f"{output / organization.name}  listens on {organization.listen or organization.address}")
     for chain in created.chains:
         genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
         echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
-    unused = []
-    if intervals := settings.intervals:
-        case = market_case(intervals, consortium.parent)
-        unused = _unused_parts(case, intervals, consortium.parent)
+    if intervals and case:
         for name, chain in created.regions.items():
             seats = created.seats(chain)
             sections: Any = Home(output / seats[0]).genesis(name).content["modules"]
             for member in seats:
                 _write_gateway_file(output / member, member, name, case, sections, intervals)
-    for warning in (*created.warnings, *unused, *map(printable, about_contracts)):
-        echo(f"warning: {warning}", err=True)
+    show_diagnostics(diagnostics, in_full=True)
 
 
 def prepare(
@@ -60,6 +73,8 @@ def prepare(
     output: Annotated[
         Path | None, typer.Option("-o", "--output", metavar="FILE", help="The file to write. Default: NAME.part.")
     ] = None,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Prepare your part of a new consortium or of new terms, and write one file for all other members.
 
@@ -70,20 +85,24 @@ def prepare(
     from coordinator.node.setup.founding.exchange import prepare_part
     from gridaccord.ledgers.run_ledgers import node_views
 
-    prepared = prepare_part(home, terms, regions or (), datetime.datetime.now(datetime.UTC), node_views(home))
+    prepared = prepare_part(
+        home,
+        terms,
+        regions or (),
+        datetime.datetime.now(datetime.UTC),
+        node_views(home),
+        diagnose_grid=_grid_diagnostics,
+        approve=partial(stop_if_refused, strictness_of(strict, accept)),
+    )
     agreed = prepared.terms
-    warnings = [*prepared.warnings]
-    for name, (own, path) in prepared.regions.items():
+    for name, part in prepared.parts.items():
         echo(f"region {name}: only {', '.join(agreed.seats(agreed.regions[name]))} can read its private part")
-        part = prepared.parts[name]
         if agreed.intervals is not None and part.case is not None:
-            warnings += _unused_parts(part.case, own.market_settings(agreed.intervals), path.parent)
             _write_gateway_file(home, prepared.member, name, part.case, part.trial_sections, agreed.intervals)
     output = output or Path(f"{prepared.member}.part")
     replace_file(output, prepared.content)
     echo(f"{output}: send this file to all other members")
-    for warning in warnings:
-        echo(f"warning: {printable(warning)}", err=True)
+    show_diagnostics(prepared.diagnostics, in_full=True)
 
 
 def assemble(
@@ -105,15 +124,16 @@ def assemble(
     documents = Documents(*read_parts(home, parts or ()))
     complete_home(home, documents, own_member(home).name, datetime.datetime.now(datetime.UTC))
     chain_ids = {name: genesis.chain_id.hex() for name, genesis in documents.genesis.items()}
+    diagnostics = documents.charter.terms.warnings
     if as_json:
-        echo(json.dumps({"fingerprint": documents.fingerprint, "chains": chain_ids}, indent=2))
+        summary = {"fingerprint": documents.fingerprint, "chains": chain_ids, **diagnostics_json(diagnostics)}
+        echo(json.dumps(summary, indent=2))
     else:
         for name, chain_id in chain_ids.items():
             echo(f"chain {name}  {chain_id}")
         echo(f"fingerprint {documents.fingerprint}")
         echo(f"Compare the fingerprint with every other member. Then run `gridaccord serve {home}`.")
-    for warning in documents.charter.terms.warnings:
-        echo(f"warning: {warning}", err=True)
+    show_diagnostics(diagnostics)
 
 
 def _write_gateway_file(
@@ -136,27 +156,26 @@ def _write_gateway_file(
         echo(f"{file}: kept as it is; for a new draft from your grid, move it away and repeat the command")
 
 
-def _unused_parts(case: Case, intervals: IntervalSettings, base: Path) -> list[str]:
-    """Return warnings about the grid's files, and about what they hold that the chains lack."""
+def _grid_diagnostics(case: Case, intervals: IntervalSettings, base: Path) -> list[Diagnostic]:
+    """Return diagnostics about the grid's files, and about what they hold that the chains lack."""
     from gridaccord.scenario.day_ahead.inputs import store_name
     from gridaccord.scenario.market_checks import pricing_warnings
     from topology.case_files import case_files
     from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
     from topology.plausibility import unsecured_warnings, voltage_warnings
-    from topology.validation import counted
 
     assert intervals.grid is not None, "the grid has been read"
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})
     listed = {one.name for one in intervals.resources} | {store.resource for store in case.unit_stores}
-    stores = [f"{store_name(one)} at bus {one.bus}" for one in case.stores if store_name(one) not in listed]
+    stores = {name: f"{name} at bus {row.bus}" for row in case.stores if (name := store_name(row)) not in listed}
     problem = "stores that the chains lack, because `intervals.resources` does not list them"
     parts = [*case.reactive.parts] if intervals.voltage and not intervals.split_loads else []
-    merged = "batteries and roofs that share the power factor of a load (`intervals.split_loads` keeps them apart)"
+    merged = "batteries and roofs that share the power factor of a load"
     return [
-        *case.warnings,
+        *case.diagnostics,
         *voltage_warnings(case),
         *unsecured_warnings(case.grid),
         *pricing_warnings(for_zones),
-        *([printable(counted(problem, stores))] if stores else ()),
-        *([printable(counted(merged, parts))] if parts else ()),
+        *([codes.UNLISTED_STORE(counted(problem, [*stores.values()]), stores)] if stores else ()),
+        *([codes.UNSPLIT_LOAD.counted(merged, parts)] if parts else ()),
     ]

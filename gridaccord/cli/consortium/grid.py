@@ -20,10 +20,13 @@ from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChan
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import files_of_region, grid_file, read_terms
+from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
 from gridaccord.ledgers.run_ledgers import latest_grid_file
-from gridaccord.terminal import echo
+from gridaccord.operation.codes import GRID_CHANGE_SKIPPED
+from gridaccord.terminal import echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import suggestion
@@ -65,10 +68,9 @@ def change(
     except (ConfigurationError, DecodeError) as error:
         raise ConfigurationError(f"{file}: {error}") from None
     if not check:
-        region.announce(wanted, address)
+        warnings += region.announce(wanted, address)
     echo("\n".join(_described(wanted)))
-    for warning in warnings:
-        echo(f"warning: {warning}", err=True)
+    show_diagnostics(warnings, in_full=True)
 
 
 @commands.command()
@@ -84,10 +86,9 @@ def withdraw(
         raise ConfigurationError(f"region {region.name} has no change {name}{suggestion(name, region.names)}")
     nothing = GridChange(name, region.open_s)
     warnings = region.check(nothing)
-    region.announce(nothing, address)
+    warnings += region.announce(nothing, address)
     echo(f"{name}: withdrawn from {_time(nothing.from_s)}")
-    for warning in warnings:
-        echo(f"warning: {warning}", err=True)
+    show_diagnostics(warnings, in_full=True)
 
 
 @commands.command()
@@ -98,13 +99,16 @@ def show(home: HomePath, chain: RegionName = "", as_json: AsJson = False) -> Non
     skipped = list(
         dict.fromkeys(one for at_s in region.moments(region.planned) for one in region.version(at_s).skipped)
     )
+    diagnostics = [GRID_CHANGE_SKIPPED(f"skipped: {reason}", [region.name]) for reason in skipped]
     if as_json:
         rows = [asdict(one) | {"until_s": None if one.until_s == FOREVER_S else one.until_s} for one in changes]
-        echo(json.dumps({"region": region.name, "open_s": region.open_s, "changes": rows, "skipped": skipped}))
+        summary = {"region": region.name, "open_s": region.open_s, "changes": rows, "skipped": skipped}
+        echo(json.dumps(summary | diagnostics_json(diagnostics)))
         return
     lines = [f"region {region.name}: the first open interval starts at {_time(region.open_s)}"]
     lines += [line for one in changes for line in _described(one)] or ["no changes"]
-    echo("\n".join((*lines, *(f"skipped: {reason}" for reason in skipped))))
+    echo("\n".join(lines))
+    show_diagnostics(diagnostics, err=False, in_full=True)
 
 
 class _Region:
@@ -178,7 +182,7 @@ class _Region:
                 if taken:
                     raise ConfigurationError(f"region {other} has a {kind} {min(taken)} too; choose another name")
 
-    def check(self, wanted: GridChange) -> list[str]:
+    def check(self, wanted: GridChange) -> list[Diagnostic]:
         """Return warnings about a change. Raises ConfigurationError if validators would skip it, or another one."""
         operator, me = self._books.parameters.operator, self._home.settings.organization
         if operator != me:
@@ -193,18 +197,25 @@ class _Region:
         if wanted.changes_feeders and not Rule.REACTIVE_PROFILES.applies(self._views[self.name]):
             problem = f"`reactive` and `heads` need protocol version {Rule.REACTIVE_PROFILES.since}"
             raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
-        planned, warnings = (*self.planned, Planned(Announced(0, self.open_s), wanted)), dict[str, int]()
+        planned = (*self.planned, Planned(Announced(0, self.open_s), wanted))
+        by_cause: dict[tuple[str, ...], Diagnostic] = {}
         for at_s in self.moments(planned):
             before, after = self.version(at_s), self.version(at_s, planned)
             for reason in (one for one in after.skipped if one not in before.skipped):
                 raise ConfigurationError(f"from {_time(at_s)}: {reason}")
-            for warning in {*self._cut_off(after)} - {*self._cut_off(before)}:
-                warnings.setdefault(warning, at_s)
+            old_causes = {(warning.code, *warning.subjects) for warning in self._cut_off(before)}
+            for warning in self._cut_off(after):
+                if (cause := (warning.code, *warning.subjects)) not in old_causes:
+                    by_cause.setdefault(cause, warning.changed(message=f"from {_time(at_s)}, {warning.message}"))
         ties = {*self._public.interconnection.tie_ids}
-        both = [f"tie-line {one.id} gets the lower rating of its two ends" for one in wanted.branches if one.id in ties]
-        return [*(f"from {_time(at_s)}, {warning}" for warning, at_s in sorted(warnings.items())), *both]
+        both = [
+            codes.TIE_RATING_OF_BOTH_ENDS(f"tie-line {branch.id} gets the lower rating of its two ends", [branch.id])
+            for branch in wanted.branches
+            if branch.id in ties
+        ]
+        return [*by_cause.values(), *both]
 
-    def _cut_off(self, version: Version) -> Iterator[str]:
+    def _cut_off(self, version: Version) -> Iterator[Diagnostic]:
         """Describe each island, and the resources without a bus."""
         own, network = version.known.grid, version.known.grid.network
         for reference in own.boundary[len(self._first.boundary) :]:
@@ -214,14 +225,15 @@ class _Region:
                 if part == network.components[reference]
             ]
             shown = ", ".join(buses[:_BUSES_SHOWN]) + (", ..." if len(buses) > _BUSES_SHOWN else "")
-            yield f"no line leads to {shown}; this island must balance itself, and the hub learns the name {buses[0]}"
+            effect = f"this island must balance itself, and the hub learns the name {buses[0]}"
+            yield codes.CHANGE_MAKES_ISLAND(f"no line leads to {shown}; {effect}", sorted(buses))
         sites = {*network.site_ids}
         for name, resource in self._books.resources().items():
             if resource.bus not in sites:
-                yield f"{name} has no bus {resource.bus}, so its schedule is 0"
+                yield codes.CHANGE_REMOVES_BUS(f"{name} has no bus {resource.bus}, so its schedule is 0", [name])
 
-    def announce(self, wanted: GridChange, address: str) -> None:
-        """Submit a change. Warn if a gate has closed meanwhile. Raises CallFailed."""
+    def announce(self, wanted: GridChange, address: str) -> list[Diagnostic]:
+        """Submit a change. Return a warning if a gate has closed meanwhile. Raises CallFailed."""
 
         async def send(client: Client, opened: Home) -> None:
             await carry_out(client, opened, self.name, GRID_CHANGE, wanted.encode())
@@ -229,8 +241,8 @@ class _Region:
         with_client(self._home.path, address, "gateway", send)
         planned = RegionIntervals.of(view_of(self._home, self.name)).grids.planned()
         open_s = max((one.announced.open_s for one in planned if one.change == wanted), default=0)
-        if open_s > wanted.from_s:
-            echo(f"warning: a gate has closed meanwhile; nothing changes before {_time(open_s)}", err=True)
+        problem = f"a gate has closed meanwhile; nothing changes before {_time(open_s)}"
+        return [codes.CHANGE_BEGINS_LATE(problem, [wanted.name])] if open_s > wanted.from_s else []
 
 
 def _regions(home: Home) -> list[str]:

@@ -27,6 +27,7 @@ from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.founding.codes import TOO_FEW_VALIDATORS
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import (
@@ -55,7 +56,7 @@ from gridaccord.cli.consortium.serve import (
     view_of,
     with_client,
 )
-from gridaccord.terminal import echo
+from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.settings import read_settings
@@ -148,7 +149,8 @@ def admit(
             wanted = seated if voter in seated else (*seated, voter)
             await _signal_seats(client, opened, name, wanted, new, force=force)
             if voter not in seated and quorum(len(wanted)) == len(wanted):
-                echo(f"{name}: once {new.name} has its seat, the chain makes no block without its node", err=True)
+                problem = f"{name}: once {new.name} has its seat, the chain makes no block without its node"
+                show_diagnostics([TOO_FEW_VALIDATORS(problem, [name])])
 
     with_client(home, address, "gateway", work)
     # The folder is written last, so that the operator can repeat a command that has failed.

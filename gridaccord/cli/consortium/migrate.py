@@ -24,7 +24,8 @@ from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file
-from gridaccord.terminal import echo
+from gridaccord.terminal import echo, show_diagnostics
+from gridaccord_base.diagnostics import diagnostics_json, note_texts
 
 _GENESIS = "genesis.json"
 _OF_THE_OLD_CHAINS = shutil.ignore_patterns("*.sqlite*", "consensus.journal*", "sign.guard*", _GENESIS)
@@ -141,18 +142,19 @@ def _print_json(output: Path, successors: Mapping[str, Successor], missing: Sequ
             "old_chain_id": one.old.genesis.chain_id.hex(),
             "old_height": one.old.state.header.height,
             "old_tip": one.old.state.header.digest.hex(),
-            "notes": one.notes,
+            "notes": note_texts(one.notes),
         }
         for name, one in successors.items()
     }
-    echo(json.dumps({"folder": str(output), "chains": chains, "missing": [*map(str, missing)]}, indent=2))
+    diagnostics = [note.at(f"chain {name}") for name, successor in successors.items() for note in successor.notes]
+    summary = {"folder": str(output), "chains": chains, "missing": [*map(str, missing)]}
+    echo(json.dumps(summary | diagnostics_json(diagnostics), indent=2))
 
 
 def _show(output: Path, successors: Mapping[str, Successor], missing: Sequence[Path]) -> None:
     for name, one in successors.items():
         echo(f"chain {name}  {one.genesis.chain_id.hex()}  follows block {one.old.state.header.height}")
-        for note in one.notes:
-            echo(f"  {note}")
+        show_diagnostics(one.notes, err=False, in_full=True)
     for path in missing:
         echo(f"{path} is missing; copy it from a validator of this region, once that has migrated")
     echo(f"All organizations must have these ids. Then serve from {output}, and never from the old folder again.")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
+from gridaccord.operation import codes
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.bidding.bidding import Bidding
 from gridaccord.operation.planning.daily import DailyPlanner
@@ -18,6 +19,7 @@ from gridaccord.operation.planning.day import Result
 from gridaccord.operation.planning.planner import Planner
 from gridaccord.operation.planning.states import Reports
 from gridaccord.operation.planning.timetable import PlanSettings, Timetable
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 
 _FIRST_REPORTS_S = 3
@@ -27,7 +29,9 @@ _REGIONS = "regions"
 _SHORTAGE = "shortage"
 
 
-def plan_lines(timetable: Timetable, organization: str, folder: Path | None) -> Iterator[str]:
+def plan_lines(
+    timetable: Timetable, organization: str, folder: Path | None, warn: Callable[[Diagnostic], None]
+) -> Iterator[str]:
     """Describe the next plan, and try the forecast in a folder. That may still arrive, so its faults are warnings.
 
     Raises ConfigurationError.
@@ -42,10 +46,11 @@ def plan_lines(timetable: Timetable, organization: str, folder: Path | None) -> 
         return
     try:
         forecast = timetable.settings.read_forecast(folder)
-        yield from (f"warning: {line}" for line in forecast.warnings)
+        for diagnostic in forecast.warnings:
+            warn(diagnostic)
         forecast.fitted(day, parameters.duration_s).numbers(day)
     except GridAccordError as error:
-        yield f"warning: {error}"
+        warn(codes.FORECAST_NOT_READY(str(error), [str(timetable.settings.forecast)]))
 
 
 class DayPlanning:

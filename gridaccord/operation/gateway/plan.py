@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -30,16 +30,24 @@ from gridaccord.operation.gateway.offering import checked_curve, next_open, offe
 from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
 from gridaccord.operation.planning.planner import planned_region
 from gridaccord.operation.planning.timetable import Timetable
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.region_files import read_region
 
 ALERT = "ALERT: "
 
 
-def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> list[str]:
+def plan(
+    settings: GatewaySettings,
+    folder: Path,
+    *,
+    is_start: bool = False,
+    warn: Callable[[Diagnostic], None] = lambda diagnostic: None,
+) -> list[str]:
     """Return a line for each thing that the gateway would do. Raises ConfigurationError, which names the resource.
 
     For a start, no forecast or report is read. Their problems become alerts, and must not keep the meters waiting.
+    `warn` gets each diagnostic about the forecast of the next plan.
     """
     home = Home(folder / settings.home)
     ledger = RegionLedger(home, settings.chain)
@@ -73,7 +81,7 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
     if settings.plan:
         planned_region(home, settings.chain)
         timetable = Timetable(settings.plan, ledger.parameters)
-        lines += plan_lines(timetable, home.settings.organization, None if is_start else folder)
+        lines += plan_lines(timetable, home.settings.organization, None if is_start else folder, warn)
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
     if meters:

@@ -15,11 +15,13 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.network.day_ahead_calls import read_day_ahead
+from gridaccord.operation import codes
 from gridaccord.operation.planning.day import Request, Result, Views
 from gridaccord.operation.planning.forecast import Forecast
 from gridaccord.operation.planning.planner import Planner
 from gridaccord.operation.planning.states import Reports
 from gridaccord.operation.planning.timetable import PlanSettings, Timetable
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 
 _RETRY_S = 60.0
@@ -98,7 +100,7 @@ class DailyPlanner:
             self._next_s = timetable.due_s(first)
             return
         forecast = await asyncio.to_thread(self._settings.read_forecast, self._folder)
-        warnings: list[str] = []
+        warnings: list[Diagnostic] = []
         # The chain keeps an owner's models for one day only.
         for day in days if is_operator else days[-1:]:
             fitted = forecast.fitted(day, region.parameters.duration_s)
@@ -114,10 +116,12 @@ class DailyPlanner:
                 if day == days[-1]:
                     raise
                 self._skip(unplanned_s, day.end_s, str(error))
-                warnings.append(f"the day before stays without a plan: {error}")
+                start = timetable.local(day.start_s).isoformat()
+                warnings.append(codes.DAY_NOT_PLANNED(f"the day before stays without a plan: {error}", [start]))
                 continue
             self._finished = span
-            yield timetable.local(span.start_s).isoformat(), replace(result, warnings=(*result.warnings, *warnings))
+            result = replace(result, diagnostics=(*result.diagnostics, *warnings))
+            yield timetable.local(span.start_s).isoformat(), result
         self._next_s = min(self._next_s, timetable.due_s(timetable.day_at(days[-1].end_s)))
 
     def _skip(self, unplanned_s: range, until_s: int, cause: str) -> None:

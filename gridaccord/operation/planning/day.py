@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import NamedTuple
@@ -28,19 +28,22 @@ from coordinator.ledger.machine.view import View
 from coordinator.node.network.day_ahead_calls import (
     Talk,
 )
+from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.forecast import Forecast, RegionForecast, reservoirs
 from gridaccord.operation.planning.states import FirstStates, Reports
 from gridaccord.operation.planning.trade import expected_trades
+from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning
 from gridaccord.scenario.day_ahead.reserves import counted_for
+from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
+from gridaccord_base.verdicts import Strictness
 from topology.ac.demand_parts import with_parts_apart
 from topology.grid import PART_OF_LOAD
-from topology.validation import counted
 from topology.varying import FEEDER_SERIES
 
 Begin = Callable[[Collection[str]], Talk[Outcome]]
@@ -62,6 +65,8 @@ class Request:
     """How long the operator waits for other owners to register."""
     give_up_s: float = math.inf
     """The time at which the region stops waiting for the other regions and the hub."""
+    approve: Callable[[Sequence[Diagnostic]], None] = Strictness().check
+    """Gets the diagnostics before the registration, and again before the rounds. It may raise an error."""
 
 
 @dataclass(frozen=True)
@@ -72,8 +77,12 @@ class Result:
     planned: DayPlan | None = None
     cost: PlanCost | None = None
     left_out: Mapping[str, str] = field(default_factory=dict)
-    warnings: tuple[str, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
     misses: bool = False
+
+    @property
+    def warnings(self) -> list[str]:
+        return warning_texts(self.diagnostics)
 
 
 class Views(NamedTuple):
@@ -94,6 +103,7 @@ class DayInPlanning:
             request = replace(request, forecast=replace(request.forecast, case=with_parts_apart(request.forecast.case)))
         request = replace(request, forecast=request.forecast.fitted(request.day, course.parameters.duration_s))
         self._known = known
+        self._region = known.grid.name
         self._request = request
         self._views = views
         self._course = course
@@ -136,24 +146,27 @@ class DayInPlanning:
         changes = [region.grids.at(timed.start_s) for timed in self._horizon]
         summaries = hub.summaries(day.start_s)
         if (any(changes) or summaries) and not Rule.PLANS_ON_CHANGED_GRIDS.applies(self._views.hub):
-            needed = Rule.PLANS_ON_CHANGED_GRIDS.since
-            self.warnings.append(f"the plan has the grid of genesis; raise the hub's protocol version to {needed}")
+            remedy = f"raise the hub's protocol version to {Rule.PLANS_ON_CHANGED_GRIDS.since}"
+            self.warnings.append(codes.PLAN_ON_GENESIS_GRID("the plan has the grid of genesis", [self._region], remedy))
             changes = [()] * len(changes)
         versions = list(map(OwnGrid(self._known).version, changes))
         unused = [":".join(key) for key in self._horizon[0].changes if key[0] in FEEDER_SERIES.values()]
         if unused and self._known.grid.network.feeders:
-            self.warnings.append(
-                counted("series that do not change feeders (announce them with `gridaccord grid`)", unused)
-            )
+            self.warnings.append(codes.PLAN_IGNORES_GRID_SERIES.counted("series that do not change feeders", unused))
         self._grids = DayGrids(versions, summaries)
         self._ties_out = [hub.existing(hub.outages.ties_out(timed.start_s), day) for timed in self._horizon]
         if any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms()):
-            self.warnings.append("new terms begin during this day; the plan has the regions and tie-lines of its start")
+            problem = "new terms begin during this day; the plan has the regions and tie-lines of its start"
+            self.warnings.append(codes.PLAN_ACROSS_NEW_TERMS(problem, [self._region]))
         sites = [{*version.known.grid.network.site_ids} for version in versions]
         self._sites = set.intersection(*sites)
         if passing := sorted(set.union(*sites) - self._sites):
-            self.warnings.append(counted("buses that come or go during the plan, and trade in real time only", passing))
-        self.warnings += dict.fromkeys(f"not in the plan's grid: {why}" for grid in versions for why in grid.skipped)
+            has_resources = any(resource.bus in passing for resource in self._resources.values())
+            code = codes.PLAN_LACKS_TEMPORARY_RESOURCES if has_resources else codes.TEMPORARY_BUS
+            problem = "buses that come or go during the plan, and trade in real time only"
+            self.warnings.append(code.counted(problem, passing))
+        for reason in dict.fromkeys(reason for version in versions for reason in version.skipped):
+            self.warnings.append(codes.GRID_CHANGE_SKIPPED(f"not in the plan's grid: {reason}", [self._region]))
 
     def _models(self, first: FirstStates) -> Models:
         expected = self._forecast.expected
@@ -163,7 +176,8 @@ class DayInPlanning:
         reports = self._request.reports
         stores = {store.name for store in expected.assets.stores}
         if unplanned := sorted(stores & {*reports.available_w, *reports.strategies}):
-            self.warnings.append(counted("stores that have failed or have a strategy, and are not planned", unplanned))
+            problem = "stores that have failed or have a strategy, and are not planned"
+            self.warnings.append(codes.RESOURCE_NOT_PLANNED.counted(problem, unplanned))
         assets = _only(expected.assets, self._owned.keys() - unplanned)
         expected = replace(expected, assets=self._forecast.in_state(assets, first.of_units(assets)))
 
@@ -190,6 +204,7 @@ class DayInPlanning:
         request = self._request
         hub = self._views.hub
         day = self._region_day(on_chain)
+        self.warnings += self.store_doubts(day.assets)
         looking = None
         if Rule.PLANS_LOOK_AHEAD.applies(hub):
             looking = cache(partial(self._forecast.looking_ahead, day))
@@ -237,7 +252,11 @@ class DayInPlanning:
                 unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
             ],
         }
-        self.warnings += (counted(f"not planned, because {why}", left) for why, left in unfit.items() if left)
+        self.warnings += (
+            codes.RESOURCE_NOT_PLANNED.counted(f"not planned, because {why}", left)
+            for why, left in unfit.items()
+            if left
+        )
         left_out = {*request.without}.union(*unfit.values())
         self._selling = {name: self._resources[name].bus for name in names if name not in left_out}
         self._assets = _only(assets, self._selling)
@@ -261,7 +280,7 @@ class DayInPlanning:
         stores = list(zip(registered.stores, continued.stores, strict=True))
         if kept := [new.name for new, old in stores if new.name not in real and new != old]:
             problem = f"before protocol version {Rule.REGISTERED_LEVELS.since}, stores begin at their planned levels"
-            self.warnings.append(counted(problem, kept))
+            self.warnings.append(codes.PLAN_FROM_PLANNED_LEVELS.counted(problem, kept))
         return replace(
             registered,
             units=tuple(new if new.name in real else old for new, old in units),
@@ -288,35 +307,46 @@ class DayInPlanning:
         """Return the result for the caller."""
         assert outcome.day is not None
         if planned.priced and planned.expects_trade:
-            self.warnings.append("regions are absent, so positions and reserve are not paid; real time settles the day")
+            message = "regions are absent, so positions and reserve are not paid; real time settles the day"
+            self.warnings.append(codes.POSITIONS_NOT_PAID(message, outcome.left_out))
         return Result(
             self.models,
             planned,
             PlanCost.of(self._horizon[0].time, outcome.day, outcome.planned.turn),
             dict.fromkeys(outcome.left_out, "--alone was given") if self._request.alone else outcome.left_out,
-            (*self._doubts(outcome, outcome.day), *self.warnings),
+            (*self._diagnose(outcome, outcome.day), *self.warnings),
             outcome.planned.misses,
         )
 
-    def _doubts(self, outcome: Outcome, day: RegionDay) -> Iterator[str]:
+    def _diagnose(self, outcome: Outcome, day: RegionDay) -> Iterator[Diagnostic]:
         if outcome.planned.misses:
             missing_mw = outcome.planned.turn.missing_w / MILLION
-            yield f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
+            problem = f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
+            yield PLAN_SHORTFALL(problem, [self._region])
         if warning := gap_warning(day, outcome.planned.turn):
             yield warning
         if not outcome.planned.is_settled:
-            yield "limits or losses still changed in the last rehearsal"
+            yield PLAN_NOT_SETTLED("limits or losses still changed in the last rehearsal", [self._region])
         if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):
-            yield "the plan has no reserve, because the regions that took part cannot hold it"
+            problem = "the plan has no reserve, because the regions that took part cannot hold it"
+            yield codes.PLAN_WITHOUT_RESERVE(problem, [self._region])
+
+    def store_doubts(self, planned: Assets) -> Iterator[Diagnostic]:
+        """Yield the reasons why the operator's forecast cannot tell what the energy in these stores is worth."""
         forecast = self._request.forecast
-        emptied = sorted({store.name for store in self.models.assets.stores} - reservoirs(forecast.case))
+        in_forecast = {store.name for store in self._forecast.expected.assets.stores}
+        stores = {store.name for store in planned.stores if store.name not in self._request.without} & in_forecast
+        if not (stores and Rule.PLANS_LOOK_AHEAD.applies(self._views.hub)):
+            return
+        emptied = sorted(stores - reservoirs(forecast.case))
         ends_with_day = forecast.intervals[-1].end_s == self._request.day.end_s
-        if emptied and day.worth_of and ends_with_day:
-            yield counted("stores that keep nothing for later, because the forecast ends with the day", emptied)
-        if day.worth_of and not (ends_with_day or self._forecast.is_whole or self._request.alone):
+        if emptied and ends_with_day:
+            problem = "stores that keep nothing for later, because the forecast ends with the day"
+            yield codes.FORECAST_ENDS_WITH_DAY.counted(problem, emptied)
+        if not (ends_with_day or self._forecast.is_whole or self._request.alone):
             problem = "the forecast lacks other regions, so stores value their energy as if the region did not trade"
-            remedy = "add the buses, lines, units and demand of these regions"
-            yield f"{counted(problem, sorted(day.worth_of))}; {remedy}"
+            remedy = codes.FORECAST_LACKS_REGIONS.remedy
+            yield codes.FORECAST_LACKS_REGIONS.counted(problem, sorted(stores), remedy)
 
 
 def _requires_reserve(day: RegionDay) -> bool:

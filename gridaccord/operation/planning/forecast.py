@@ -17,6 +17,7 @@ from coordinator.commitment.model import INTERVALS_MAX, USUAL_EFFORT, Assets, Ef
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import Offer, OfferBook, build_book
+from gridaccord.operation import codes
 from gridaccord.operation.planning.resampling import resampled
 from gridaccord.scenario.case_plan import FleetParameters
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval_at, run_intervals
@@ -29,11 +30,12 @@ from gridaccord.scenario.day_ahead.stores import beginning_at, with_reachable_li
 from gridaccord.scenario.market_model import Planning, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.case_files import read_case
+from topology.codes import UNUSED_FILE
 from topology.dc import DcNetwork, Feeder
 from topology.grid import Case, Grid
-from topology.validation import counted
 from topology.varying import Emissions, Values, of_network
 
 _ELSEWHERE = "(elsewhere)"
@@ -146,14 +148,16 @@ class Forecast:
         return [timed for timed in self.intervals[numbers.start : ahead.stop] if timed.start_s < until_s]
 
     @property
-    def warnings(self) -> Iterator[str]:
-        """The parts of the case that no plan uses."""
+    def warnings(self) -> Iterator[Diagnostic]:
+        """The diagnostics of the case's files, and the parts of the case that no plan uses."""
+        yield from self.case.diagnostics
         if not self.is_priced:
             yield from unbought_warnings(self.case, is_planned=True)
         if self.case.actual is not None:
-            yield f"the actual values ({self.case.actual.name}) are not used; a plan knows only the forecast"
+            problem = f"the actual values ({self.case.actual.name}) are not used; a plan knows only the forecast"
+            yield UNUSED_FILE(problem, [self.case.actual.name])
         if series := [":".join(key) for key in of_network(self.rows[0].changes)]:
-            yield counted("series that do not change the plan's grid (announce changes with `gridaccord grid`)", series)
+            yield codes.PLAN_IGNORES_GRID_SERIES.counted("series that do not change the plan's grid", series)
 
 
 def read_priced_case(path: Path, co2_price: float, *, allow_unread: bool) -> Case:

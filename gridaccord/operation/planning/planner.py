@@ -38,9 +38,11 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import FIRST_TERMS, files_of_region, read_terms, region_knowledge
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
+from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Begin, DayInPlanning, Request, Result, Views
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 
 _LOOK_S = 0.5
@@ -108,21 +110,25 @@ class Planner:
                 await self.finish(existing)
             elif existing.priced is None:
                 raise ConfigurationError("the day has its plan already; add --again, and ask the operator to do so too")
-            return Result(planned=existing)
+            message = "the diagnostics of this plan were shown when it was made, and are not checked again"
+            return Result(planned=existing, diagnostics=(codes.PLAN_SET_BEFORE(message, [self.region]),))
         course = await Course.read(self.calls, region, on_chain, request.day)
         known = await asyncio.to_thread(self._knowledge, views, request.day.start_s)
         day = await asyncio.to_thread(DayInPlanning, self.calls.organization, known, request, views, course, self.say)
+        request.approve([*day.warnings, *(day.store_doubts(day.models.assets) if is_operator else ())])
         if not request.resumes:
             await register(self.calls, request.day, day.models.assets, day.models.bids, day.models.holders)
         if not is_operator:
             if existing:
-                day.warnings.append("the day keeps its plan and your positions until the operator runs `plan --again`")
-            return Result(day.models, warnings=tuple(day.warnings))
+                message = "the day keeps its plan and your positions until the operator runs `plan --again`"
+                day.warnings.append(codes.REGISTERED_AFTER_PLAN(message, [self.region]))
+            return Result(day.models, diagnostics=tuple(day.warnings))
         with suppress(TimeoutError):
             async with asyncio.timeout(request.owners_wait_s):
                 while day.unregistered(await read_day_ahead(self.calls)):
                     await asyncio.sleep(_LOOK_S)
         begin = await asyncio.to_thread(day.prepared, await read_day_ahead(self.calls))
+        request.approve(day.warnings)
         rounds = HubRounds(self.hub, self.region, request.day)
         # After an interruption or a failed call, the region stays on the hub, so that it can catch up.
         try:
@@ -139,7 +145,7 @@ class Planner:
         day.warnings += self._sales_left_behind(HubIntervals.of(views.hub), on_chain, planned)
         return day.result_of(outcome, planned)
 
-    def _sales_left_behind(self, hub: HubIntervals, before: DayAhead, planned: DayPlan) -> Iterator[str]:
+    def _sales_left_behind(self, hub: HubIntervals, before: DayAhead, planned: DayPlan) -> Iterator[Diagnostic]:
         """Warn of the region's signed trade that a new plan has dropped, but that the hub still settles."""
         length_s = hub.parameters.duration_s
         signers = {*planned.priced.terms.regions} if planned.priced and not planned.expects_trade else set()
@@ -157,11 +163,12 @@ class Planner:
                 sum(max(0, sign * export_w) for export_w in exports_w) * length_s / SECONDS_PER_HOUR / MILLION
                 for sign in (1, -1)
             )
-            yield (
+            yield codes.EARLIER_TRADE_STILL_DUE(
                 f"the hub still settles the {sold_mwh:,.3f} MWh that region {self.region} has sold a day ahead, and "
                 f"the {bought_mwh:,.3f} MWh that it has bought. Its owners have lost these positions, so the neutral "
-                "account bears the difference from real-time prices, and charges a deficit to them; plan each day "
-                f"from this one on again with --day-ahead, together with {', '.join(sorted(partners))}"
+                "account bears the difference from real-time prices, and charges a deficit to them",
+                sorted(partners),
+                f"plan each day from this one on again with --day-ahead, together with {', '.join(sorted(partners))}",
             )
 
     def _knowledge(self, views: Views, start_s: int) -> RegionKnowledge:

@@ -10,10 +10,12 @@ from actors.fleet.storage import UNITS_PER_WH, stored_after
 from coordinator.commitment.model import MILLION, Assets, State, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.forecast import Forecast
 from gridaccord.scenario.day_ahead.inputs import store_name
 from gridaccord.scenario.stores import CaseStore
+from gridaccord_base.diagnostics import Diagnostic
 from topology.grid import StoreRow
 from topology.series import Key
 
@@ -40,7 +42,7 @@ class FirstStates:
         self._course = course
         self._reports = reports
         self._forecast_s = forecast.rows[0].start_s
-        self.warnings: list[str] = []
+        self.warnings: list[Diagnostic] = []
 
     def outages(self) -> dict[Key, float]:
         """Return the available MW of the units that have failed. As in a study, an outage is expected to last."""
@@ -49,10 +51,12 @@ class FirstStates:
             if name in self._reports.available_w:
                 available_mw = self._reports.available_w[name] / MILLION
                 outages["available", unit] = available_mw
-                self.warnings.append(f"{name} is planned with at most {available_mw:g} MW, as its device reports")
+                message = f"{name} is planned with at most {available_mw:g} MW, as its device reports"
+                self.warnings.append(codes.UNIT_PLANNED_WITH_OUTAGE(message, [name]))
             elif self._course.has_failed(name):
                 outages["available", unit] = 0.0
-                self.warnings.append(f"{name} is planned as failed: it was released, and offers nothing")
+                message = f"{name} is planned as failed: it was released, and offers nothing"
+                self.warnings.append(codes.UNIT_PLANNED_WITH_OUTAGE(message, [name]))
         return outages
 
     def levels(self, sites: Collection[str]) -> dict[str, int]:
@@ -75,12 +79,16 @@ class FirstStates:
         stated = self._carried(row, self._forecast_s, initial_wh)
         if abs(stated - continued) > _NOTABLE_SHARE * row.max_mwh * MILLION * UNITS_PER_WH:
             stated_mwh, continued_mwh = (f"{level / UNITS_PER_WH / MILLION:,.3f} MWh" for level in (stated, continued))
-            self.warnings.append(
-                f"{name} begins with {stated_mwh}, by `initial_mwh`; the day before would leave {continued_mwh}"
-                if initial_wh
-                else f"{name} begins with {continued_mwh} from the day before, because `initial_mwh` is 0 or missing; "
-                "for an empty store, give 0.000001"
-            )
+            if initial_wh:
+                message = (
+                    f"{name} begins with {stated_mwh}, by `initial_mwh`; the day before would leave {continued_mwh}"
+                )
+                self.warnings.append(codes.STORE_LEVEL_DIFFERS(message, [name]))
+            else:
+                message = (
+                    f"{name} begins with {continued_mwh} from the day before, because `initial_mwh` is 0 or missing"
+                )
+                self.warnings.append(codes.STATE_FROM_CHAIN(message, [name], "for an empty store, give 0.000001"))
         return stated if initial_wh else continued
 
     def _carried(self, row: StoreRow, from_s: int, energy_wh: float) -> int:
@@ -105,7 +113,8 @@ class FirstStates:
             has_details = rules.hours_before is not None or rules.power_before_mw is not None
             if name in states and (has_details or states[name].on != rules.on_before):
                 word = "on" if states[name].on else "off"
-                self.warnings.append(f"{name} begins {word}, as the chain has it; the forecast's state is not used")
+                message = f"{name} begins {word}, as the chain has it; the forecast's state is not used"
+                self.warnings.append(codes.STATE_FROM_CHAIN(message, [name]))
         return states
 
     def _state(self, unit: Unit, period_s: int) -> State | None:

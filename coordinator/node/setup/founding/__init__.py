@@ -3,6 +3,7 @@
 `init` makes all parts from one grid. With `prepare`, each region makes its own. Both then build the same documents.
 `amend` takes the same kind of parts, and gives new terms to a consortium that runs.
 
+codes        the codes of diagnostics
 terms        the consortium file, and the terms that all members share
 parts        the public and the private part of a region
 differences  names the places at which two members' files differ

@@ -21,6 +21,7 @@ from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.node.setup.founding import codes
 from coordinator.node.setup.founding.differences import differences
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
 from coordinator.node.setup.founding.outlines import RegionOutline
@@ -31,8 +32,9 @@ from coordinator.node.setup.home import GRID, SECRET
 from coordinator.node.setup.interval_files import FIRST_TERMS, files_digest, terms_folder
 from coordinator.node.setup.interval_genesis import PublicMarket
 from coordinator.node.setup.members import Member, validator_of
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
-from topology.errors import counted
+from topology.codes import UNUSED_RECORD
 
 _FOLLOW_THE_TERMS = ("topology", "opens_s", "regions", "ties", "links", "operators", "tie_meters", FIRST_TERMS)
 _OF_GENESIS = ("format", "time_ms", "version", "salt", "hub_chain_id", "hub_validators", "hub_epoch_length")
@@ -158,7 +160,7 @@ class Amendment:
                 members.append(member)
         return members
 
-    def check(self, views: Views, documents: Mapping[str, Genesis]) -> list[str]:
+    def check(self, views: Views, documents: Mapping[str, Genesis]) -> list[Diagnostic]:
         """Compare the terms with a node's chains, and return warnings. Raises ConfigurationError."""
         hub = views.get(self.hub.name)
         if hub is not None and self.agreed_from_s(hub) is not None:
@@ -170,30 +172,35 @@ class Amendment:
         warnings = check_chains(terms, keys, views)
         for chain in terms.chains:
             if chain.role is None:
-                warnings.append(f"chain {chain.name}: is not used, because new terms cover only the hub and regions")
+                problem = "is not used, because new terms cover only the hub and regions"
+                warnings.append(UNUSED_RECORD(f"chain {chain.name}: {problem}", [chain.name]))
             elif chain.name in views and chain.name in self.documents.genesis and chain.name not in self.joining:
                 whole = self.documents.with_books(chain)
                 wanted = self.documents.content(chain, self.hub if chain.is_member else None)
                 if kept := sorted({*_kept_keys(whole, wanted, documents[chain.name], views[chain.name])}):
                     problem = f"new terms do not change its {', '.join(kept)}"
-                    warnings.append(f"chain {chain.name}: {problem}; `gridaccord signal` changes a running chain")
+                    remedy = "`gridaccord signal` changes a running chain"
+                    warnings.append(codes.SETTING_NOT_AMENDED(f"chain {chain.name}: {problem}", kept, remedy))
                 warnings += self._check_resources(chain.name, views[chain.name])
                 warnings += _check_stepper(chain.name, wanted, views[chain.name])
         if hub is not None:
             warnings += self._check_tie_meters(hub)
         if hub is not None and self.terms and self.terms.from_s < HubIntervals.of(hub).first_open_s:
-            warnings.append("intervals.opens has passed, so the terms begin as soon as a quorum has signalled them")
+            problem = "intervals.opens has passed, so the terms begin as soon as a quorum has signalled them"
+            warnings.append(codes.TERMS_BEGIN_LATE(problem, ["opens"]))
         return warnings
 
-    def _check_tie_meters(self, hub: View) -> Iterator[str]:
+    def _check_tie_meters(self, hub: View) -> Iterator[Diagnostic]:
         settings = self.charter.terms.intervals
         if self.terms is not None and self.terms != self.terms_for(hub):
             needed = Rule.LATER_METERS_AND_CLOCK.since
-            yield f"intervals.tie_meters: is not used; raise the hub's protocol version to {needed}, and repeat this"
+            remedy = f"raise the hub's protocol version to {needed}, and repeat this"
+            yield codes.SETTING_NOT_AMENDED("intervals.tie_meters: is not used", ["tie_meters"], remedy)
         if settings is not None and settings.tie_meters is None and Exchanges.of(hub).rules is not None:
-            yield "intervals.tie_meters: is missing, so the section from the founding applies"
+            problem = "intervals.tie_meters: is missing, so the section from the founding applies"
+            yield codes.SETTING_NOT_AMENDED(problem, ["tie_meters"])
 
-    def _check_resources(self, name: str, view: View) -> list[str]:
+    def _check_resources(self, name: str, view: View) -> list[Diagnostic]:
         own = self.documents.own_markets.get(name)
         if own is None:
             return []
@@ -206,15 +213,16 @@ class Amendment:
                 raise ConfigurationError(f"region {name}: {problem}; its operator must prepare again with that bus")
         new = [one["name"] for one in own.resources if one["name"] not in registered]
         problem = "resources that still need `gridaccord contract connect`"
-        return [f"region {name}: {counted(problem, new)}"] if new else []
+        return [codes.RESOURCE_NOT_CONNECTED.counted(problem, new).at(f"region {name}")] if new else []
 
 
-def _check_stepper(chain: str, wanted: Mapping[str, Any], view: View) -> Iterator[str]:
+def _check_stepper(chain: str, wanted: Mapping[str, Any], view: View) -> Iterator[Diagnostic]:
     """Yield a warning if the terms name another stepper than a region's chain has now."""
     section = wanted["modules"].get(region.NAME)
     if section is not None and section["stepper"] != RegionIntervals.of(view).parameters.stepper:
         command = f"""gridaccord signal HOME interval_rules '{{"stepper": "{section["stepper"]}"}}' --chain {chain}"""
-        yield f"chain {chain}: new terms do not change its stepper; a quorum does so with `{command}`"
+        problem = f"chain {chain}: new terms do not change its stepper"
+        yield codes.SETTING_NOT_AMENDED(problem, ["stepper"], f"a quorum does so with `{command}`")
 
 
 def _kept_keys(chain: ConsortiumChain, wanted: Mapping[str, Any], genesis: Genesis, view: View) -> Iterator[str]:

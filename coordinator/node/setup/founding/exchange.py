@@ -16,7 +16,7 @@ import datetime
 import hashlib
 import json
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -47,14 +47,17 @@ from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, R
 from coordinator.node.setup.home import SECRET, Key
 from coordinator.node.setup.interval_files import SECRET_BYTES, kept_parts
 from coordinator.node.setup.interval_genesis import OwnMarket, check_named_regions, check_sizes
+from coordinator.node.setup.interval_settings import IntervalSettings
 from coordinator.node.setup.members import MEMBER, Member, with_authority
 from coordinator.node.setup.roles import ChainRole
 from coordinator.runtime import runtime
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Name, Strict, read_settings
 from gridaccord_base.stamps import Format, FormatError
 from gridaccord_base.text import suggestion
 from topology.errors import GridError
+from topology.grid import Case
 from topology.region_files import decode_region, encode_region
 
 OWN_PART = "founding/own.part"
@@ -113,13 +116,12 @@ class _Private(Strict):
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """A member's file, and the regions in it, each with its own file if it has one."""
+    """A member's file, and the regions in it."""
 
     content: bytes
     member: str
     terms: Consortium
-    regions: Mapping[str, tuple[RegionFile, Path]]
-    warnings: tuple[str, ...]
+    diagnostics: tuple[Diagnostic, ...]
     parts: Mapping[str, RegionPart]
 
 
@@ -168,17 +170,25 @@ def preparer_of(terms: Consortium, region: str) -> str:
 
 
 def prepare_part(
-    home: Path, terms_file: Path, region_files: Sequence[Path], now: datetime.datetime, views: Views
+    home: Path,
+    terms_file: Path,
+    region_files: Sequence[Path],
+    now: datetime.datetime,
+    views: Views,
+    *,
+    diagnose_grid: Callable[[Case, IntervalSettings, Path], Sequence[Diagnostic]],
+    approve: Callable[[Sequence[Diagnostic]], None],
 ) -> Prepared:
     """Make a member's file, and keep a copy. With unchanged inputs, the file stays the same. Raises ConfigurationError.
 
-    The call changes nothing that a running node reads.
+    The call changes nothing that a running node reads. `diagnose_grid` gets each region's grid, settings and folder.
+    `approve` gets all diagnostics before anything is signed, and may raise an error.
     """
     terms = read_terms(terms_file)
     member = own_member(home)
     _check_member(member, terms, f"{terms_file}: members")
     running = describe_running(home, views)
-    left_out = [] if running is None else _check_new_terms(terms, terms_file, running, views)
+    diagnostics = [] if running is None else _check_new_terms(terms, terms_file, running, views)
     own = _own_regions(terms.consortium, member.name, region_files)
     (home / OWN_PART).parent.mkdir(mode=0o700, exist_ok=True)
     for name in own.keys() & (running.numbered if running else ()):
@@ -186,6 +196,11 @@ def prepare_part(
             remedy = f"ask one of its validators for chains/{name}/{SECRET}, and save it under this name"
             raise ConfigurationError(f"{_secret_files(home, name)[0]}: region {name} must keep its secret; {remedy}")
     parts = {name: _region_part(home, terms.consortium, *one) for name, one in own.items()}
+    for name, (settings, path) in own.items():
+        diagnostics += (warning.at(f"region {name}") for warning in parts[name].warnings)
+        if (agreed := terms.consortium.intervals) is not None and (case := parts[name].case) is not None:
+            diagnostics += diagnose_grid(case, settings.market_settings(agreed), path.parent)
+    approve(diagnostics)
     regions = {name: _sealed(terms, name, one) for name, one in parts.items()}
     member = with_authority(home, member, now)
     part = Part(terms=terms, member=member, time_ms=int(now.timestamp() * 1000), regions=regions)
@@ -198,11 +213,10 @@ def prepare_part(
         signature = load_key(home / _CONSENSUS_KEY).sign(_DOMAIN + canonical(content))
         signed = _FORMAT.stamped(content | {"signature": signature.hex()})
         replace_file(home / OWN_PART, json.dumps(signed, indent=1).encode() + b"\n")
-    warnings = tuple(f"region {name}: {warning}" for name, one in parts.items() for warning in one.warnings)
-    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, own, (*left_out, *warnings), parts)
+    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, tuple(diagnostics), parts)
 
 
-def _check_new_terms(terms: Terms, path: Path, running: Running, views: Views) -> list[str]:
+def _check_new_terms(terms: Terms, path: Path, running: Running, views: Views) -> list[Diagnostic]:
     try:
         check_market(terms.consortium, running)
         return check_chains(terms.consortium, terms.keys, views)

@@ -37,14 +37,15 @@ from coordinator.node.setup.roles import Sections
 from coordinator.settings.chains import OutageList
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import BranchList
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File
 from gridaccord_base.text import suggestion
 from topology.ac.feeders import market_network
 from topology.case_files import BY_AREA, regions_file
+from topology.codes import UNUSED_RECORD
 from topology.composites import BACK
 from topology.dc import DcNetwork
-from topology.errors import counted
 from topology.grid import Case, Grid
 from topology.regions import cut_network, regions_by_area, regions_from_file
 
@@ -88,7 +89,7 @@ class RegionPart:
 
     public: PublicGrid | None
     private: PrivatePart
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[Diagnostic, ...] = ()
     trial_sections: Sections = field(default_factory=dict)
     """The market's sections of the region's genesis document, apart from the ids that depend on the other regions."""
     case: Case | None = None
@@ -115,7 +116,7 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     check_contracts(own.contracts, resources)
     market = own_market(settings, grid, secret, resources)
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
-    unused = [counted("units and loads in other regions, which are left out", foreign)] if foreign else []
+    unused = [UNUSED_RECORD.counted("units and loads in other regions, which are left out", foreign)] if foreign else []
     warnings = [*unused, *contract_warnings(own.contracts, resources, grid.network)]
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
     return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(warnings), trial, case)

@@ -20,6 +20,7 @@ from coordinator.ledger.machine.registry import CURRENT, PENDING, committee, par
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.authorities import trusted_in
+from coordinator.node.setup.founding import codes
 from coordinator.node.setup.founding.parts import Hex
 from coordinator.node.setup.founding.terms import Consortium
 from coordinator.node.setup.home import Home
@@ -29,6 +30,7 @@ from coordinator.node.setup.interval_genesis import public_files
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.roles import ChainRole
 from coordinator.settings.security import PENALTY_KEYS
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 
@@ -114,7 +116,7 @@ def check_market(terms: Consortium, running: Running) -> None:
         raise ConfigurationError(f"intervals.opens: {problem}; give the start of the first interval under these terms")
 
 
-def check_chains(terms: Consortium, keys: Mapping[str, tuple[str, str]], views: Views) -> list[str]:
+def check_chains(terms: Consortium, keys: Mapping[str, tuple[str, str]], views: Views) -> list[Diagnostic]:
     """Return warnings about validators that the terms leave out. `keys` has the two keys of each member.
 
     Raises ConfigurationError if the terms would give somebody a seat or another key. Only a quorum's signal may do so.
@@ -132,7 +134,8 @@ def check_chains(terms: Consortium, keys: Mapping[str, tuple[str, str]], views: 
             raise ConfigurationError(f"chain {chain.name}: the terms give {name} a seat that it lacks; {remedy}")
         if absent := sorted({*committee(view, PENDING).names} - listed.keys()):
             problem = f"the terms leave out {', '.join(absent)}, so the chain tolerates fewer faults"
-            warnings.append(f"chain {chain.name}: {problem}; dismiss it with `gridaccord member dismiss`")
+            remedy = "dismiss it with `gridaccord member dismiss`"
+            warnings.append(codes.VALIDATOR_NOT_IN_TERMS(f"chain {chain.name}: {problem}", absent, remedy))
         _check_keys(chain.name, view, keys)
     return warnings
 

@@ -12,6 +12,7 @@ from pydantic import Field
 from coordinator.consensus.validators import max_faulty
 from coordinator.node.setup.certificates import AUTHORITY
 from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
+from coordinator.node.setup.founding import codes
 from coordinator.node.setup.home import ChainName, Key
 from coordinator.node.setup.interval_settings import IntervalSettings
 from coordinator.node.setup.members import Organization
@@ -20,6 +21,7 @@ from coordinator.settings.amounts import IN_ASSET
 from coordinator.settings.chains import Pace
 from coordinator.settings.security import security_options
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File, Name, Strict
 
@@ -120,18 +122,22 @@ class Consortium(Strict):
         return {chain.name: chain for chain in self.chains if chain.role is ChainRole.REGION}
 
     @property
-    def warnings(self) -> list[str]:
+    def warnings(self) -> list[Diagnostic]:
         """A line for each chain that a single faulty validator can stop, and one if schedules would come late."""
         warnings = [
-            f"chain {chain.name} tolerates no fault: it stops if {' or '.join(self.seats(chain))} fails;"
-            " give it at least 4 validators"
+            codes.TOO_FEW_VALIDATORS(
+                f"chain {chain.name} tolerates no fault: it stops if {' or '.join(self.seats(chain))} fails",
+                [chain.name],
+                "give it at least 4 validators",
+            )
             for chain in self.chains
             if not max_faulty(len(self.seats(chain)))
         ]
         market = self.intervals
         if market and not market.stepper and "gate_closure_s" not in market.model_fields_set:
             problem = "each gate closes as its interval begins, so devices get their schedules late"
-            warnings.append(f"intervals: {problem}; add `timing: auto`, or give `gate_closure_s`")
+            remedy = "add `timing: auto`, or give `gate_closure_s`"
+            warnings.append(codes.LATE_GATE_CLOSURE(f"intervals: {problem}", ["gate_closure_s"], remedy))
         return warnings
 
 

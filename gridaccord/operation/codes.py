@@ -1,0 +1,139 @@
+"""The codes of diagnostics about daily plans, and the servers beside a node."""
+
+from gridaccord_base.diagnostics import MARKET, Code, Kind
+
+PLAN_ON_GENESIS_GRID = Code(
+    "plan-on-genesis-grid",
+    Kind.INEXACT_RESULT,
+    "the hub's protocol version makes a plan ignore announced changes of the grid",
+    "raise the hub's protocol version with `gridaccord signal`",
+    MARKET,
+)
+PLAN_FROM_PLANNED_LEVELS = Code(
+    "plan-from-planned-levels",
+    Kind.INEXACT_RESULT,
+    "the region's protocol version makes stores begin at their planned levels, not at their real ones",
+    "raise the region's protocol version with `gridaccord signal`",
+    MARKET,
+)
+PLAN_IGNORES_GRID_SERIES = Code(
+    "plan-ignores-grid-series",
+    Kind.INEXACT_RESULT,
+    "a forecast has series for the grid, but a plan takes its grid from the chains",
+    "announce the changes with `gridaccord grid`, and remove these series",
+    MARKET,
+)
+PLAN_ACROSS_NEW_TERMS = Code(
+    "plan-across-new-terms",
+    Kind.INEXACT_RESULT,
+    "new terms begin during a day, but its plan has the regions and tie-lines of its start",
+    "plan the hours before and after the new terms separately",
+    MARKET,
+)
+PLAN_LACKS_TEMPORARY_RESOURCES = Code(
+    "plan-lacks-temporary-resources",
+    Kind.INEXACT_RESULT,
+    "a plan leaves out the resources at buses that come or go during it",
+    "plan the hours before and after the change separately, without a look-ahead",
+    MARKET,
+)
+FORECAST_ENDS_WITH_DAY = Code(
+    "forecast-ends-with-day",
+    Kind.INEXACT_RESULT,
+    "the forecast ends with the planned day, so stores keep nothing for later",
+    "let the forecast reach a day further",
+    MARKET,
+)
+FORECAST_LACKS_REGIONS = Code(
+    "forecast-lacks-regions",
+    Kind.INEXACT_RESULT,
+    "the forecast lacks other regions, so stores value their energy as if the region did not trade",
+    "add the buses, lines, units and demand of these regions",
+    MARKET,
+)
+STORE_LEVEL_DIFFERS = Code(
+    "store-level-differs",
+    Kind.SUSPECT_INPUT,
+    "the forecast gives a store another first level than the day before leaves",
+    "check `initial_mwh`, or leave it out to continue from the day before",
+    MARKET,
+)
+STATE_FROM_CHAIN = Code(
+    "state-from-chain",
+    Kind.EVENT,
+    "a unit or store begins the day as the chain has it, not as the forecast says",
+    "check that the chain's state is the real one",
+)
+UNIT_PLANNED_WITH_OUTAGE = Code(
+    "unit-planned-with-outage",
+    Kind.EVENT,
+    "a unit has failed, and the plan expects the outage to last",
+    "once the unit is back, plan the day again with --again",
+)
+TEMPORARY_BUS = Code(
+    "temporary-bus",
+    Kind.EVENT,
+    "a bus without resources comes or goes during a plan, so it gets no day-ahead price",
+    "let changes of buses begin and end with a day",
+)
+GRID_CHANGE_SKIPPED = Code(
+    "grid-change-skipped",
+    Kind.EVENT,
+    "the validators skip an announced change that does not fit the grid",
+    "replace or withdraw the change with `gridaccord grid`",
+)
+RESOURCE_NOT_PLANNED = Code(
+    "resource-not-planned",
+    Kind.EVENT,
+    "a resource takes no part in the plan, and trades in real time only",
+    "remove the cause, let its owner register it, and plan again with --again",
+)
+POSITIONS_NOT_PAID = Code(
+    "positions-not-paid",
+    Kind.EVENT,
+    "regions are absent from a plan, so real time settles the whole day",
+    "plan the day again together with all regions",
+)
+PLAN_WITHOUT_RESERVE = Code(
+    "plan-without-reserve",
+    Kind.EVENT,
+    "the regions that took part in a plan cannot hold its reserve",
+    "plan the day again together with the regions that hold the reserve",
+)
+EARLIER_TRADE_STILL_DUE = Code(
+    "earlier-trade-still-due",
+    Kind.EVENT,
+    "a new plan drops trade that the region has signed, and that the hub still settles",
+    "plan each day from this one on again with --day-ahead, together with the other regions",
+)
+REGISTERED_AFTER_PLAN = Code(
+    "registered-after-plan",
+    Kind.EVENT,
+    "an owner has registered again for a day that has its plan",
+    "ask the operator to run `plan --again`",
+)
+PLAN_SET_BEFORE = Code(
+    "plan-set-before",
+    Kind.EVENT,
+    "the day has its plan already, and the chain does not keep the diagnostics of a plan",
+    "see the output of the first command or the gateway's log, or replace the plan with --again",
+    is_note=True,
+)
+DAY_NOT_PLANNED = Code(
+    "day-not-planned",
+    Kind.EVENT,
+    "a gateway could not plan the rest of a day, and went on with the next",
+    "let each forecast cover the present day too",
+)
+FORECAST_NOT_READY = Code(
+    "forecast-not-ready",
+    Kind.EVENT,
+    "the forecast for a gateway's next plan cannot be read, or does not cover the day",
+    "provide the forecast before the plan is due",
+)
+OUTDATED_CERTIFICATE = Code(
+    "outdated-certificate",
+    Kind.EVENT,
+    "strict TLS clients reject a certificate of an earlier release",
+    "renew the certificate with `gridaccord tls`",
+)
