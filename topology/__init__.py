@@ -15,6 +15,7 @@ validation    checks of a grid before anything is computed from it
 susceptances  fits bus couplers and other extreme branches into the range of integers
 dc            the linear (DC) power flow model in integers
 terminals     gives a unit or a link a branch of its own, so that the market can secure its outage
+budgets       finds out whether a limit that the market ignores, such as one on CO2, holds anyway
 plausibility  checks for values that are probably wrong, such as kW instead of MW
 tables/       reads tables as people and spreadsheets save them
 csv_folder/   cases as folders of CSV files

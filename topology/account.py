@@ -12,9 +12,15 @@ from enum import StrEnum
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.errors import GridError, counted
 
 ALLOW = "give --allow-unread, or set allow_unread to true"
+OTHER_FILES = "files in the folder"
+NO_PROFILES = "files that are no CGMES profile"
+STORE_COSTS = "costs of stores"
+_CODE_OF_KIND = {OTHER_FILES: codes.UNUSED_FILE, NO_PROFILES: codes.UNUSED_FILE, STORE_COSTS: codes.STORE_RULES_IGNORED}
 _POWER = re.compile(r"(^|[\W_])([mk]w|p|x|in_service|status)($|[\W_])", re.IGNORECASE)
 _SHOWN = 5
 _BESIDE_MODEL = ("autoTap*", "COD", "MODSW", "automatic control", "EV??", "cq?_*")
@@ -103,28 +109,36 @@ class Account:
         return tuple(Entry(*key, len(ids), tuple(ids[:_SHOWN])) for key, ids in found if ids)
 
 
-def reported(entries: Iterable[Entry], uses: Container[Use] = (Use.UNUSED, Use.CHANGES_POWER)) -> list[str]:
-    """Return a line for each kind of record, and for the columns of each kind, that have one of these uses."""
-    lines, columns = [], dict[str, list[str]]()
+def reported(entries: Iterable[Entry], uses: Container[Use] = (Use.UNUSED, Use.CHANGES_POWER)) -> list[Diagnostic]:
+    """Return a diagnostic for each kind of record, and for the columns of each kind, that have one of these uses."""
+    of_records = []
+    columns: dict[str, list[str]] = {}
     for entry in entries:
         if entry.use in uses and entry.part and entry.use is not Use.CHANGES_POWER:
             columns.setdefault(entry.kind, []).append(entry.part)
         elif entry.use in uses:
-            lines.append(
-                f"ignored{', although it changes active power:' * (entry.use is Use.CHANGES_POWER)} {entry.text}"
-            )
-    return [*lines, *(counted(f"ignored columns in {kind}", names) for kind, names in columns.items())]
+            of_records.append(_ignored(entry))
+    of_columns = (codes.UNUSED_COLUMN.counted(f"ignored columns in {kind}", names) for kind, names in columns.items())
+    return [*of_records, *of_columns]
+
+
+def _ignored(entry: Entry) -> Diagnostic:
+    # An entry names only its first records. Accepting these must not accept the others.
+    subjects = entry.examples if len(entry.examples) == entry.records else (entry.kind,)
+    if entry.use is Use.CHANGES_POWER:
+        return codes.IGNORED_ACTIVE_POWER(f"ignored, although it changes active power: {entry.text}", subjects)
+    return _CODE_OF_KIND.get(entry.kind, codes.UNUSED_RECORD)(f"ignored {entry.text}", subjects)
 
 
 def unmodelled(entries: Iterable[Entry]) -> list[str]:
     """Return a line for everything that is not used, and makes the voltages of the grid differ from the model's."""
     changing = (entry for entry in entries if not _is_beside_model(entry))
-    return reported(changing, (Use.AC_ONLY, Use.CHANGES_POWER))
+    return [*map(str, reported(changing, (Use.AC_ONLY, Use.CHANGES_POWER)))]
 
 
 def beside_model(entries: Iterable[Entry]) -> list[str]:
     """Return a line for all other data about voltages that is not used."""
-    return reported(filter(_is_beside_model, entries), (Use.AC_ONLY,))
+    return [*map(str, reported(filter(_is_beside_model, entries), (Use.AC_ONLY,)))]
 
 
 def _is_beside_model(entry: Entry) -> bool:

@@ -17,6 +17,7 @@ from zipfile import BadZipFile
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.stamps import KEY, Format
 from topology import grid
 from topology.account import Use
@@ -25,7 +26,8 @@ from topology.errors import GridError
 from topology.grid import Case
 from topology.series import Actual, Series
 
-_FORMAT = Format("case")
+_FORMAT = Format("case", 2)
+"""Format 1 has warnings as plain text, without their codes."""
 _RECORDS = {name: kind for name, kind in vars(grid).items() if is_dataclass(kind) or hasattr(kind, "_fields")}
 _WRAPPERS: dict[str, Callable[[Any], object]] = {kind.__name__: kind for kind in (dict, list, set, frozenset, Use)}
 
@@ -50,12 +52,17 @@ def read_case_archive(path: Path) -> Case:
             case, actual = _decoded(document["content"], archive)
     except (OSError, BadZipFile, zlib.error, KeyError, TypeError):
         raise GridError(str(path), "", "the file is missing or damaged", "restore it") from None
-    return replace(case, actual=Actual(actual[0], lambda: actual[1]) if actual else None)
+    if actual:
+        name, (series, warnings) = actual
+        case = replace(case, actual=Actual(name, lambda: (series, [*map(restored, warnings)])))
+    return replace(case, warnings=case.diagnostics)
 
 
 def _encoded(value: Any, arrays: list[FloatArray]) -> object:
     """Return JSON in which a list is a tuple, and an object has the name of a type as its only key."""
     kind = type(value).__name__
+    if isinstance(value, Diagnostic):
+        return {kind: value.record()}
     if kind in _RECORDS:
         names = [field.name for field in fields(value)] if is_dataclass(value) else value._fields
         return {kind: {name: _encoded(getattr(value, name), arrays) for name in names}}
@@ -77,6 +84,8 @@ def _decoded(value: Any, archive: Mapping[str, Any]) -> Any:
     if not isinstance(value, dict):
         return value
     ((kind, content),) = value.items()
+    if kind == Diagnostic.__name__:
+        return restored(content)
     if kind in _RECORDS:
         return _RECORDS[kind](**{name: _decoded(item, archive) for name, item in content.items()})
     return archive[f"arr_{content}"] if kind == "array" else _WRAPPERS[kind](_decoded(content, archive))

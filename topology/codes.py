@@ -1,6 +1,12 @@
 """The codes of the diagnostics about grids and their files. All packages share the general codes of unused input."""
 
-from gridaccord_base.diagnostics import MARKET, Code, Kind
+from gridaccord_base.diagnostics import MARKET, Code, Figure, Kind
+
+_GRID: tuple[Figure, ...] = (*MARKET, "flows")
+_SECURE: tuple[Figure, ...] = (*MARKET, "security")
+_AC: tuple[Figure, ...] = ("flows", "voltages")
+_PLAN = "use `clear`, or a study with `plan: true` and without `changes`"
+_IN_PYPSA = "add the true constraint to the model in PyPSA"
 
 UNUSED_FILE = Code(
     "unused-file",
@@ -30,7 +36,7 @@ UNIT_WITHOUT_COST = Code(
     "unit-without-cost",
     Kind.SUSPECT_INPUT,
     "some units have no cost, so they produce for free",
-    "give each unit a cost, which may be 0",
+    "give each unit a cost, which may be 0; PyPSA does not save a cost of 0, so accept the code there",
     MARKET,
 )
 CASE_WITHOUT_COSTS = Code(
@@ -39,4 +45,541 @@ CASE_WITHOUT_COSTS = Code(
     "the case has no costs at all",
     "write the case as a folder with `gridaccord convert`, and fill in costs.csv",
     MARKET,
+)
+
+# Files and tables
+IGNORED_ACTIVE_POWER = Code(
+    "ignored-active-power",
+    Kind.INEXACT_RESULT,
+    "a record that changes active power cannot be read, and `allow_unread` leaves it out",
+    "remove the record, or replace it by elements that can be read",
+    _GRID,
+)
+ENCODING_ASSUMED = Code(
+    "encoding-assumed",
+    Kind.EVENT,
+    "a file is not in UTF-8, and was read as cp1252",
+    "if names look wrong, save the file in UTF-8",
+)
+NAMES_LOOK_ALIKE = Code(
+    "names-look-alike",
+    Kind.SUSPECT_INPUT,
+    "two names differ only in spaces or invisible characters",
+    "type the name again if both are the same",
+    MARKET,
+)
+CASE_TIMES_WITHOUT_OFFSET = Code(
+    "case-times-without-offset",
+    Kind.SUSPECT_INPUT,
+    "the times of a case's series have no offset, and were read as UTC",
+    "add the offset to each time, or set time_zone in system.csv",
+    MARKET,
+)
+CASE_SERIES_LIKE_ENERGY = Code(
+    "case-series-like-energy",
+    Kind.SUSPECT_INPUT,
+    "a case's series has the end of each period, like a download in MWh, but was read as MW",
+    "convert the values to MW, and remove the column of ends",
+    MARKET,
+)
+CASE_TIMES_LIKE_ENDS = Code(
+    "case-times-like-ends",
+    Kind.SUSPECT_INPUT,
+    "a case's series has the time 24:00, but its times were read as starts",
+    "give the start of each interval",
+    MARKET,
+)
+CASE_SERIES_PREAMBLE = Code(
+    "case-series-preamble",
+    Kind.SUSPECT_INPUT,
+    "the time zone and the units above the header of a case's series were ignored",
+    "convert the rows, and remove the lines above the header",
+    MARKET,
+)
+UNEQUAL_TIME_STEPS = Code(
+    "unequal-time-steps",
+    Kind.SUSPECT_INPUT,
+    "the lengths of intervals were inferred from unequal steps",
+    "add the missing rows, or give the series `duration`",
+    ("costs", "payments", "emissions"),
+)
+
+# Implausible values
+DEMAND_ABOVE_CAPACITY = Code(
+    "demand-above-capacity",
+    Kind.SUSPECT_INPUT,
+    "the demand exceeds the power of all units and stores",
+    "check that all powers are in MW, and that no unit is missing",
+    MARKET,
+)
+DEMAND_FAR_TOO_LOW = Code(
+    "demand-far-too-low",
+    Kind.SUSPECT_INPUT,
+    "the series of demand peaks below 1 % of the demand of the buses",
+    "give both in MW",
+    MARKET,
+)
+AVAILABLE_FAR_TOO_HIGH = Code(
+    "available-far-too-high",
+    Kind.SUSPECT_INPUT,
+    "the available power of a unit is over 100 times its max_mw",
+    "give both in MW",
+    MARKET,
+)
+ISLAND_WITHOUT_SUPPLY = Code(
+    "island-without-supply",
+    Kind.SUSPECT_INPUT,
+    "an island has demand, but no unit in service and no link",
+    "connect the island, or give it a unit",
+    MARKET,
+)
+ZERO_RATING = Code(
+    "zero-rating",
+    Kind.SUSPECT_INPUT,
+    "a branch in service has a normal rating of 0",
+    "give its rating, leave it blank, or take the branch out of service",
+    _GRID,
+)
+COST_CURVE_REPAIRED = Code(
+    "cost-curve-repaired",
+    Kind.EVENT,
+    "a rounding error made a cost curve non-convex, and was repaired",
+    "give the costs with more digits",
+)
+OUTAGE_RATE_UNUSABLE = Code(
+    "outage-rate-unusable",
+    Kind.UNUSED_INPUT,
+    "the data of a forced outage is impossible; only `adequacy` needs it, and refuses it",
+    "correct outage_rate and repair_h",
+)
+RESERVES_UNREADABLE = Code(
+    "reserves-unreadable",
+    Kind.SUSPECT_INPUT,
+    "the reserves of a MATPOWER file are faulty, and left out",
+    "correct mpc.reserves",
+    MARKET,
+)
+RESERVE_WITHOUT_REQUIREMENT = Code(
+    "reserve-without-requirement",
+    Kind.SUSPECT_INPUT,
+    "a reserve has neither required_mw nor a series",
+    "give it one of the two, or remove it",
+    MARKET,
+)
+RESERVE_SERIES_INCOMPLETE = Code(
+    "reserve-series-incomplete",
+    Kind.SUSPECT_INPUT,
+    "a reserve of RTS-GMLC lacks a series for some times, and is taken as constant",
+    "give its series for all times of the case",
+    MARKET,
+)
+
+# The elements of a grid
+OUT_OF_SERVICE = Code(
+    "out-of-service",
+    Kind.UNUSED_INPUT,
+    "elements are out of service, disconnected or isolated",
+    "put them in service if they should take part",
+)
+WITHOUT_LIMIT = Code(
+    "without-limit",
+    Kind.EVENT,
+    "branches, interfaces, units or links have no limit",
+    "give the limits that should hold",
+)
+ZERO_REACTANCE = Code(
+    "zero-reactance",
+    Kind.EVENT,
+    "a branch has no reactance, so it is a bus coupler or, in PGLib's model, carries almost nothing",
+    "give a reactance if it is a line",
+)
+FORMAT_CONVENTION = Code(
+    "format-convention",
+    Kind.EVENT,
+    "a reader says how it has understood a part of another tool's file",
+    "to change it, write the case as a folder with `gridaccord convert`, and edit that",
+)
+PHASE_SHIFT_IGNORED = Code(
+    "phase-shift-ignored",
+    Kind.INEXACT_RESULT,
+    "the convention pglib ignores the phase shifts of branches",
+    "choose the convention matpower",
+    _GRID,
+)
+PHASE_SHIFTER_FIXED = Code(
+    "phase-shifter-fixed",
+    Kind.INEXACT_RESULT,
+    "a phase shifter that could control its flow keeps its saved angle",
+    "save the case with the angle that it should have",
+    _GRID,
+)
+NAMEPLATE_RATING_IGNORED = Code(
+    "nameplate-rating-ignored",
+    Kind.INEXACT_RESULT,
+    "a line of pandapower has max_i_ka, which is no limit without max_loading_percent",
+    "set max_loading_percent, for example to 100",
+    (*_GRID, "security"),
+)
+SHUNT_STEPS_IGNORED = Code(
+    "shunt-steps-ignored",
+    Kind.INEXACT_RESULT,
+    "the table of steps of a shunt of pandapower is not read",
+    "give p_mw and q_mvar of the present step, and switch step_dependency_table off",
+    ("flows", "voltages"),
+)
+MACHINE_LOSSES_IGNORED = Code(
+    "machine-losses-ignored",
+    Kind.INEXACT_RESULT,
+    "an induction machine of PSS/E is given by its mechanical power, and taken without losses",
+    "give its electrical power, with PCODE 2",
+    _GRID,
+)
+UNIT_AT_LOAD_BUS = Code(
+    "unit-at-load-bus",
+    Kind.SUSPECT_INPUT,
+    "a unit of PSS/E is in service at a bus of type 1",
+    "give the bus type 2, or switch the unit off",
+    _GRID,
+)
+CORRECTION_TABLE_MISSING = Code(
+    "correction-table-missing",
+    Kind.SUSPECT_INPUT,
+    "a transformer of PSS/E names an impedance correction table that the file lacks",
+    "add the table, or remove its number from the transformer",
+    _GRID,
+)
+RESERVOIR_IGNORED = Code(
+    "reservoir-ignored",
+    Kind.INEXACT_RESULT,
+    "a unit of RTS-GMLC uses its inflow at once, without its reservoir",
+    "write the case as a folder with `gridaccord convert`, and replace the unit by a store with an inflow",
+    MARKET,
+)
+ACTUAL_FILE_MISSING = Code(
+    "actual-file-missing",
+    Kind.SUSPECT_INPUT,
+    "a real-time file of RTS-GMLC is missing, so its forecast holds",
+    "add the file, or remove its rows from timeseries_pointers.csv",
+    MARKET,
+)
+
+# Stores
+BATTERY_IN_ONE_INTERVAL = Code(
+    "battery-in-one-interval",
+    Kind.INEXACT_RESULT,
+    "a battery never gets full or empty, because the case has a single interval",
+    "give the case time series, or a scenario with `load_profile`",
+    MARKET,
+)
+BATTERY_WITHOUT_ENERGY_LIMIT = Code(
+    "battery-without-energy-limit",
+    Kind.INEXACT_RESULT,
+    "a battery cannot be a store, so it is a unit that never gets full or empty",
+    "give it a valid capacity and content, limits that allow 0 MW, and no series of a unit",
+    MARKET,
+)
+STORE_RULES_IGNORED = Code(
+    "store-rules-ignored",
+    Kind.INEXACT_RESULT,
+    "a store bids without the costs or the targets that its file gives it",
+    "remove them, or for a PyPSA network use `clear`, or a study with `plan: true`",
+    MARKET,
+)
+INVALID_STORE_LEFT_OUT = Code(
+    "invalid-store-left-out",
+    Kind.INEXACT_RESULT,
+    "the market cannot represent a store of PyPSA, and leaves it out",
+    "change the store, or use `clear`, or a study with `plan: true`",
+    MARKET,
+)
+
+# PyPSA networks
+NETWORK_NOT_EXPANDED = Code(
+    "network-not-expanded",
+    Kind.SUSPECT_INPUT,
+    "a PyPSA network is not solved, so its extendable elements keep their existing capacity",
+    "to expand them, run `n.optimize()` in PyPSA and save the network",
+    MARKET,
+)
+PYPSA_RESULTS_USED = Code(
+    "pypsa-results-used",
+    Kind.EVENT,
+    "capacities, or decisions that link snapshots, come from PyPSA's optimization",
+    "to change them, edit the network and solve it again",
+)
+GLOBAL_CONSTRAINT_IGNORED = Code(
+    "global-constraint-ignored",
+    Kind.INEXACT_RESULT,
+    "the market leaves out a global constraint of PyPSA, such as a CO2 limit",
+    _PLAN,
+    (*MARKET, "emissions"),
+)
+ENERGY_LIMIT_IGNORED = Code(
+    "energy-limit-ignored",
+    Kind.INEXACT_RESULT,
+    "the market leaves out e_sum_min or e_sum_max of a generator of PyPSA",
+    _PLAN,
+    MARKET,
+)
+MAINTENANCE_IGNORED = Code(
+    "maintenance-ignored",
+    Kind.INEXACT_RESULT,
+    "the market schedules no maintenance for an element of PyPSA",
+    _PLAN,
+    MARKET,
+)
+COMMITMENT_IGNORED = Code(
+    "commitment-ignored",
+    Kind.INEXACT_RESULT,
+    "generators of PyPSA have rules of commitment or ramp limits, but each interval clears alone",
+    "set `commitment`, or `day_ahead` in a run",
+    MARKET,
+)
+COMMITMENT_UNSUPPORTED = Code(
+    "commitment-unsupported",
+    Kind.INEXACT_RESULT,
+    "an element of PyPSA has rules of commitment that the day-ahead stage cannot express",
+    _PLAN,
+    MARKET,
+)
+RAMP_LIMIT_UNSUPPORTED = Code(
+    "ramp-limit-unsupported",
+    Kind.INEXACT_RESULT,
+    "an element of PyPSA has ramp limits that the day-ahead stage cannot express",
+    _PLAN,
+    MARKET,
+)
+EMISSIONS_LEFT_OUT = Code(
+    "emissions-left-out",
+    Kind.INEXACT_RESULT,
+    "the emissions of an element of PyPSA do not follow from its power alone",
+    "model the source as a generator whose efficiency is above 0 and not piecewise",
+    ("emissions",),
+)
+LINK_GAINS_ENERGY = Code(
+    "link-gains-energy",
+    Kind.SUSPECT_INPUT,
+    "a link of PyPSA has losses and may run backwards, where it gains energy",
+    "give each direction its own link",
+    MARKET,
+)
+SHEDDING_GENERATOR = Code(
+    "shedding-generator",
+    Kind.EVENT,
+    "a generator of PyPSA stands for load shedding, so its energy is not reported as shed demand",
+    "read the shed energy in the dispatch of this generator",
+)
+
+# Exports to PyPSA
+NOT_EXPORTED = Code(
+    "not-exported",
+    Kind.UNUSED_INPUT,
+    "an export leaves out data that PyPSA's dispatch does not need",
+    "keep the original case for this data",
+)
+NAME_LIKE_FORMULA = Code(
+    "name-like-formula",
+    Kind.EVENT,
+    "an exported name would run as a formula in a spreadsheet",
+    "rename it, or export a netCDF file",
+)
+EXPORT_WITH_LOWER_LIMIT = Code(
+    "export-with-lower-limit",
+    Kind.INEXACT_RESULT,
+    "an exported branch has the lower of its two limits in both directions",
+    _IN_PYPSA,
+    _GRID,
+)
+EXPORT_WITHOUT_MIN_ENERGY = Code(
+    "export-without-min-energy",
+    Kind.INEXACT_RESULT,
+    "an export leaves out the min_mwh of a store",
+    _IN_PYPSA,
+    MARKET,
+)
+EXPORT_WITHOUT_COMMITMENT = Code(
+    "export-without-commitment",
+    Kind.INEXACT_RESULT,
+    "an export leaves out the rules of commitment",
+    "set `committable` and its attributes in PyPSA",
+    MARKET,
+)
+EXPORT_WITHOUT_RESERVES = Code(
+    "export-without-reserves",
+    Kind.INEXACT_RESULT,
+    "an export leaves out the reserves",
+    _IN_PYPSA,
+    MARKET,
+)
+EXPORT_WITHOUT_INTERFACES = Code(
+    "export-without-interfaces",
+    Kind.INEXACT_RESULT,
+    "an export leaves out the interfaces",
+    _IN_PYPSA,
+    _GRID,
+)
+EXPORT_WITHOUT_EMISSIONS = Code(
+    "export-without-emissions",
+    Kind.INEXACT_RESULT,
+    "an export leaves out the emissions of converters",
+    "give the emissions to the units that supply their fuel",
+    ("emissions",),
+)
+
+# Outages and losses
+OUTAGE_SPLITS_GRID = Code(
+    "outage-splits-grid",
+    Kind.EVENT,
+    "`n-1` leaves out the outages that would split the grid",
+    "to study one, take its branch out of service",
+)
+N_1_ONLY_BRANCHES = Code(
+    "n-1-only-branches",
+    Kind.EVENT,
+    "`n-1` secures only branches, and no units or links",
+    "in `clear` and studies, add `units` and `links` to `security`",
+)
+NAMED_OUTAGE_SPLITS_GRID = Code(
+    "named-outage-splits-grid",
+    Kind.INEXACT_RESULT,
+    "an outage that the input names is left out, because it would split the grid",
+    "remove it from the outages, and study it with its branches out of service",
+    _SECURE,
+)
+OUTAGE_WITHOUT_PICKUP = Code(
+    "outage-without-pickup",
+    Kind.INEXACT_RESULT,
+    "an outage is left out, because no unit remains to pick up its power",
+    "give another unit in its island a pickup_share",
+    _SECURE,
+)
+INJECTION_OUTAGE_NOT_SECURED = Code(
+    "injection-outage-not-secured",
+    Kind.INEXACT_RESULT,
+    "a market of several regions or on chains does not secure outages of units or links",
+    "study these outages with `clear`",
+    _SECURE,
+)
+PICKUP_SHARES_ASSUMED = Code(
+    "pickup-shares-assumed",
+    Kind.INEXACT_RESULT,
+    "units pick up lost power by their max_mw, even if they are full or off",
+    "give pickup_share",
+    _SECURE,
+)
+NO_EMERGENCY_RATING = Code(
+    "no-emergency-rating",
+    Kind.EVENT,
+    "a branch keeps its normal rating after an outage",
+    "give it an emergency rating, or set `emergency_factor`",
+)
+MONITORED_WITHOUT_BASE_KV = Code(
+    "monitored-without-base-kv",
+    Kind.EVENT,
+    "a branch stays monitored, because its voltage level is unknown",
+    "give its buses a base_kv",
+)
+NEGATIVE_RESISTANCE = Code(
+    "negative-resistance",
+    Kind.INEXACT_RESULT,
+    "a negative resistance counts as zero in the losses",
+    "take the losses from the AC check",
+    _GRID,
+)
+LOSSES_WITHOUT_RESISTANCE = Code(
+    "losses-without-resistance",
+    Kind.SUSPECT_INPUT,
+    "the market has `losses`, but no branch has a resistance",
+    "give the resistances, or switch `losses` off",
+    _GRID,
+)
+DISTRIBUTION_LOSSES_TOO_LOW = Code(
+    "distribution-losses-too-low",
+    Kind.INEXACT_RESULT,
+    "`losses` counts only active flows at 1 pu, which may miss half of the losses of a feeder",
+    "take the losses from the AC check",
+    _GRID,
+)
+
+# Voltages and the AC check
+REACTIVE_DATA_UNREADABLE = Code(
+    "reactive-data-unreadable",
+    Kind.UNUSED_INPUT,
+    "the reactive data is faulty; only `voltage` and the AC check need it, and refuse it",
+    "correct the data",
+)
+REACTIVE_DATA_GUESSED = Code(
+    "reactive-data-guessed",
+    Kind.SUSPECT_INPUT,
+    "the case lacks a power factor, a voltage limit, a set point or the charging of a branch",
+    "give the data in the folder `ac`",
+    _AC,
+)
+REACTIVE_RANGE_TOO_LARGE = Code(
+    "reactive-range-too-large",
+    Kind.SUSPECT_INPUT,
+    "a range or a curve of reactive power is far beyond the power of its unit",
+    "give Mvar and MW",
+    _AC,
+)
+REACTIVE_FILE_MISPLACED = Code(
+    "reactive-file-misplaced",
+    Kind.SUSPECT_INPUT,
+    "a table of reactive data is ignored, because of its place or its format",
+    "save it as a CSV file in the folder `ac`",
+    _AC,
+)
+VOLTAGE_DATA_UNMODELLED = Code(
+    "voltage-data-unmodelled",
+    Kind.INEXACT_RESULT,
+    "the file has something that changes voltages, and that the model lacks",
+    "replace it by data in the folder `ac`, or check the dispatch in the tool that wrote the file",
+    _AC,
+)
+VOLTAGE_DATA_NOT_APPLIED = Code(
+    "voltage-data-not-applied",
+    Kind.EVENT,
+    "automatic controls stay at their saved positions, or emergency voltage limits and reactive costs are not used",
+    "give the taps that should move in ac/taps.csv",
+)
+CONTROLLER_NOT_USED = Code(
+    "controller-not-used",
+    Kind.UNUSED_INPUT,
+    "a tap changer or an inverter does not act in this market",
+    "it acts in the AC check, and with `voltage` if it lies in a feeder",
+)
+BUSES_OUTSIDE_FEEDERS = Code(
+    "buses-outside-feeders",
+    Kind.INEXACT_RESULT,
+    "`voltage` ignores the voltages of buses that lie in no feeder",
+    "test their voltages with the AC check",
+    (*MARKET, "voltages"),
+)
+REACTIVE_DEMAND_FIXED = Code(
+    "reactive-demand-fixed",
+    Kind.INEXACT_RESULT,
+    "a load has so many var per W that its reactive power counts as fixed",
+    "give the generation at its bus as a unit, apart from the demand",
+    _AC,
+)
+FEEDER_HEAD_LIMITS_IGNORED = Code(
+    "feeder-head-limits-ignored",
+    Kind.INEXACT_RESULT,
+    "`voltage` ignores the reactive limits of the head of a feeder",
+    "test the dispatch with the AC check",
+    _AC,
+)
+DEMAND_PARTS_MERGED = Code(
+    "demand-parts-merged",
+    Kind.INEXACT_RESULT,
+    "a series of demand replaces the power of batteries and roofs at its bus",
+    "to keep their reactive power apart, give their share in ac/part_series.csv",
+    _AC,
+)
+AC_ASSUMPTION = Code(
+    "ac-assumption",
+    Kind.EVENT,
+    "the AC check states its method, or data that may be missing on purpose",
+    "give the resistances and ratings that the check should use",
+    is_note=True,
 )

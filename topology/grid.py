@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import numpy as np
 
-from gridaccord_base.diagnostics import Diagnostic, restored
+from gridaccord_base.diagnostics import Code, Diagnostic, restored
+from topology import codes
 from topology.account import Entry, reported
 from topology.series import WHOLE_CASE, Actual, Key, Series
 from topology.series import SeriesRow as SeriesRow
@@ -684,7 +685,7 @@ class ReactiveData:
     buses: dict[str, BusData] = field(default_factory=dict)
     units: dict[str, UnitData] = field(default_factory=dict)
     charging_pu: dict[str, float] = field(default_factory=dict)
-    warnings: list[str] = field(default_factory=list, compare=False)
+    warnings: list[Diagnostic] = field(default_factory=list, compare=False)
     error: str = ""
     """Why the data could not be read, if that is so."""
     conductance_pu: dict[str, float] = field(default_factory=dict)
@@ -742,47 +743,70 @@ class ReactiveData:
         total_mvar = old.demand_mvar if demand_mvar is None else (old.demand_mvar or 0.0) + demand_mvar
         self.buses[bus] = old._replace(demand_mvar=total_mvar, shunt_mvar=old.shunt_mvar + shunt_mvar)
 
-    def guesses(self, grid: Grid) -> Iterator[str]:
+    def guesses(self, grid: Grid) -> Iterator[Diagnostic]:
         """Yield a line for each kind of missing data that a verdict on the limits would need."""
         buses, usual = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
         branches = _electric_branches(grid)
         yield from _gaps(
+            codes.REACTIVE_DATA_GUESSED,
             {
-                f"buses: a power factor of {POWER_FACTOR}, lagging": [
-                    self.bus(one).demand_mvar is None for one in buses
-                ],
-                f"buses: limits of {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": [
-                    one not in self.buses or one in self.without_limits for one in buses
-                ],
-                "units: hold 1 pu if they look like power stations, and have no Mvar otherwise": [
-                    unit.id not in self.units for unit in grid.resources if unit.in_service and unit.bus in buses
-                ],
-                "branches above 1 kV: no charging": [
-                    one.id not in self.charging_pu for one in branches if not 0 < buses[one.from_bus].base_kv <= 1
-                ],
-            }
+                f"buses: a power factor of {POWER_FACTOR}, lagging": {
+                    bus: self.bus(bus).demand_mvar is None for bus in buses
+                },
+                f"buses: limits of {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": {
+                    bus: bus not in self.buses or bus in self.without_limits for bus in buses
+                },
+                "units: hold 1 pu if they look like power stations, and have no Mvar otherwise": {
+                    unit.id: unit.id not in self.units
+                    for unit in grid.resources
+                    if unit.in_service and unit.bus in buses
+                },
+                "branches above 1 kV: no charging": {
+                    line.id: line.id not in self.charging_pu
+                    for line in branches
+                    if not 0 < buses[line.from_bus].base_kv <= 1
+                },
+            },
         )
-        yield from self.unmodelled
+        yield from map(codes.VOLTAGE_DATA_UNMODELLED, self.unmodelled)
 
-    def assumptions(self, grid: Grid) -> Iterator[str]:
+    def assumptions(self, grid: Grid) -> Iterator[Diagnostic]:
         """Yield the `guesses`, and a line for each kind of data that may be missing on purpose."""
         branches = _electric_branches(grid)
         yield from self.guesses(grid)
         yield from _gaps(
+            codes.AC_ASSUMPTION,
             {
-                "branches: no resistance, so no losses": [not one.resistance_pu for one in branches],
-                "branches: no rating, so no overload": [one.ratings.normal_mw is None for one in branches],
-            }
+                "branches: no resistance, so no losses": {line.id: not line.resistance_pu for line in branches},
+                "branches: no rating, so no overload": {line.id: line.ratings.normal_mw is None for line in branches},
+            },
         )
-        yield from self.warnings
+        yield from map(restored, self.warnings)
 
 
 def _electric_branches(grid: Grid) -> list[Branch]:
     return [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
 
 
-def _gaps(lacking: Mapping[str, Sequence[bool]]) -> Iterator[str]:
-    return (f"{sum(lacks):,} of {len(lacks):,} {text}" for text, lacks in lacking.items() if any(lacks))
+def _gaps(code: Code, lacking: Mapping[str, Mapping[str, bool]]) -> Iterator[Diagnostic]:
+    for text, elements in lacking.items():
+        if subjects := [name for name, lacks in elements.items() if lacks]:
+            yield code(f"{len(subjects):,} of {len(elements):,} {text}", subjects)
+
+
+class Budget(NamedTuple):
+    """A limit on a sum of the energies of units over all `hours` of a case. The market does not enforce it.
+
+    `code` and `subject` identify the diagnostic that says so. `per_mwh` has the factor of each unit, by its id.
+    """
+
+    code: str
+    subject: str
+    per_mwh: Mapping[str, float]
+    lowest: float
+    highest: float
+    hours: float
+    limits_co2: bool = False
 
 
 @dataclass(frozen=True)
@@ -795,7 +819,7 @@ class Case:
     grid: Grid
     costs: tuple[CostRow, ...] = ()
     series: Sequence[SeriesRow] = ()
-    warnings: tuple[str, ...] = field(default=())
+    warnings: tuple[Diagnostic, ...] = field(default=())
     stores: tuple[StoreRow, ...] = ()
     commitment: Commitment = field(default_factory=Commitment)
     reactive: ReactiveData = field(default_factory=ReactiveData)
@@ -816,6 +840,8 @@ class Case:
     """For each store, the powers that the file does not limit. The reader has derived them from the store's size."""
     free_energy_stores: tuple[str, ...] = field(default=(), compare=False, repr=False)
     """The stores whose first energy is free, and differs from that in the file."""
+    budgets: tuple[Budget, ...] = field(default=(), compare=False, repr=False)
+    """The ignored limits against which a result can be checked (see `topology.budgets`)."""
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:

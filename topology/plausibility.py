@@ -7,13 +7,16 @@ The checks repair rounding errors in costs. They also report powers that seem to
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import compress
 
 import numpy as np
 
-from gridaccord_base.text import printable
+from gridaccord_base.diagnostics import Diagnostic, restored, without
+from gridaccord_base.text import counted
+from topology import codes
+from topology.budgets import without_kept_budgets
 from topology.composites import BACK
 from topology.dc import (
     DcNetwork,
@@ -25,13 +28,12 @@ from topology.dc import (
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, INSIDE, LINK_LOSSES, Case, CostRow, Grid
 from topology.terminals import Pickup, injection_outages
-from topology.validation import counted
 from topology.varying import COSTS, check_series, series_warnings
 
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
 _SMALLEST_MONEY = 1e-6
-_UNSERVED = "; the rest is not served"
+_OF_RESERVES = (codes.RESERVES_UNREADABLE, codes.RESERVE_WITHOUT_REQUIREMENT, codes.RESERVE_SERIES_INCOMPLETE)
 _FAR = 100
 """A power that is too high or too low by this factor is probably in another unit, such as kW."""
 _WITHOUT_FUEL = ("wind", "solar", "pv", "csp", "hydro", "ror")
@@ -47,13 +49,18 @@ def check_plausibility(case: Case, source: str, *, can_import: bool = False) -> 
     Raise GridError if the demand is too large to be a value in MW, or if a series has an impossible value.
     """
     check_series(case, source)
-    costs, repaired = [], []
+    costs = []
+    repaired = {}
     for cost in case.costs:
         points, error_per_h = _repaired(cost)
         costs.append(cost._replace(points=points))
         if error_per_h > _SMALLEST_MONEY:
-            repaired.append(f"unit {cost.resource} by {error_per_h:.6f} per hour")
-    warnings = [counted("costs repaired, because a rounding error made them non-convex", repaired)] if repaired else []
+            repaired[cost.resource] = f"unit {cost.resource} by {error_per_h:.6f} per hour"
+    # A changed case is checked again, and the change may have removed these causes.
+    warnings = [*without(case.diagnostics, codes.UNIT_WITHOUT_COST, codes.DEMAND_ABOVE_CAPACITY)]
+    if repaired:
+        problem = counted("costs repaired, because a rounding error made them non-convex", [*repaired.values()])
+        warnings.append(codes.COST_CURVE_REPAIRED(problem, repaired))
     warnings += [
         *(() if can_import else _unserved_warnings(case, source)),
         *_demand_warnings(case),
@@ -61,66 +68,86 @@ def check_plausibility(case: Case, source: str, *, can_import: bool = False) -> 
         *_cost_warnings(case),
         *series_warnings(case.table),
     ]
-    return replace(case, costs=tuple(costs), warnings=tuple(map(printable, (*case.warnings, *warnings))))
+    return replace(case, costs=tuple(costs), warnings=tuple(warnings))
 
 
-def voltage_warnings(case: Case) -> Iterator[str]:
+def voltage_warnings(case: Case) -> Iterator[Diagnostic]:
     """Yield the data about voltages that the market does not use. This depends on whether it keeps voltages."""
     data = case.reactive
     if case.grid.voltage is not None:
-        yield from (printable(f"true voltages may differ from the stated ones: {line}") for line in data.unmodelled)
-        yield from map(printable, (*data.beside_model, *data.warnings))
+        for line in data.unmodelled:
+            yield codes.VOLTAGE_DATA_UNMODELLED(f"true voltages may differ from the stated ones: {line}")
+        yield from map(codes.VOLTAGE_DATA_NOT_APPLIED, data.beside_model)
+        yield from map(restored, data.warnings)
     elif controlled := [*data.taps, *data.curves]:
-        yield printable(counted("controllers that act only with `voltage` and in the AC check", controlled))
+        yield codes.CONTROLLER_NOT_USED.counted(
+            "controllers that act only with `voltage` and in the AC check", controlled
+        )
 
 
-def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
+def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[Diagnostic, ...]:
     """Return warnings about what a market with outages or losses leaves out or assumes."""
-    found, branches = {}, [branch for branch in grid.branches if branch.in_service]
-    if network.security is not None:
-        splitting = np.flatnonzero(network.security.can_fail & splitting_branches(network))
-        joints, ids = network.joint_outages, network.branch_ids
-        failing = [joint.places(ids) for joint in joints]
-        pickup = Pickup(network)
-        real = [lines[~pickup.is_terminal[lines]] for lines in failing]
-        splits = splitting_sets(network.from_bus, network.to_bus, real)
-        found["outages that would split the grid, and are left out"] = [
-            *(ids[one] for one in splitting),
-            *(joint.name for joint in compress(joints, splits)),
-        ]
-        if grid.terminals:
-            found["outages that leave no unit to pick up the power, and are left out"] = [
-                joint.name for joint, lines in zip(joints, failing, strict=True) if pickup.shares(lines) is None
-            ]
-        if _has_assumed_shares(grid, network):
-            problem = "units that pick up lost power by their max_mw, even if they are full or off (give pickup_share)"
-            found[problem] = [unit.id for unit in grid.producers]
-        if grid.security == "n-1" or "n-1" in grid.security:
-            problem = "links and units whose outage `n-1` leaves out, because it secures only branches"
-            found[problem] = _unsecured(grid)
-        monitored = monitored_branches(grid)
-        if grid.monitoring.emergency_factor is None:
-            rated = (one for one in branches if one.id in monitored and one.ratings.normal_mw is not None)
-            found["branches without an emergency rating, which keep their normal one after an outage"] = [
-                one.id for one in rated if one.ratings[1:] == (None, None)
-            ]
-        if grid.monitoring.from_kv is not None:
-            found["branches at buses without `base_kv`, which stay monitored"] = [
-                name for name, kv in branch_levels_kv(grid).items() if not kv
-            ]
-    if network.resistance is not None:
-        found["branches whose negative resistance counts as zero"] = [
-            one.id for one in branches if one.resistance_pu < 0
-        ]
-        if not network.resistance.any():
-            found["branches without a resistance, so that the grid has no losses"] = list(network.branch_ids)
-    return (*unsecured_warnings(grid), *(counted(problem, names) for problem, names in found.items() if names))
+    checks = (*_outage_checks(grid, network), *_loss_checks(grid, network))
+    return (*unsecured_warnings(grid), *(diagnostic for diagnostic in checks if diagnostic.subjects))
 
 
-def unsecured_warnings(grid: Grid) -> list[str]:
+def _outage_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
+    """Yield a diagnostic for each check. It has no subjects if the check finds nothing."""
+    if network.security is None:
+        return
+    joints = network.joint_outages
+    failing = [joint.places(network.branch_ids) for joint in joints]
+    pickup = Pickup(network)
+    real = [lines[~pickup.is_terminal[lines]] for lines in failing]
+    splitting = [
+        *compress(network.branch_ids, network.security.can_fail & splitting_branches(network)),
+        *(joint.name for joint in compress(joints, splitting_sets(network.from_bus, network.to_bus, real))),
+    ]
+    requested = {grid.security} if isinstance(grid.security, str) else set(grid.security)
+    named = requested.union(outage.id for outage in grid.named_outages) if "n-1" in requested else set(splitting)
+    problem = "outages that would split the grid, and are left out"
+    yield codes.OUTAGE_SPLITS_GRID.counted(problem, [name for name in splitting if name not in named])
+    yield codes.NAMED_OUTAGE_SPLITS_GRID.counted(problem, [name for name in splitting if name in named])
+    if grid.terminals:
+        yield codes.OUTAGE_WITHOUT_PICKUP.counted(
+            "outages that leave no unit to pick up the power, and are left out",
+            [joint.name for joint, lines in zip(joints, failing, strict=True) if pickup.shares(lines) is None],
+        )
+    if _has_assumed_shares(grid, network):
+        problem = "units that pick up lost power by their max_mw, even if they are full or off"
+        yield codes.PICKUP_SHARES_ASSUMED.counted(problem, [unit.id for unit in grid.producers], "give pickup_share")
+    if "n-1" in requested:
+        problem = "links and units whose outage `n-1` leaves out, because it secures only branches"
+        yield codes.N_1_ONLY_BRANCHES.counted(problem, _unsecured(grid))
+    monitored = monitored_branches(grid)
+    if grid.monitoring.emergency_factor is None:
+        rated = (line for line in grid.branches if line.in_service and line.ratings.normal_mw is not None)
+        yield codes.NO_EMERGENCY_RATING.counted(
+            "branches without an emergency rating, which keep their normal one after an outage",
+            [line.id for line in rated if line.id in monitored and line.ratings[1:] == (None, None)],
+        )
+    if grid.monitoring.from_kv is not None:
+        yield codes.MONITORED_WITHOUT_BASE_KV.counted(
+            "branches at buses without `base_kv`, which stay monitored",
+            [name for name, kv in branch_levels_kv(grid).items() if not kv],
+        )
+
+
+def _loss_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
+    if network.resistance is None:
+        return
+    negative = [branch.id for branch in grid.branches if branch.in_service and branch.resistance_pu < 0]
+    yield codes.NEGATIVE_RESISTANCE.counted("branches whose negative resistance counts as zero", negative)
+    if not network.resistance.any():
+        problem = "branches without a resistance, so that the grid has no losses"
+        yield codes.LOSSES_WITHOUT_RESISTANCE.counted(problem, network.branch_ids)
+
+
+def unsecured_warnings(grid: Grid) -> list[Diagnostic]:
     """Return a warning if units or links are to fail on chains. No region could compute that without all grids."""
     names = [] if grid.terminals else injection_outages(grid)
-    return [printable(counted("outages of units or links, which the market does not secure", names))] if names else []
+    problem = "outages of units or links, which the market does not secure"
+    return [codes.INJECTION_OUTAGE_NOT_SECURED.counted(problem, names)] if names else []
 
 
 def _unsecured(grid: Grid) -> list[str]:
@@ -140,14 +167,15 @@ def _has_assumed_shares(grid: Grid, network: DcNetwork) -> bool:
     return any(island[terminal.id] != island.get(terminal.other_end) for terminal in grid.terminals)
 
 
-def convention_warnings(grid: Grid) -> tuple[str, ...]:
+def convention_warnings(grid: Grid) -> tuple[Diagnostic, ...]:
     """Return a warning if the grid has phase shifts that its convention ignores."""
     shifted = [one.id for one in grid.branches if one.in_service and one.shift_deg and grid.convention == "pglib"]
-    problem = "phase shifts that the convention pglib ignores (choose the convention matpower to apply them)"
-    return (counted(problem, shifted),) if shifted else ()
+    problem = "phase shifts that the convention pglib ignores"
+    remedy = "choose the convention matpower to apply them"
+    return (codes.PHASE_SHIFT_IGNORED.counted(problem, shifted, remedy),) if shifted else ()
 
 
-def _cost_warnings(case: Case) -> Iterator[str]:
+def _cost_warnings(case: Case) -> Iterator[Diagnostic]:
     priced = {cost.resource for cost in case.costs}.union(*map(case.table.of_element, COSTS))
     free = [
         unit.id
@@ -156,7 +184,9 @@ def _cost_warnings(case: Case) -> Iterator[str]:
         if unit.id not in priced and not any(word in unit.kind.lower() for word in _WITHOUT_FUEL)
     ]
     if free:
-        yield counted("units without a cost, which produce for free (give each a cost, even if it is 0)", free)
+        yield codes.UNIT_WITHOUT_COST.counted(
+            "units without a cost, which produce for free", free, "give each a cost, even if it is 0"
+        )
 
 
 def lower_convex_envelope(points: Sequence[Point]) -> list[Point]:
@@ -191,16 +221,30 @@ def _repaired(cost: CostRow) -> tuple[tuple[Point, ...], float]:
     return (tuple(envelope), error_per_h) if 0 < error_per_h <= ROUNDING_PER_H else (cost.points, 0.0)
 
 
-def warnings_with_stores(case: Case, added_mw: float) -> Iterator[str]:
-    """Yield the warnings of a case to which a scenario adds stores that can inject this power."""
-    for warning in case.warnings:
-        if _UNSERVED in warning and added_mw:
+def warnings_with_stores(case: Case, added_mw: float) -> Iterator[Diagnostic]:
+    """Yield the warnings of a case to which a scenario adds stores that can inject this power.
+
+    The case has its final units, so a budget that these cannot break needs no warning.
+    """
+    for warning in without_kept_budgets(case.diagnostics, case):
+        if warning.code == codes.DEMAND_ABOVE_CAPACITY.name and added_mw:
             yield from _unserved_warnings(case, case.grid.name, added_mw)
         else:
             yield warning
 
 
-def _unserved_warnings(case: Case, source: str, added_mw: float = 0.0) -> Iterator[str]:
+def warnings_with_commitment(warnings: Iterable[Diagnostic], *, is_committed: bool) -> tuple[Diagnostic, ...]:
+    """Return the warnings of a case for a market with or without unit commitment, which also holds the reserves."""
+    if is_committed:
+        return without(warnings, codes.COMMITMENT_IGNORED)
+    of_reserves = {code.name for code in _OF_RESERVES}
+    return tuple(
+        codes.UNUSED_RECORD(warning, warning.subjects) if warning.code in of_reserves else warning
+        for warning in warnings
+    )
+
+
+def _unserved_warnings(case: Case, source: str, added_mw: float = 0.0) -> Iterator[Diagnostic]:
     """Compare the highest demand with the power of all units and stores."""
     yields = {one.id: math.fsum(max(output.efficiency, 0) for output in one.outputs) for one in case.grid.converters}
     units = [unit for unit in case.grid.resources if unit.in_service and unit.carrier != INSIDE]
@@ -216,16 +260,18 @@ def _unserved_warnings(case: Case, source: str, added_mw: float = 0.0) -> Iterat
         problem = f"demand {where} is {peak_mw:,.0f} MW, and {sources} produce {capacity_mw:,.0f} MW at most"
         if units_mw and peak_mw > _FAR * capacity_mw:
             raise GridError(source, "series.csv" if time else "", problem, "give MW; these values look like kW")
-        yield f"{problem}{_UNSERVED}{': are some values in kW?' if peak_mw > 2 * capacity_mw else ''}"
+        question = ": are some values in kW?" if peak_mw > 2 * capacity_mw else ""
+        yield codes.DEMAND_ABOVE_CAPACITY(f"{problem}; the rest is not served{question}", [time] if time else [])
 
 
-def _demand_warnings(case: Case) -> Iterator[str]:
+def _demand_warnings(case: Case) -> Iterator[Diagnostic]:
     """Compare the highest demand with the sum of the demands in `Grid.buses`."""
     static_mw = math.fsum(bus.demand_mw for bus in case.grid.buses)
     peak_mw, time = _peak_demand(case)
     if time and 0 < peak_mw < static_mw / _FAR:
         peak = f"demand in series.csv is {peak_mw:,.3f} MW at most"
-        yield f"{peak}, but the demand of the buses is {static_mw:,.0f} MW; is the file in GW?"
+        problem = f"{peak}, but the demand of the buses is {static_mw:,.0f} MW"
+        yield codes.DEMAND_FAR_TOO_LOW(problem, ["series.csv"], "is the file in GW? Give MW")
 
 
 def _peak_demand(case: Case) -> tuple[float, str]:
@@ -240,9 +286,11 @@ def _peak_demand(case: Case) -> tuple[float, str]:
     return max((constant_mw + varying_mw, time) for time, varying_mw in total_mw.items())
 
 
-def _available_warnings(case: Case) -> Iterator[str]:
+def _available_warnings(case: Case) -> Iterator[Diagnostic]:
     most_mw = {unit.id: unit.max_mw for unit in case.grid.resources}
     available = case.table.of_element("available")
     units = sorted(unit for unit, values in available.items() if np.nanmax(values) > _FAR * most_mw[unit] > 0)
     if units:
-        yield counted(f"units whose power in series.csv is over {_FAR} times their max_mw (is it in kW?)", units)
+        yield codes.AVAILABLE_FAR_TOO_HIGH.counted(
+            f"units whose power in series.csv is over {_FAR} times their max_mw (is it in kW?)", units
+        )

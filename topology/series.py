@@ -12,6 +12,7 @@ from typing import NamedTuple, overload
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.errors import GridError
 
@@ -153,11 +154,11 @@ class Actual:
 
     name: str
     """What messages call them, such as `actual.csv`."""
-    read: Callable[[], tuple[Series, Sequence[str]]]
+    read: Callable[[], tuple[Series, Sequence[Diagnostic]]]
     """Returns the series and the warnings about them. Raises GridError."""
 
     @cached_property
-    def content(self) -> tuple[Series, Sequence[str]]:
+    def content(self) -> tuple[Series, Sequence[Diagnostic]]:
         return self.read()
 
     @property

@@ -9,7 +9,9 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import suggestion
+from topology import codes
 from topology.errors import GridError
 from topology.errors import counted as counted
 from topology.grid import (
@@ -59,7 +61,7 @@ class _Problem(NamedTuple):
     remedy: str
 
 
-def validate(grid: Grid, *, any_converter: bool = False) -> tuple[str, ...]:
+def validate(grid: Grid, *, any_converter: bool = False) -> tuple[Diagnostic, ...]:
     """Raise GridError for the first problem that makes the grid unusable.
 
     Return one-line warnings about everything that is only suspicious. With `any_converter`, converters may run
@@ -73,7 +75,7 @@ def validate(grid: Grid, *, any_converter: bool = False) -> tuple[str, ...]:
 
 def validate_source(
     grid: Grid, places: Mapping[str, tuple[str, str]], *, any_converter: bool = False
-) -> tuple[str, ...]:
+) -> tuple[Diagnostic, ...]:
     """Validate a grid that was read from files, so that errors name the file and the row.
 
     `places` maps the `label` of each element to its file and row.
@@ -355,25 +357,27 @@ def _ratings(branch: Branch) -> list[tuple[str, float | None]]:
     return ratings
 
 
-def _warnings(grid: Grid) -> Iterator[str]:
+def _warnings(grid: Grid) -> Iterator[Diagnostic]:
     yield from _unserved_islands(grid)
     couplers = [b.id for b in grid.branches if b.in_service and b.reactance_pu == 0]
     if couplers:
-        yield counted("branches without reactance, taken as bus couplers", couplers)
+        yield codes.ZERO_REACTANCE.counted("branches without reactance, taken as bus couplers", couplers)
     unlimited = [b.id for b in grid.branches if b.in_service and b.ratings.normal_mw is None]
     if unlimited:
-        yield counted("branches in service without a normal rating, taken as unlimited", unlimited)
+        yield codes.WITHOUT_LIMIT.counted("branches in service without a normal rating, taken as unlimited", unlimited)
     closed = [b.id for b in grid.branches if b.in_service and 0 in (b.ratings.normal_mw, (b.reverse or b.ratings)[0])]
     if closed:
         problem = "branches in service that carry nothing because their normal rating is 0 (blank means unlimited)"
-        yield counted(problem, closed)
+        yield codes.ZERO_RATING.counted(problem, closed)
     if free := [one.id for one in grid.interfaces if one.min_mw is None and one.max_mw is None]:
-        yield counted("interfaces without a limit", free)
+        yield codes.WITHOUT_LIMIT.counted("interfaces without a limit", free)
     if error := outage_rate_problem(grid):
-        yield f"{error.where}: {error.problem}; for `adequacy`, {error.remedy}"
+        yield codes.OUTAGE_RATE_UNUSABLE(
+            f"{error.where}: {error.problem}", [error.where], f"for `adequacy`, {error.remedy}"
+        )
 
 
-def _unserved_islands(grid: Grid) -> Iterator[str]:
+def _unserved_islands(grid: Grid) -> Iterator[Diagnostic]:
     supplied = {unit.bus for unit in grid.resources if unit.in_service and unit.max_mw > 0}
     supplied |= {output.bus for one in grid.converters if one.id in supplied for output in one.outputs}
     for link in grid.links:
@@ -387,9 +391,10 @@ def _unserved_islands(grid: Grid) -> Iterator[str]:
         if total_mw > 0:
             first = min(island, key=grid.bus_position.__getitem__)
             size = "1 bus" if len(island) == 1 else f"{len(island)} buses"
-            yield (
+            yield codes.ISLAND_WITHOUT_SUPPLY(
                 f"the island that contains bus {first} ({size}) has {total_mw:g} MW of demand, but "
-                "no unit in service and no link: only a store can serve its load"
+                "no unit in service and no link: only a store can serve its load",
+                [first],
             )
 
 

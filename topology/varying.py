@@ -13,6 +13,8 @@ from typing import Literal, NamedTuple, TypeVar
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.arrays import FloatArray
 from topology.composites import BACK
 from topology.errors import GridError
@@ -138,14 +140,15 @@ def _check_reactive_series(data: ReactiveData, quantity: str, unit: str, source:
         raise GridError(source, "", problem, "remove one of the two")
 
 
-def series_warnings(series: Series) -> Iterator[str]:
+def series_warnings(series: Series) -> Iterator[Diagnostic]:
     """Yield a warning if the lengths of intervals had to be inferred from unequal steps."""
     if len(set(series.steps_s)) > 1 and DURATION not in series.columns and WEIGHT not in series.columns:
         lengths = " or ".join(f"{length_s / 60:g}" for length_s in sorted(set(series.durations_s)))
         steps = zip(series.times[1:], series.steps_s, series.durations_s, strict=False)
         gaps = [time for time, step_s, length_s in steps if step_s > length_s]
         skipped = f", and gaps count for nothing (the first ends at {gaps[0]})" if gaps else ""
-        yield f"times have unequal steps: intervals last {lengths} minutes{skipped}; the series `duration` sets lengths"
+        problem = f"times have unequal steps: intervals last {lengths} minutes{skipped}"
+        yield codes.UNEQUAL_TIME_STEPS(problem, gaps, "the series `duration` sets lengths")
 
 
 def extreme_intervals(series: Series) -> list[int]:

@@ -10,7 +10,9 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from gridaccord_base.diagnostics import Diagnostic, records
 from gridaccord_base.errors import GridAccordError
+from topology import codes
 from topology.ac.newton import NoSolutionError
 from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
 from topology.grid import Case, Grid, ReactiveData
@@ -20,6 +22,7 @@ from topology.varying import Values, is_off, varied_grid, varied_reactive
 _TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
 """A voltage and a loading may exceed their limits by this much, per unit."""
 _NO_VERDICT = "no verdict, because data is missing"
+_GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name)
 _METHOD = "ratings limit the current, {taps}, and the slack or the units that hold a voltage supply the losses"
 
 
@@ -63,7 +66,7 @@ class AcCheck:
         if case.reactive.error:
             raise GridAccordError(case.reactive.error)
         self._case = case
-        self.assumptions: dict[str, bool] = {}
+        self.assumptions: dict[Diagnostic, bool] = {}
         self.tap_positions: dict[str, float] = {}
         """The tap changers that the market does not state, and that have left their saved positions."""
 
@@ -94,7 +97,9 @@ class AcCheck:
 
 
 def summary(
-    checked: Sequence[Mapping[str, Any]], hours: Mapping[datetime, float], assumptions: Mapping[str, bool]
+    checked: Sequence[Mapping[str, Any]],
+    hours: Mapping[datetime, float],
+    assumptions: Mapping[str, bool] | Mapping[Diagnostic, bool],
 ) -> dict[str, Any]:
     """Return the verdict, the totals and the findings in words, given the rows of `ac_intervals`."""
     solved = [row for row in checked if row["converged"] and row["interval"] in hours]
@@ -119,7 +124,7 @@ def summary(
         findings.append(f"loadings up to {100 * loading:.1f} %; above a rating in {overloaded} of {len(solved)}")
     if solved:
         findings.append(f"losses of {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
-    guesses = [line for line, is_guess in assumptions.items() if is_guess]
+    guesses = [str(line) for line, is_guess in assumptions.items() if is_guess]
     is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded
     return {
         "within_limits": is_clean and not guesses,
@@ -132,16 +137,24 @@ def summary(
         "highest_voltage_pu": high,
         "highest_loading": loading,
         "findings": findings,
-        "assumptions": list(assumptions),
+        "assumptions": [*map(str, assumptions)],
+        "diagnostics": records(_with_code(line, is_guess) for line, is_guess in assumptions.items()),
     }
 
 
-def _assumptions(case: Case, data: ReactiveData) -> dict[str, bool]:
+def _with_code(assumption: str, is_guess: bool) -> Diagnostic:
+    """A stored table of assumptions has only the text of each, and whether it is a guess."""
+    if isinstance(assumption, Diagnostic):
+        return assumption
+    return (codes.REACTIVE_DATA_GUESSED if is_guess else codes.AC_ASSUMPTION)(assumption)
+
+
+def _assumptions(case: Case, data: ReactiveData) -> dict[Diagnostic, bool]:
     """Return what the case leaves open, and whether each line is a guess."""
-    guesses = [*data.guesses(case.grid)]
     method = _METHOD.format(taps="only taps with a controller move" if data.taps else "taps stay fixed")
-    others = [*data.assumptions(case.grid), *data.beside_model, method]
-    return {line: line in guesses for line in (*guesses, *others)}
+    unapplied = map(codes.VOLTAGE_DATA_NOT_APPLIED, data.beside_model)
+    assumptions = (*data.assumptions(case.grid), *unapplied, codes.AC_ASSUMPTION(method))
+    return {assumption: assumption.code in _GUESSES for assumption in assumptions}
 
 
 def _bus_rows(data: ReactiveData, flow: AcFlow) -> Iterator[_BusRow]:

@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import numpy as np
 
+from topology import codes
 from topology.arrays import FloatArray
-from topology.errors import counted
 from topology.grid import Case, CostRow, DemandPart, Resource, UnitData
 from topology.series import Key, Series
 from topology.varying import REACTIVE_DEMAND, UNIT_MVAR
@@ -48,9 +48,10 @@ def with_parts_apart(case: Case) -> Case:
             powers_mw += [0.0, *columns["available", name].tolist()]
         saved_mw = -part.demand_mw if has_saved_point else None
         units.append(Resource(name, bus.id, min(powers_mw), max(powers_mw), kind=part.kind, saved_mw=saved_mw))
-    problem = (
-        "batteries and roofs that the series of demand at their bus must include, because it replaces their power "
-        "(to keep their reactive power apart, give their share in ac/part_series.csv)"
+    warning = codes.DEMAND_PARTS_MERGED.counted(
+        "batteries and roofs that the series of demand at their bus must include, because it replaces their power",
+        merged,
+        codes.DEMAND_PARTS_MERGED.remedy,
     )
     return replace(
         case,
@@ -62,7 +63,7 @@ def with_parts_apart(case: Case) -> Case:
         ),
         costs=(*case.costs, *(CostRow(unit.id, (0.0,)) for unit in units if case.costs)),
         series=Series(series.times, columns),
-        warnings=(*case.warnings, counted(problem, merged)) if merged else case.warnings,
+        warnings=(*case.warnings, warning) if merged else case.warnings,
         reactive=apart,
     )
 

@@ -10,6 +10,8 @@ from dataclasses import replace
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.ac.circuit import Circuit
 from topology.ac.feeder_controls import inverters_of, taps_of
 from topology.ac.power_flow import MOST_VAR_PER_W, controls, demand_mvar, netted_loads, with_netted_loads
@@ -30,7 +32,6 @@ from topology.errors import GridError
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid, Ratings, ReactiveData, Resource, UnitData
 from topology.terminals import without_terminals
 from topology.units import RATIO_BITS, W_PER_MW, watts
-from topology.validation import counted
 
 _SMALL_MVAR = 10.0
 """A generator with at most this much reactive power cannot hold the voltage against the grid that it hangs on."""
@@ -76,7 +77,7 @@ def check_has_feeders(grid: Grid, network: DcNetwork) -> None:
         raise GridError(grid.name, "voltage", problem, remedy)
 
 
-def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
+def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     """Yield what `voltage` leaves out, or has to guess."""
     if (data := grid.voltage) is None:
         return
@@ -89,19 +90,31 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
     acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
     netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
     weak = _weak_heads(grid, data, network.feeders)
-    for problem, buses in {
-        "buses in no feeder, whose voltages the market ignores": [bus for bus in free if bus not in inside],
-        "buses of feeders with assumed limits of voltage": [one for one in free if one in assumed],
-        "loads in feeders with an assumed power factor": [one for one in loads if data.bus(one).demand_mvar is None],
-        f"loads in feeders with more than {MOST_VAR_PER_W} var per W, whose reactive power counts as fixed": netted,
-        "heads of feeders that may exceed their reactive limits, which only the AC check tests": weak,
-        "tap changers and inverters that act in no feeder": sorted({*data.taps, *data.ranges, *data.curves} - acting),
-    }.items():
-        if buses:
-            yield counted(problem, buses)
+    checks = (
+        codes.BUSES_OUTSIDE_FEEDERS.counted(
+            "buses in no feeder, whose voltages the market ignores", [bus for bus in free if bus not in inside]
+        ),
+        codes.REACTIVE_DATA_GUESSED.counted(
+            "buses of feeders with assumed limits of voltage", [one for one in free if one in assumed]
+        ),
+        codes.REACTIVE_DATA_GUESSED.counted(
+            "loads in feeders with an assumed power factor", [one for one in loads if data.bus(one).demand_mvar is None]
+        ),
+        codes.REACTIVE_DEMAND_FIXED.counted(
+            f"loads in feeders with more than {MOST_VAR_PER_W} var per W, whose reactive power counts as fixed", netted
+        ),
+        codes.FEEDER_HEAD_LIMITS_IGNORED.counted(
+            "heads of feeders that may exceed their reactive limits, which only the AC check tests", weak
+        ),
+        codes.CONTROLLER_NOT_USED.counted(
+            "tap changers and inverters that act in no feeder",
+            sorted({*data.taps, *data.ranges, *data.curves} - acting),
+        ),
+    )
+    yield from (diagnostic for diagnostic in checks if diagnostic.subjects)
 
 
-def loss_warnings(grid: Grid, data: ReactiveData, network: DcNetwork) -> Iterator[str]:
+def loss_warnings(grid: Grid, data: ReactiveData, network: DcNetwork) -> Iterator[Diagnostic]:
     """Yield a warning about distribution grids with `losses`. With `voltage`, each interval is checked instead."""
     if grid.voltage is not None or network.resistance is None or not network.resistance.any():
         return
@@ -117,7 +130,7 @@ def loss_warnings(grid: Grid, data: ReactiveData, network: DcNetwork) -> Iterato
             found |= {line.from_bus, line.to_bus}
     if inside := [bus.id for bus in grid.buses if bus.id in found]:
         problem = "buses in feeders, where `losses` may miss half of the true losses, as it counts only active flows"
-        yield counted(f"{problem} at 1 pu (the AC check has all losses)", inside)
+        yield codes.DISTRIBUTION_LOSSES_TOO_LOW.counted(f"{problem} at 1 pu", inside, "the AC check has all losses")
 
 
 def _weak_heads(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder]) -> list[str]:

@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.ac.circuit import Circuit
 from topology.ac.controllers import settle_curves, settle_taps
 from topology.ac.newton import NoSolutionError, Solution, solve
@@ -55,7 +57,7 @@ class AcFlow(NamedTuple):
 
 
 def ac_flow(
-    grid: Grid, data: ReactiveData, dispatch: Dispatch, on_guess: Callable[[str], object] = lambda _: None
+    grid: Grid, data: ReactiveData, dispatch: Dispatch, on_guess: Callable[[Diagnostic], object] = lambda _: None
 ) -> AcFlow:
     """Solve each electric island that has branches and power. Raises NoSolutionError.
 
@@ -171,7 +173,7 @@ def _nodes(
     units: Sequence[Resource],
     data: ReactiveData,
     dispatch: Dispatch,
-    on_guess: Callable[[str], object],
+    on_guess: Callable[[Diagnostic], object],
 ) -> dict[str, Node]:
     """Return the nodes of an island with these running units."""
     bus_of, power_mw = {bus.id: bus for bus in buses}, {unit.id: dispatch.unit_mw.get(unit.id, 0.0) for unit in units}
@@ -185,7 +187,8 @@ def _nodes(
         supply_mw = _shares_of_losses(holding, [unit for unit in units if unit.slack], power_mw)
     else:
         source = _stand_in(buses, unknown or units, dispatch)
-        on_guess(f"no unit is known to hold the voltage around bus {source}, so that bus holds 1 pu")
+        problem = f"no unit is known to hold the voltage around bus {source}, so that bus holds 1 pu"
+        on_guess(codes.REACTIVE_DATA_GUESSED(problem, [source]))
         supply_mw, held[source] = {source: 1.0}, UnitData()
     nodes = {}
     for bus in buses:

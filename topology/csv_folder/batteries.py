@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from topology.account import Account, Use
-from topology.errors import counted
+from gridaccord_base.diagnostics import without
+from topology import codes
+from topology.account import STORE_COSTS, Account, Use
 from topology.grid import Case
 from topology.varying import QUANTITIES
 
@@ -16,7 +17,8 @@ def with_batteries_settled(case: Case) -> Case:
     """Return a case that has just been read. If it has series, its `batteries` are stores."""
     if case.series or not case.batteries:
         return with_batteries_as_stores(case)
-    return replace(case, warnings=(*case.warnings, counted(_TIMELESS, [battery.id for battery in case.batteries])))
+    warning = codes.BATTERY_IN_ONE_INTERVAL.counted(_TIMELESS, [battery.id for battery in case.batteries])
+    return replace(case, warnings=(*case.warnings, warning))
 
 
 def with_batteries_as_stores(case: Case) -> Case:
@@ -26,12 +28,13 @@ def with_batteries_as_stores(case: Case) -> Case:
     described = {name for quantity, name in case.table.columns if QUANTITIES[quantity].owner == "unit"}
     stopped = {unit.id for unit in case.grid.resources if not unit.in_service}
     stores = {battery.id: battery for battery in case.batteries if battery.id not in described | stopped}
-    warnings = [warning for warning in case.warnings if not warning.startswith(_TIMELESS)]
+    warnings = [*without(case.diagnostics, codes.BATTERY_IN_ONE_INTERVAL)]
     if endless := [battery.id for battery in case.batteries if battery.id in described]:
-        warnings.append(counted("batteries that never get full or empty, because they have series of a unit", endless))
+        problem = "batteries that never get full or empty, because they have series of a unit"
+        warnings.append(codes.BATTERY_WITHOUT_ENERGY_LIMIT.counted(problem, endless))
     account = Account()
     priced = (cost.resource for cost in case.costs if cost.points or any(cost.polynomial))
-    account.add(Use.UNUSED, "costs of stores", "", (name for name in priced if name in stores and case.has_costs))
+    account.add(Use.UNUSED, STORE_COSTS, "", (name for name in priced if name in stores and case.has_costs))
     with_mvar = {name: store for name, store in stores.items() if name in case.reactive.units}
     return replace(
         case,

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from topology import codes
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
 from topology.csv_folder.reserves import OFFERS, RESERVE_LAYOUTS, RESERVES, offers_of, reserve_rows, reserves_of
 from topology.csv_folder.rows import Folder, Row, rows_of
@@ -17,7 +18,6 @@ from topology.errors import GridError
 from topology.grid import MINIMUM, RESERVE, Case, Commitment, ReserveRow, Resource, UnitRules
 from topology.series import Key
 from topology.tables.text import Notation
-from topology.validation import counted
 
 FOLDER = "commitment"
 UNITS, STARTS = "units.csv", "starts.csv"
@@ -40,7 +40,8 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
     if not folder.files:
         return case
     for name in folder.files.keys() - COMMITMENT_LAYOUTS.keys():
-        folder.warnings.append(f"{FOLDER}/{name} is not read; the folder can have {', '.join(COMMITMENT_LAYOUTS)}")
+        remedy = f"the folder can have {', '.join(COMMITMENT_LAYOUTS)}"
+        folder.warnings.append(codes.UNUSED_FILE(f"{FOLDER}/{name} is not read", [f"{FOLDER}/{name}"], remedy))
     units, found = {unit.id: unit for unit in case.grid.resources}, dict[str, UnitRules]()
     for row in _rows(folder, UNITS, case):
         if (name := row.known("id", units)) in found:
@@ -60,7 +61,9 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
         tuple((earlier | found).values()), series | _series(folder, case, reserves), reserves, offers
     )
     if idle := [one.id for one in reserves if not one.required_mw and (RESERVE[0], one.id) not in commitment.series]:
-        folder.warnings.append(counted("reserves without required_mw and without a series", idle))
+        folder.warnings.append(
+            codes.RESERVE_WITHOUT_REQUIREMENT.counted("reserves without required_mw and without a series", idle)
+        )
     folder.warnings.sort()
     return folder.entered(replace(case, commitment=commitment))
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from topology import codes
 from topology.composites import power_factor_curve
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
 from topology.csv_folder.rows import Folder, Row, rows_of
 from topology.csv_folder.series import series_of
-from topology.errors import counted
 from topology.grid import DemandPart, Grid, ReactiveCurve, ReactiveData, ReactiveRange, StoreRow, TapChanger, UnitData
 from topology.varying import REACTIVE_DEMAND
 
@@ -60,9 +60,8 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
     taps = {name: _tap_changer(row, grid, to_bus[name]) for name, row in by_id(rows["taps.csv"], to_bus)}
     parts = {name: _part(row, grid, max_mw) for name, row in by_id(rows["parts.csv"], None)}
     if large := dict.fromkeys(_implausible([*rows["ranges.csv"], *rows["curves.csv"]], max_mw)):
-        folder.warnings.append(
-            counted("ranges or curves far beyond the unit's power (are they in kvar or kW?)", [*large])
-        )
+        problem = "ranges or curves far beyond the unit's power (are they in kvar or kW?)"
+        folder.warnings.append(codes.REACTIVE_RANGE_TOO_LARGE.counted(problem, [*large]))
     series = series_of(
         folder, dict.fromkeys(("demand", REACTIVE_DEMAND), frozenset(parts or data.parts)), (), _PART_SERIES
     )

@@ -7,11 +7,13 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.account import Account, Use, beside_model, unmodelled
 from topology.csv_folder.equipment import EQUIPMENT_LAYOUTS, Cells, by_id, equipment_rows, optional_rows, with_equipment
 from topology.csv_folder.layout import Layout
 from topology.csv_folder.rows import Folder, Row, csv_files
-from topology.errors import GridError, counted
+from topology.errors import GridError
 from topology.grid import BusData, Case, Grid, ReactiveData, StoreRow, UnitData
 from topology.tables.text import Notation
 
@@ -34,7 +36,8 @@ def with_reactive(case: Case, path: Path) -> Case:
 
 def without_reactive(case: Case, error: GridError) -> Case:
     """Return the case with the reason why its AC check is refused."""
-    warning = f"reactive data is left out, so the AC check is refused: {error}"
+    problem = f"reactive data is left out, so the AC check is refused: {error}"
+    warning = codes.REACTIVE_DATA_UNREADABLE(problem, [Path(error.source).name])
     return replace(case, reactive=ReactiveData(error=str(error)), warnings=(*case.warnings, warning))
 
 
@@ -119,13 +122,15 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path, stores: Sequence[Store
     return replace(data, warnings=[*given.warnings, *folder.warnings, *_misplaced(path, files)])
 
 
-def _misplaced(path: Path, files: Iterable[str]) -> Iterator[str]:
+def _misplaced(path: Path, files: Iterable[str]) -> Iterator[Diagnostic]:
     """Yield a warning about tables that are meant for the subfolder, but lie beside it or have another format."""
     lacking = {Path(file).stem for file in files if file not in csv_files(path / FOLDER)}
     names = [f"{FOLDER}/{file.name}" for file in sorted((path / FOLDER).glob("*")) if file.stem.lower() in lacking]
     names += [file.name for name, file in csv_files(path).items() if name in EQUIPMENT_LAYOUTS]
     if names:
-        yield counted(f"ignored files (save them as CSV files in the folder `{FOLDER}`)", names)
+        yield codes.REACTIVE_FILE_MISPLACED.counted(
+            "ignored files", names, f"save them as CSV files in the folder `{FOLDER}`"
+        )
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:

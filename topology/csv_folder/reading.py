@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar, get_args
 
-from topology.account import Account, Entry, Use, reported
+from topology.account import OTHER_FILES, Account, Entry, Use, reported
 from topology.composites import Mix, lossy_link, mix
 from topology.csv_folder.batteries import with_batteries_settled
 from topology.csv_folder.commitment import with_commitment
@@ -54,7 +54,6 @@ _PIPE_REACTANCE_PU = 0.1
 """Pipes form no loops, so the flows do not depend on this value."""
 _NOWHERE = Bus("")
 """A placeholder for an unknown bus. Validation reports the error later."""
-_OTHER_FILES = "files in the folder"
 _KEYS = (
     "base_mva",
     "name",
@@ -135,16 +134,17 @@ def read_csv_folder(path: Path, *, verbatim: bool = False, ignored: Container[st
 def _other_files(files: Mapping[str, Path], used: Container[str] = ()) -> tuple[Entry, ...]:
     account = Account()
     names = (file.name for name, file in files.items() if name not in (*LAYOUTS, ACTUAL) and file.name not in used)
-    account.add(Use.UNUSED, _OTHER_FILES, "", names)
+    account.add(Use.UNUSED, OTHER_FILES, "", names)
     return account.entries
 
 
 def with_files_used(case: Case, path: Path, names: Container[str]) -> Case:
     """Return the case of a folder without the warning that it ignores these files, which a scenario reads."""
-    if not (outdated := [entry for entry in case.account if entry.kind == _OTHER_FILES]):
+    if not (outdated := [entry for entry in case.account if entry.kind == OTHER_FILES]):
         return case
     account = tuple(entry for entry in case.account if entry not in outdated)
-    warnings = tuple(warning for warning in case.warnings if warning not in reported(outdated))
+    stale = {(warning.code, warning.subjects) for warning in reported(outdated)}
+    warnings = tuple(warning for warning in case.diagnostics if (warning.code, warning.subjects) not in stale)
     return replace(case, account=account, warnings=warnings).with_account(_other_files(csv_files(path), names))
 
 

@@ -12,7 +12,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import nearest
+from topology import codes
 from topology.account import Account, Entry, Known, Use, reported
 from topology.csv_folder.layout import (
     LAYOUTS,
@@ -148,7 +150,7 @@ class Folder:
         self._ignored = ignored
         self.notation = notation
         self.files = csv_files(path)
-        self.warnings: list[str] = []
+        self.warnings: list[Diagnostic] = []
         self.entries: list[Entry] = []
 
     def entered(self, case: Case) -> Case:
@@ -205,7 +207,7 @@ class Folder:
         return found
 
 
-def _names_that_look_alike(rows: Sequence[Row], columns: Iterable[str]) -> Iterator[str]:
+def _names_that_look_alike(rows: Sequence[Row], columns: Iterable[str]) -> Iterator[Diagnostic]:
     """Yield a warning for each name that differs from an earlier one only in spaces or invisible characters."""
     for column in columns:
         first_rows = {row.text(column, ""): row for row in reversed(rows)}
@@ -213,9 +215,11 @@ def _names_that_look_alike(rows: Sequence[Row], columns: Iterable[str]) -> Itera
         for name, row in sorted(first_rows.items(), key=lambda item: item[1].line):
             appearance = "".join(filter(str.isprintable, " ".join(name.split())))
             if (earlier := by_appearance.setdefault(appearance, row)) is not row:
-                yield (
+                yield codes.NAMES_LOOK_ALIKE(
                     f"{Path(row.file).name}: line {row.line}: {column} {name!r} looks like {earlier.text(column, '')!r}"
-                    f" in line {earlier.line}, but counts as another; type it again if they are the same"
+                    f" in line {earlier.line}, but counts as another",
+                    [name],
+                    "type it again if they are the same",
                 )
 
 

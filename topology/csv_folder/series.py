@@ -14,7 +14,9 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import suggestion
+from topology import codes
 from topology.arrays import FloatArray
 from topology.csv_folder.layout import (
     ACTUAL,
@@ -22,7 +24,6 @@ from topology.csv_folder.layout import (
     SERIES,
 )
 from topology.csv_folder.rows import Folder, csv_files, quantity
-from topology.errors import counted
 from topology.grid import (
     Case,
     Grid,
@@ -76,7 +77,7 @@ def with_actual(case: Case, path: Path, notation: Notation | None = None) -> Cas
     return replace(case, actual=Actual(ACTUAL, read))
 
 
-def _actual(path: Path, notation: Notation, grid: Grid, stores: Iterable[StoreRow]) -> tuple[Series, list[str]]:
+def _actual(path: Path, notation: Notation, grid: Grid, stores: Iterable[StoreRow]) -> tuple[Series, list[Diagnostic]]:
     folder = Folder(path, notation)
     return series_in(folder, grid, stores, ACTUAL), folder.warnings
 
@@ -87,7 +88,9 @@ def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow], file: str 
     ids |= {name: ids[name] | grid.left_out for name, kind in QUANTITIES.items() if kind.owner in ("unit", "store")}
     series = series_of(folder, ids, grid.measures, file)
     if unused := sorted({name for _, name in series.columns} & grid.left_out):
-        folder.warnings.append(counted(f"ignored series in {file} of units that are out of service", unused))
+        folder.warnings.append(
+            codes.UNUSED_RECORD.counted(f"ignored series in {file} of units that are out of service", unused)
+        )
         return Series(series.times, {key: values for key, values in series.columns.items() if key[1] not in unused})
     return series
 
@@ -109,7 +112,8 @@ def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure], file: str 
     if any(is_power(element) for element, _ in columns) and _has_ends_as_notes(instants):
         problem = f"{file} has the end of each period, like a download in MWh, but its values were read as MW"
         remedy = f"convert them{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}"
-        folder.warnings.append(f"{problem}; if they are energies, {remedy}. Otherwise remove the column of ends")
+        remedy = f"if they are energies, {remedy}. Otherwise remove the column of ends"
+        folder.warnings.append(codes.CASE_SERIES_LIKE_ENERGY(problem, [file], remedy))
     return _aligned(instants, columns)
 
 
@@ -138,14 +142,17 @@ def _instants(folder: Folder, table: Table, columns: Sequence[int], file: str) -
     moments = table.converted(cells, TimeReader(cells.texts, table.notation))
     if moments and not table.notation.time_zone and not any(moment.tzinfo for moment in moments):
         remedy = table.notation.remedy("add the offset to each time", "time_zone", "Europe/Berlin (for example)")
-        folder.warnings.append(f"the times in {file} have no offset and were read as UTC; to change this, {remedy}")
+        problem = f"the times in {file} have no offset and were read as UTC"
+        folder.warnings.append(codes.CASE_TIMES_WITHOUT_OFFSET(problem, [file], f"to change this, {remedy}"))
         table = replace(table, notation=table.notation._replace(time_zone="UTC"))
     if any(map(END_OF_DAY.search, cells.texts)):
         problem = f"the times in {file} were read as starts, although 24:00 usually ends a period"
-        folder.warnings.append(f"{problem}; give starts{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}")
+        remedy = f"give starts{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}"
+        folder.warnings.append(codes.CASE_TIMES_LIKE_ENDS(problem, [file], remedy))
     if any(row and keyword(row[0]).startswith("units_time_in_") for row in table.preamble):
         problem = f"the zone and the units above the header of {file} were ignored"
-        folder.warnings.append(f"{problem}; convert the rows{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}")
+        remedy = f"convert the rows{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}"
+        folder.warnings.append(codes.CASE_SERIES_PREAMBLE(problem, [file], remedy))
     return read_instants(table, cells)
 
 

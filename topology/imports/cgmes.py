@@ -9,7 +9,7 @@ from pathlib import Path
 from xml.etree.ElementTree import ParseError
 from zipfile import BadZipFile, ZipFile
 
-from topology.account import Account, Use
+from topology.account import NO_PROFILES, Account, Use
 from topology.errors import GridError
 from topology.grid import Case
 from topology.imports.cim_objects import CimObjects
@@ -73,4 +73,4 @@ def _profiles(path: Path, account: Account) -> Iterator[tuple[str, bytes]]:
             except (BadZipFile, RuntimeError, EOFError, OSError, zlib.error) as error:
                 raise GridError(str(path), "", f"{name} cannot be unpacked ({error})", _REMEDY) from None
         elif not name.startswith("__MACOSX") and content:
-            account.add(Use.UNUSED, "files that are no CGMES profile", "", [name])
+            account.add(Use.UNUSED, NO_PROFILES, "", [name])

@@ -7,6 +7,8 @@ from collections import defaultdict
 from dataclasses import replace
 from pathlib import Path
 
+from gridaccord_base.diagnostics import UNCLASSIFIED, Code, Diagnostic
+from topology import codes
 from topology.account import Account
 from topology.composites import lossy_link
 from topology.errors import GridError
@@ -49,14 +51,14 @@ class Draft:
         self.branches: list[Branch] = []
         self.units: dict[str, Resource] = {}
         self.costs: list[CostRow] = []
-        self.warnings: list[str] = []
+        self.warnings: list[Diagnostic] = []
         self._links: list[ControllableLink] = []
         self._converters: list[Converter] = []
-        self._noted: dict[str, list[str]] = defaultdict(list)
+        self._noted: dict[tuple[Code, str], list[tuple[str, str]]] = defaultdict(list)
 
-    def note(self, problem: str, element: str) -> None:
-        """Add an element to the one warning about this problem."""
-        self._noted[problem].append(element)
+    def note(self, problem: str, element: str, code: Code = UNCLASSIFIED, detail: str = "") -> None:
+        """Add an element to the one warning about this problem. The message has the `detail` after its name."""
+        self._noted[code, problem].append((element, f"{element} {detail}" if detail else element))
 
     def add_bus(self, bus: Bus) -> None:
         if self.buses.setdefault(bus.id, bus) is not bus:
@@ -96,7 +98,7 @@ class Draft:
     def add_dc_line(self, link: ControllableLink, efficiency: float) -> None:
         self.add_link(link, None if efficiency == 1 else efficiency)
         problem = "DC lines that the market controls, with the efficiency at their set point"
-        self.note(problem, f"{link.id} up to {link.max_mw:g} MW")
+        self.note(problem, link.id, codes.FORMAT_CONVENTION, f"up to {link.max_mw:g} MW")
 
     def add_link(self, link: ControllableLink, efficiency: float | None = None) -> None:
         """Add a link. With an efficiency, it gets a unit `ID:losses`, which can have a cost."""
@@ -119,7 +121,7 @@ class Draft:
         most_mw = self.ample_mw()
         for unit in list(self.units.values()):
             if _largest_mw(unit) >= _NO_LIMIT_MW:
-                self.note(f"units without a limit, taken as {most_mw:,.0f} MW", unit.id)
+                self.note(f"units without a limit, taken as {most_mw:,.0f} MW", unit.id, codes.WITHOUT_LIMIT)
                 self.units[unit.id] = replace(unit, min_mw=max(unit.min_mw, -most_mw), max_mw=min(unit.max_mw, most_mw))
 
     def case(self) -> Case:
@@ -130,9 +132,14 @@ class Draft:
             problems = validate(grid)
         except GridError as error:
             raise GridError(str(self.path), error.where, error.problem, error.remedy) from None
-        warnings = [*self.warnings, *(counted(*noted) for noted in self._noted.items()), *problems]
+        warnings = [*self.warnings]
+        for (code, problem), noted in self._noted.items():
+            subjects, labels = zip(*noted, strict=True)
+            warnings.append(code(counted(problem, labels), subjects))
+        warnings += problems
         if not self.costs:
-            warnings.append("the case has no costs; to add some, write it as a folder with `gridaccord convert`")
+            remedy = "to add some, write it as a folder with `gridaccord convert`"
+            warnings.append(codes.CASE_WITHOUT_COSTS("the case has no costs", [self.path.name], remedy))
         case = Case(grid, tuple(self.costs), warnings=tuple(warnings), reactive=self.reactive)
         return case.with_account(self.account.entries)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 
+from topology import codes
 from topology.account import Use
 from topology.arrays import FloatArray
 from topology.composites import circuits_of
@@ -83,7 +84,7 @@ class _Net:
                 self._draft.add_bus(Bus(row.index, area=area, base_kv=row.positive("vn_kv"), name=row.text("name")))
                 self._draft.limit_voltage(row.index, *map(row.voltage_limit, ("min_vm_pu", "max_vm_pu")))
             else:
-                self._draft.note("buses out of service, left out with their elements", row.index)
+                self._draft.note("buses out of service, left out with their elements", row.index, codes.OUT_OF_SERVICE)
         self._add_units()
         self._add_other_demand()
         for row, branch, shunt_pu in (*self._lines(), *self._transformers()):
@@ -190,7 +191,9 @@ class _Net:
             saved_mw = sign * row.number("p_mw") * scaling if "p_mw" in row.cells else None
             if self._keeps_set_point(row):
                 low_mw = high_mw = row.number("p_mw") * scaling
-                self._draft.note("generators without limits and costs, which keep their p_mw", row.id)
+                self._draft.note(
+                    "generators without limits and costs, which keep their p_mw", row.id, codes.FORMAT_CONVENTION
+                )
             elif self._profiles.times and is_store(row) and not self._draft.is_before_0_5:
                 high_mw, discharge_mw = store_limits_mw(row)
                 low_mw = -discharge_mw
@@ -278,7 +281,7 @@ class _Net:
             self._add_load(row, bus, complex(power_mw, power_mvar), None)
         for row, bus in self._at_buses("shunt"):
             if row.cells.get("step_dependency_table"):
-                self._draft.note("shunts whose table of steps is not read", row.id)
+                self._draft.note("shunts whose table of steps is not read", row.id, codes.SHUNT_STEPS_IGNORED)
             voltage_pu = bus.base_kv / row.positive("vn_kv", bus.base_kv)
             self._draft.add_demand(bus.id, shunt_mw=row.number("p_mw", 0) * row.number("step", 1) * voltage_pu**2)
             self._draft.add_reactive(
@@ -290,8 +293,9 @@ class _Net:
             scale = row.number("length_km") / row.positive("parallel", 1) * BASE_MVA / tail.base_kv**2
             impedance = row.number("r_ohm_per_km") * scale * self._heating(row), row.number("x_ohm_per_km") * scale
             ratings = Ratings(row.rating_mw(math.sqrt(3) * tail.base_kv * row.number("max_i_ka", 0)))
-            if "max_loading_percent" not in row.cells:
-                self._draft.note("lines whose max_i_ka is no limit, because they lack max_loading_percent", row.id)
+            if row.in_service and "max_loading_percent" not in row.cells:
+                problem = "lines whose max_i_ka is no limit, because they lack max_loading_percent"
+                self._draft.note(problem, row.id, codes.NAMEPLATE_RATING_IGNORED)
             yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=ratings), self._shunt_pu(row, tail)
         for row, tail, head in self._between(self._rows("impedance"), "from_bus", "to_bus"):
             scale = BASE_MVA / row.positive("sn_mva")
@@ -325,7 +329,12 @@ class _Net:
             efficiency = 1 / (1 + row.number("loss_percent", 0) / 100)
             link = ControllableLink(row.id, tail.id, head.id, 0.0, most_mw, saved_mw=max(set_mw - loss_mw, 0.0))
             self._draft.add_link(link, efficiency)
-            self._draft.note("DC lines that carry power one way", f"{row.id} up to {most_mw:g} MW to bus {head.id}")
+            self._draft.note(
+                "DC lines that carry power one way",
+                row.id,
+                codes.FORMAT_CONVENTION,
+                f"up to {most_mw:g} MW to bus {head.id}",
+            )
 
     def _cost_rows(self) -> list[Element]:
         return [row for row in self._rows("poly_cost", "pwl_cost") if row.text("power_type", "p") == "p"]
@@ -335,7 +344,8 @@ class _Net:
         units, costs = self._draft.units, {}
         priced = units.keys() - {row.id for row in self._rows("sgen") if not row.cells.get("controllable")}
         if not rows:
-            self._draft.warnings.append("the network has no costs; as in pandapower, generation costs 1 per MWh")
+            problem = "the network has no costs; as in pandapower, generation costs 1 per MWh"
+            self._draft.warnings.append(codes.CASE_WITHOUT_COSTS(problem, [self._draft.path.name]))
             costs = {name: CostRow(name, (0.0, 1.0)) for name in priced if units[name].kind in SIGNS}
         for row in rows:
             kind = row.text("et")

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from topology import codes
 from topology.account import Account, Use
 from topology.csv_folder.batteries import with_batteries_settled
 from topology.csv_folder.series import with_series
@@ -35,23 +36,25 @@ def with_stores(case: Case, batteries: Sequence[Element], folder: Path) -> Case:
     remedies = {name: remedy for name, store in stores.items() if (remedy := store_remedy(store, case.grid))}
     valid = tuple(store for store in stores.values() if store.id not in remedies)
     case = with_batteries_settled(replace(case, series=series, batteries=valid))
-    notes = {
-        "batteries that never get full or empty (a store needs max_e_mwh, and must be able to idle)": [
-            row.id for row in batteries if row.id not in stores
-        ],
-        "batteries that never get full or empty, because they are no valid stores": [
-            f"{name}: {remedy}" for name, remedy in remedies.items()
-        ],
-        "stores that charge at their rated power, although max_p_mw is 0": [
-            store.id
-            for store in (*case.stores, *case.batteries)
-            if store.charge_mw and rows[store.id].cells.get("max_p_mw") == 0
-        ],
-    }
+    endless = "batteries that never get full or empty"
+    faults = [f"{name}: {remedy}" for name, remedy in remedies.items()]
+    charging = (store.id for store in (*case.stores, *case.batteries) if store.charge_mw)
+    checks = (
+        codes.BATTERY_WITHOUT_ENERGY_LIMIT.counted(
+            endless,
+            [row.id for row in batteries if row.id not in stores],
+            "a store needs max_e_mwh, and must be able to idle",
+        ),
+        codes.BATTERY_WITHOUT_ENERGY_LIMIT(counted(f"{endless}, because they are no valid stores", faults), remedies),
+        codes.FORMAT_CONVENTION.counted(
+            "stores that charge at their rated power, although max_p_mw is 0",
+            [name for name in charging if rows[name].cells.get("max_p_mw") == 0],
+        ),
+    )
     account = Account()
     with_profile = (store.id for store in case.stores if rows[store.id].text("profile"))
     account.add(Use.UNUSED, "profiles of stores that bid", "", with_profile)
-    warnings = (counted(problem, names) for problem, names in notes.items() if names)
+    warnings = (diagnostic for diagnostic in checks if diagnostic.subjects)
     return replace(case, warnings=(*case.warnings, *warnings)).with_account(account.entries)
 
 

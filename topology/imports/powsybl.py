@@ -12,6 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from topology import codes
 from topology.account import Known, Use
 from topology.errors import GridError
 from topology.grid import Branch, Bus, Case, ControllableLink, Ratings, Resource, UnitData
@@ -113,7 +114,7 @@ class _Conversion:
             if len({row[end] for end in ends} & self._buses.keys()) == len(ends):
                 yield row, [self._buses[row[end]] for end in ends]
             else:
-                self._draft.note(LEFT_OUT, _name(row))
+                self._draft.note(LEFT_OUT, _name(row), codes.OUT_OF_SERVICE)
 
     def _ratings(self, row: _Row, sides: Mapping[str, Bus]) -> Ratings:
         """Return the lowest ratings of these sides."""
@@ -164,7 +165,7 @@ class _Conversion:
         shares: dict[str, float] = {}
         for unit, own in machines.items():
             if len(own) > 1:
-                self._draft.note("generating units whose machines share their limits", unit)
+                self._draft.note("generating units whose machines share their limits", unit, codes.FORMAT_CONVENTION)
                 sizes = [row["rated_s"] if all(0 < one["rated_s"] < _NO_RATING for one in own) else 1.0 for row in own]
                 shares |= {row["id"]: size / sum(sizes) for row, size in zip(own, sizes, strict=True)}
         return shares
@@ -207,7 +208,7 @@ class _Conversion:
         for row in rows(self._network, "3_windings_transformers"):
             legs = {leg: bus for leg in _SIDES if (bus := self._buses.get(row[f"bus{leg}_id"]))}
             if len(legs) < 2:
-                self._draft.note(LEFT_OUT, _name(row))
+                self._draft.note(LEFT_OUT, _name(row), codes.OUT_OF_SERVICE)
                 continue
             star = Bus(f"{_name(row)}:star", area=legs[min(legs)].area, base_kv=row["rated_u0"])
             self._draft.add_star(star)
@@ -239,7 +240,7 @@ class _Conversion:
             self._draft.add_reactive(name, 0.0 if row["paired"] else _or_zero(row["q0"]))
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))
-                self._draft.note("boundary points whose exchange is fixed", point.name or name)
+                self._draft.note("boundary points whose exchange is fixed", point.name or name, codes.FORMAT_CONVENTION)
 
     def add_links(self) -> None:
         kinds = ("lcc_converter_stations", "vsc_converter_stations")
@@ -248,7 +249,7 @@ class _Conversion:
             ends = [stations[row[f"converter_station{side}_id"]] for side in (1, 2)]
             tail, head = (self._buses.get(end["bus_id"]) for end in ends)
             if not tail or not head:
-                self._draft.note(LEFT_OUT, _name(row))
+                self._draft.note(LEFT_OUT, _name(row), codes.OUT_OF_SERVICE)
                 continue
             line_loss = row["r"] * row["target_p"] / row["nominal_v"] ** 2
             efficiency = (1 - line_loss) * math.prod(1 - end["loss_factor"] / 100 for end in ends)

@@ -20,7 +20,9 @@ from typing import Any
 
 import numpy as np
 
-from topology.account import Account, Known, Use
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
+from topology.account import OTHER_FILES, Account, Known, Use
 from topology.arrays import FloatArray
 from topology.csv_folder.commitment import rules_remedies
 from topology.csv_folder.rows import Folder, Row, csv_files, rows_of
@@ -45,7 +47,7 @@ from topology.imports.draft import Draft
 from topology.series import SECONDS_PER_HOUR, Actual, Key, Series
 from topology.tables.table import Table, header_with, read_table
 from topology.tables.text import Notation, keyword
-from topology.validation import counted, store_remedy
+from topology.validation import store_remedy
 
 _POINTERS = "timeseries_pointers.csv"
 _REQUIRED_COLUMNS = {
@@ -155,7 +157,7 @@ def _account_for(folder: Folder, tables: Mapping[str, Sequence[Row]], account: A
     for name, rows in tables.items():
         cells = {f"line {row.line}": {key: cell.strip("0.") for key, cell in row.cells.items()} for row in rows}
         account.add_rows(name, cells, _KNOWN[name])
-    account.add(Use.UNUSED, "files in the folder", "", sorted(folder.files.keys() - {*tables, _SETTINGS}))
+    account.add(Use.UNUSED, OTHER_FILES, "", sorted(folder.files.keys() - {*tables, _SETTINGS}))
     chosen = {row.line for row in _pointers(tables[_POINTERS])}
     for row in tables[_POINTERS]:
         if row.line not in chosen:
@@ -206,7 +208,7 @@ def _with_outage_rates(case: Case, tables: Mapping[str, Sequence[Row]]) -> Case:
         links=tuple(replace(link, **links.get(link.id, {})) for link in case.grid.links),
     )
     stores = [name for name in units if name not in grid.resource_names]
-    warnings = [counted("stores whose outage rate is not used", stores)] if stores else []
+    warnings = [codes.UNUSED_RECORD.counted("stores whose outage rate is not used", stores)] if stores else []
     return replace(case, grid=grid, warnings=(*case.warnings, *warnings))
 
 
@@ -276,7 +278,9 @@ def _commitment(folder: Folder, tables: Mapping[str, Sequence[Row]], draft: Draf
         name, is_down = row.text("reserve_product"), keyword(row.text("direction")) != "up"
         found = _requirement_mw(folder, pointers[name], series) if name in pointers else None
         if found is None:
-            draft.note("reserves without a series for all times, taken as constant", name)
+            draft.note(
+                "reserves without a series for all times, taken as constant", name, codes.RESERVE_SERIES_INCOMPLETE
+            )
             found = np.full(len(series.times), row.number("requirement_mw", 0.0))
         own = tuple(area for area in _listed(row, "eligible_regions") if area in areas)
         reserves = [ReserveRow(_DOWN if is_down else RESERVE[1], is_down)]
@@ -374,11 +378,12 @@ def _later_pointers(rows: Sequence[Row]) -> list[Row]:
     return [*filter(_is_read, later)]
 
 
-def _actual(path: Path, draft: Draft, unit_of_reservoir: Mapping[str, str]) -> tuple[Series, list[str]]:
+def _actual(path: Path, draft: Draft, unit_of_reservoir: Mapping[str, str]) -> tuple[Series, list[Diagnostic]]:
     folder = Folder(path, Notation())
     pointers, files = _later_pointers(rows := _rows(folder, _POINTERS)), _real_time(folder, rows)
     missing = sorted({row.text("data_file").rpartition("/")[2] for row in pointers if row.line not in files})
-    warnings = [counted("real-time files that are missing, so that their forecasts hold", missing)] if missing else []
+    problem = "real-time files that are missing, so that their forecasts hold"
+    warnings = [codes.ACTUAL_FILE_MISSING.counted(problem, missing)] if missing else []
     return _series(folder, [row for row in pointers if row.line in files], draft, unit_of_reservoir), warnings
 
 
@@ -443,5 +448,5 @@ def _columns(draft: Draft, pointer: Row, name: str, values_mw: FloatArray) -> It
     if name not in draft.units:
         raise pointer.error(f"unit {name} is not in gen.csv", "add it, or remove this row")
     if parameter == "natural_inflow":
-        draft.note("units that use their inflow at once, without their reservoir", name)
+        draft.note("units that use their inflow at once, without their reservoir", name, codes.RESERVOIR_IGNORED)
     yield (_QUANTITIES[parameter], name), values_mw

@@ -10,10 +10,10 @@ from dataclasses import replace
 import numpy as np
 import scipy.sparse as sp
 
+from topology import codes
 from topology.account import Account, Use
 from topology.arrays import FloatArray
 from topology.dc import build_dc_network, factorized
-from topology.errors import counted
 from topology.grid import Case, Grid
 from topology.units import W_PER_MW
 
@@ -41,7 +41,9 @@ def with_slack_angles(case: Case, angles_deg: Mapping[str, float]) -> Case:
         unit.id: round(float(supplied_mw[grid.bus_position[unit.bus]]) / slacks_at[unit.bus], 6) for unit in slacks
     }
     units = tuple(replace(unit, saved_mw=saved_mw.get(unit.id, unit.saved_mw)) for unit in grid.resources)
-    warning = counted("slacks in one island, whose angles set the saved point but do not bind the market", [*saved_mw])
+    warning = codes.FORMAT_CONVENTION.counted(
+        "slacks in one island, whose angles set the saved point but do not bind the market", [*saved_mw]
+    )
     account = Account()
     account.add(Use.AC_ONLY, "fixed angles of several slacks", "", saved_mw)
     case = replace(case, grid=replace(grid, resources=units), warnings=(*case.warnings, warning))

@@ -11,10 +11,10 @@ from dataclasses import replace
 
 import numpy as np
 
+from topology import codes
 from topology.composites import BACK, Mix, lossy_link
 from topology.grid import Case, ControllableLink, CostRow
 from topology.matpower.tables import Table
-from topology.validation import counted
 
 
 def lossless_links(dcline: Table, unlimited_mw: float) -> Iterator[ControllableLink]:
@@ -56,7 +56,7 @@ def with_losses_and_costs(case: Case, dcline: Table, costs: Sequence[CostRow]) -
         converters=tuple(converter for one in mixes for converter in one.converters),
     )
     problem = "DC lines that also lose power in reverse, where MATPOWER's formula would gain power"
-    warnings = (counted(problem, reversible),) if reversible else ()
+    warnings = (codes.FORMAT_CONVENTION.counted(problem, reversible),) if reversible else ()
     return replace(case, grid=grid, costs=(*case.costs, *added), warnings=case.warnings + warnings)
 
 

@@ -6,9 +6,10 @@ import math
 from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.grid import Interface
 from topology.matpower.tables import Table
-from topology.validation import counted
 
 
 def read_interfaces(members: Table, limits: Table, branch_count: int, kept: Container[str]) -> tuple[Interface, ...]:
@@ -34,10 +35,10 @@ def read_interfaces(members: Table, limits: Table, branch_count: int, kept: Cont
     )
 
 
-def interface_warnings(members: Table, interfaces: Sequence[Interface]) -> Iterator[str]:
+def interface_warnings(members: Table, interfaces: Sequence[Interface]) -> Iterator[Diagnostic]:
     """Yield what a user should know about the interfaces of a file."""
     limited = [one.id for one in interfaces]
     if limited:
-        yield counted("interfaces of mpc.if, enforced as after toggle_iflims", limited)
+        yield codes.FORMAT_CONVENTION.counted("interfaces of mpc.if, enforced as after toggle_iflims", limited)
     if unused := [name for name in dict.fromkeys(members.ids("ifnum")) if name not in limited]:
-        yield counted("interfaces ignored because mpc.if.lims has no row for them", unused)
+        yield codes.UNUSED_RECORD.counted("interfaces ignored because mpc.if.lims has no row for them", unused)

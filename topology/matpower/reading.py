@@ -12,6 +12,8 @@ from pathlib import Path
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.csv_folder.reactive import with_usable_reactive, without_reactive
 from topology.errors import GridError
 from topology.grid import Branch, Bus, Case, Commitment, Grid, Ratings, Resource
@@ -22,7 +24,7 @@ from topology.matpower.interfaces import interface_warnings, read_interfaces
 from topology.matpower.reserves import read_reserves
 from topology.matpower.statements import Fields, read_fields
 from topology.matpower.tables import WIDTH, Table, table_of
-from topology.validation import Element, counted, label, validate_source
+from topology.validation import Element, label, validate_source
 
 _REQUIRED = ("version", "baseMVA", "bus", "gen", "branch")
 _SLACK, _ISOLATED = "3", "4"
@@ -79,7 +81,9 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
             case, commitment=Commitment(case.commitment.units, {}, *read_reserves(fields.numbers, gen, grid))
         )
     except GridError as error:
-        case = replace(case, warnings=(*case.warnings, f"the reserves are ignored: {error}"))
+        problem = f"the reserves are ignored: {error.where}: {error.problem}"
+        warning = codes.RESERVES_UNREADABLE(problem, ["mpc.reserves"], error.remedy)
+        case = replace(case, warnings=(*case.warnings, warning))
     try:
         case = with_usable_reactive(replace(case, reactive=reactive_of(bus, gen, branch)))
     except GridError as error:
@@ -191,36 +195,45 @@ def _places(grid: Grid, bus: Table) -> Mapping[str, tuple[str, str]]:
     }
 
 
-def _cost_warnings(rows: int, units: int) -> Iterator[str]:
+def _cost_warnings(rows: int, units: int) -> Iterator[Diagnostic]:
     if not rows:
-        yield f"no mpc.gencost: the {units} generators have no costs"
+        yield codes.CASE_WITHOUT_COSTS(f"no mpc.gencost: the {units} generators have no costs", ["mpc.gencost"])
     elif rows > units:
-        yield f"mpc.gencost rows {units + 1} to {rows} are ignored: they are costs of reactive power"
+        yield codes.UNUSED_RECORD(
+            f"mpc.gencost rows {units + 1} to {rows} are ignored: they are costs of reactive power", ["mpc.gencost"]
+        )
 
 
-def _isolation_warnings(isolated: set[str], bus: Table, rows: tuple[int, int, int], grid: Grid) -> Iterator[str]:
+def _isolation_warnings(isolated: set[str], bus: Table, rows: tuple[int, int, int], grid: Grid) -> Iterator[Diagnostic]:
     if not isolated:
         return
-    yield counted("isolated buses (type 4) dropped", [bus_id for bus_id in bus.ids("BUS_I") if bus_id in isolated])
+    yield codes.OUT_OF_SERVICE.counted(
+        "isolated buses (type 4) dropped", [bus_id for bus_id in bus.ids("BUS_I") if bus_id in isolated]
+    )
     counts = [count - len(left) for count, left in zip(rows, (grid.branches, grid.resources, grid.links), strict=True)]
     if any(counts):
-        yield "dropped because their bus is isolated: {} branches, {} units, {} DC lines".format(*counts)
+        problem = "dropped because their bus is isolated: {} branches, {} units, {} DC lines".format(*counts)
+        yield codes.OUT_OF_SERVICE(problem, sorted(isolated))
 
 
-def _grid_warnings(grid: Grid, idle: list[str]) -> Iterator[str]:
+def _grid_warnings(grid: Grid, idle: list[str]) -> Iterator[Diagnostic]:
     kinds = (
-        ("branches without reactance, which carry almost nothing, as in PGLib's model", idle),
-        ("branches out of service", [b.id for b in grid.branches if not b.in_service]),
-        ("branches with a tap other than 1", [b.id for b in grid.branches if b.tap != 1]),
-        ("branches with a phase shift", [b.id for b in grid.branches if b.shift_deg != 0]),
-        ("generators out of service", [unit.id for unit in grid.resources if not unit.in_service]),
-        ("DC lines read as controllable links", [link.id for link in grid.links]),
-        ("DC lines out of service", [link.id for link in grid.links if not link.in_service]),
+        (codes.ZERO_REACTANCE, "branches without reactance, which carry almost nothing, as in PGLib's model", idle),
+        (codes.OUT_OF_SERVICE, "branches out of service", [b.id for b in grid.branches if not b.in_service]),
+        (codes.FORMAT_CONVENTION, "branches with a tap other than 1", [b.id for b in grid.branches if b.tap != 1]),
+        (codes.FORMAT_CONVENTION, "branches with a phase shift", [b.id for b in grid.branches if b.shift_deg != 0]),
+        (
+            codes.OUT_OF_SERVICE,
+            "generators out of service",
+            [unit.id for unit in grid.resources if not unit.in_service],
+        ),
+        (codes.FORMAT_CONVENTION, "DC lines read as controllable links", [link.id for link in grid.links]),
+        (codes.OUT_OF_SERVICE, "DC lines out of service", [link.id for link in grid.links if not link.in_service]),
     )
-    return (counted(what, ids) for what, ids in kinds if ids)
+    return (code.counted(what, ids) for code, what, ids in kinds if ids)
 
 
-def _limit_warnings(gen: Table, dcline: Table, unlimited_mw: float) -> Iterator[str]:
+def _limit_warnings(gen: Table, dcline: Table, unlimited_mw: float) -> Iterator[Diagnostic]:
     unlimited = [
         f"{prefix}{row}"
         for prefix, table in (("gen", gen), ("dc", dcline))
@@ -228,4 +241,4 @@ def _limit_warnings(gen: Table, dcline: Table, unlimited_mw: float) -> Iterator[
         if any(map(math.isinf, limits))
     ]
     if unlimited:
-        yield counted(f"infinite limits, taken as {unlimited_mw:,.0f} MW", unlimited)
+        yield codes.WITHOUT_LIMIT.counted(f"infinite limits, taken as {unlimited_mw:,.0f} MW", unlimited)

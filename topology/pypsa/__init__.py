@@ -6,6 +6,7 @@ operation   the limits and costs of anything that the market dispatches
 stores      storage units and stores
 plan        the decisions that link snapshots: storage, commitment, ramps and budgets
 commitment  the rules of generators for the day-ahead stage
+dropped     the rules that a case without a plan leaves out
 buses       buses with their carriers, areas and positions
 reactive    reactive power and voltages
 account     what becomes of each kind of element, and of each attribute

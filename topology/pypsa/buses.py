@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.grid import ELECTRICITY, Bus
 from topology.pypsa.elements import BRANCHES, CONVERTERS, Elements
 
@@ -14,14 +16,14 @@ if TYPE_CHECKING:
 _ELECTRIC = ("AC", "DC", ELECTRICITY, "")
 
 
-def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict[str, Bus], list[str]]:
+def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict[str, Bus], list[Diagnostic]]:
     """Return the buses by their names, and warnings."""
     import networkx as nx  # Imported lazily: other formats do not need it, and it is slow to load.
 
     wires: nx.MultiGraph[str] = nx.MultiGraph([(one.text("bus0"), one.text("bus1")) for one in elements.of(*BRANCHES)])
     carriers, areas, places, warnings = _carriers(elements, wires), _areas(elements, wires), _places(elements), []
     if not all(abs(latitude) <= 90 and abs(longitude) <= 180 for latitude, longitude in places.values()):
-        warnings.append("x and y of the buses are not degrees, so maps leave them out")
+        warnings.append(codes.UNUSED_COLUMN("x and y of the buses are not degrees, so maps leave them out", ["x", "y"]))
         places = {}
     buses = {}
     for name, bus in elements.buses.items():

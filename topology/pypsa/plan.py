@@ -20,6 +20,9 @@ from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.stores import Stores
 
 STORAGE, COMMITMENT, RAMPS, SHIFT = "storage", "commitment", "ramp limits", "phase shift"
+ENERGY = "energy limits"
+MAINTENANCE = "maintenance"
+IN_PARTS = "commitment in parts"
 _RAMPS = ("ramp_limit_up", "ramp_limit_down", "ramp_limit_start_up", "ramp_limit_shut_down")
 _STORE_RULES = ("marginal_cost", "marginal_cost_quadratic")
 _STORE_RULES_OF_CONTENT = ("cyclic_state_of_charge_per_period", "e_cyclic_per_period", "marginal_cost_storage")
@@ -36,25 +39,38 @@ Reasons = dict[tuple[str, str], str]
 
 def reasons_to_plan(elements: Elements, stores: Stores) -> Reasons:
     """Return the elements that need a plan."""
-    budget_of = dict(_budgets(elements))
-    found = {}
-    for one in elements.of(*DISPATCHED, "transformers"):
-        carriers = [one.text("carrier")] if one.kind in ("generators", *STORES) else []
-        carriers += [elements.buses[one.text("bus")].text("carrier")] if one.kind == "stores" else []
-        is_committable = bool(one.row.get("committable"))
-        tests = {
-            **{f"global constraint {budget_of[carrier]}": True for carrier in carriers if carrier in budget_of},
-            STORAGE: one.kind in STORES and not stores.is_boundless(one),
-            RAMPS: one.is_set(*_RAMPS),
-            "energy limits": one.is_set("e_sum_min", "e_sum_max"),
-            "maintenance": bool(one.row.get("maintainable")),
-            "commitment in parts": is_committable and bool(one["p_nom_mod"].any() or one.curves),
-            COMMITMENT: is_committable,
-            SHIFT: bool((one["phase_shift_min"] < one["phase_shift_max"]).any()),
-        }
-        if reason := next((reason for reason, applies in tests.items() if applies), ""):
-            found[one.kind, one.name] = reason
-    return found
+    constraint_of = {
+        element: f"global constraint {limit.name}"
+        for limit in elements.of("global_constraints")
+        for element in constrained_by(limit, elements)
+    }
+    return {
+        (element.kind, element.name): reason
+        for element in elements.of(*DISPATCHED, "transformers")
+        if (reason := constraint_of.get(element) or next(linking_rules(element, stores), ""))
+    }
+
+
+def linking_rules(element: Element, stores: Stores) -> Iterator[str]:
+    """Yield each reason for a plan that lies in the element itself."""
+    is_committable = bool(element.row.get("committable"))
+    is_in_parts = is_committable and bool(element["p_nom_mod"].any() or element.curves)
+    tests = {
+        STORAGE: element.kind in STORES and not stores.is_boundless(element),
+        RAMPS: element.is_set(*_RAMPS),
+        ENERGY: element.is_set("e_sum_min", "e_sum_max"),
+        MAINTENANCE: bool(element.row.get("maintainable")),
+        IN_PARTS: is_in_parts,
+        COMMITMENT: is_committable and not is_in_parts,
+        SHIFT: bool((element["phase_shift_min"] < element["phase_shift_max"]).any()),
+    }
+    return (rule for rule, applies in tests.items() if applies)
+
+
+def can_ramps_bind(element: Element) -> bool:
+    """Return whether some ramp limit is below the whole range of an element's power."""
+    range_pu = max(element["p_max_pu"].max(), 1.0) - min(element["p_min_pu"].min(), 0.0)
+    return any((element.optional(ramp) < range_pu).any() for ramp in _RAMPS)
 
 
 def has_own_rules(store: Element) -> bool:
@@ -63,14 +79,21 @@ def has_own_rules(store: Element) -> bool:
     return store.is_set(*_STORE_SCHEDULES) or any(store[rule].any() for rule in rules)
 
 
-def _budgets(elements: Elements) -> Iterator[tuple[str, str]]:
-    """Yield each carrier whose use a global constraint limits, with the constraint. Other types limit investments."""
-    for limit in elements.of("global_constraints"):
-        attribute = limit.text("carrier_attribute")
-        if limit.text("type") == "operational_limit":
-            yield attribute, limit.name
-        elif limit.text("type") == "primary_energy":
-            yield from ((one.name, limit.name) for one in elements.of("carriers") if one.result(attribute).any())
+def constrained_by(limit: Element, elements: Elements) -> list[Element]:
+    """Return the elements whose use a global constraint limits. Other types of constraints limit investments."""
+    attribute = limit.text("carrier_attribute")
+    if limit.text("type") == "operational_limit":
+        carriers = {attribute}
+    elif limit.text("type") == "primary_energy":
+        carriers = {carrier.name for carrier in elements.of("carriers") if carrier.result(attribute).any()}
+    else:
+        return []
+    return [
+        element
+        for element in elements.of("generators", *STORES)
+        if element.text("carrier") in carriers
+        or (element.kind == "stores" and elements.buses[element.text("bus")].text("carrier") in carriers)
+    ]
 
 
 def with_results(elements: Elements, reasons: Reasons) -> tuple[Elements, str]:

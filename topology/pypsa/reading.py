@@ -17,6 +17,8 @@ from typing import Any
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Code, Diagnostic
+from topology import codes
 from topology.arrays import FloatArray
 from topology.composites import BACK, circuits_of
 from topology.errors import GridError
@@ -37,13 +39,14 @@ from topology.grid import (
 from topology.pypsa.account import account_of
 from topology.pypsa.buses import read_buses
 from topology.pypsa.commitment import CommitmentReader, has_rules
+from topology.pypsa.dropped import budgets_of, dropped_rules
 from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
-from topology.pypsa.plan import COMMITMENT, RAMPS, SHIFT, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
+from topology.pypsa.plan import Plan, reasons_to_plan, with_results
 from topology.pypsa.reactive import ReactiveReader
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores, is_cyclic
-from topology.validation import counted, store_remedy, validate
+from topology.validation import store_remedy, validate
 from topology.varying import CO2, COSTS, EFFICIENCIES
 
 BASE_MVA = 100.0
@@ -54,8 +57,7 @@ _AMPLE = 100
 """An infinite capacity is read as this multiple of all demand and all finite capacities together."""
 _EXPANDED = "capacities that are taken from the saved results, without capital costs"
 _NOT_EXPANDED = (
-    "the network is not solved, so nothing is expanded (for that, run `n.optimize()` in PyPSA and save it); "
-    "extendable elements that keep their existing capacity"
+    "the network is not solved, so nothing is expanded; extendable elements that keep their existing capacity"
 )
 
 
@@ -110,9 +112,8 @@ class _Reader:
         self._snapshots = Snapshots(elements.network)
         self._stores = Stores(elements, self._snapshots)
         self._reasons = reasons_to_plan(elements, self._stores)
-        self._named = defaultdict[str, list[str]](list)
-        for one in elements.extendable:
-            self._named[_EXPANDED if elements.is_expanded else _NOT_EXPANDED].append(one.name)
+        self._named = defaultdict[tuple[Code, str], list[str]](list)
+        self._expansion = _expansion_warnings(elements)
         self._plan, self._origin = None, ""
         if plan and self._reasons:
             elements, self._origin = with_results(elements, self._reasons)
@@ -138,7 +139,8 @@ class _Reader:
         for one in self._elements.of("generators"):
             unit = self._add_at_bus(one, self._operation(one), "generator")
             if self._units[unit].sheds_load:
-                self._named["generators for load shedding, whose energy is not reported as shed demand"].append(unit)
+                problem = "generators for load shedding, whose energy is not reported as shed demand"
+                self._named[codes.SHEDDING_GENERATOR, problem].append(unit)
             if not self._plan and has_rules(one):
                 self._commitment.add(one, self._units[unit])
         for one in self._elements.of(*CONVERTERS):
@@ -158,14 +160,17 @@ class _Reader:
             convention="matpower",
         )
         found, stores = validate(grid, any_converter=True), self._bidding_stores(bidding, grid)
-        warnings = (*self._snapshots.notes, *self._warnings, *(counted(*one) for one in self._named.items()), *found)
+        dropped = () if self._plan else dropped_rules(self._elements, self._stores)
+        named = (code.counted(problem, names) for (code, problem), names in self._named.items())
+        warnings = (*self._snapshots.notes, *self._warnings, *self._expansion, *dropped, *named, *found)
         reader = ReactiveReader(self._elements, self._snapshots, is_before_0_5=is_before_0_5)
         reactive = reader.read(self._at_buses, self._bidding, branches, BASE_MVA)
         grid = grid if is_before_0_5 else _with_first_slacks(grid)
         series = self._snapshots.series()
         case = Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
         derived = {store_id: self._stores.derived_powers(store) for store_id, store in self._bidding.items()}
-        case = replace(case, usable_shares=self._usable_shares(), derived_powers=derived)
+        budgets = () if self._plan else tuple(budgets_of(self._elements))
+        case = replace(case, usable_shares=self._usable_shares(), derived_powers=derived, budgets=budgets)
         return case.with_account(reader.account.entries)
 
     def _usable_shares(self) -> dict[str, float]:
@@ -185,19 +190,11 @@ class _Reader:
         return demand_mw
 
     def _reason(self, element: Element) -> str:
-        """Return why an element needs a plan, if it does, and tell the user what becomes of that."""
+        """Return why an element needs a plan, if it does, and tell the user if it follows one."""
         reason = self._reasons.get((element.kind, element.name), "")
         if reason and self._plan:
-            self._named[f"elements that follow {self._origin}, because of {reason}"].append(element.name)
-        elif reason in (COMMITMENT, RAMPS) and has_rules(element):
-            problem = f"only `--commitment` and the plan of `clear` and `couple` respect the {reason}"
-            self._named[problem].append(element.name)
-        elif reason == SHIFT:
-            problem = "phase shifters that stay at `phase_shift`, so costs may be too high"
-            self._named[f"{problem} (a study with `plan: true` takes PyPSA's best angles)"].append(element.name)
-        elif reason and (reason != STORAGE or has_own_rules(element)):
-            rule = "costs and targets of stores" if reason == STORAGE else reason
-            self._named[f"only the plan of `clear` and `couple` respects the {rule}"].append(element.name)
+            problem = f"elements that follow {self._origin}, because of {reason}"
+            self._named[codes.PYPSA_RESULTS_USED, problem].append(element.name)
         return reason
 
     def _operation(self, element: Element) -> Operation:
@@ -237,7 +234,8 @@ class _Reader:
             "efficiency" in element.curves or element["standing_loss"].any()
         )
         if bids or element.kind == "storage_units" or not is_linear:
-            self._named["emissions left out, because they do not follow from power alone"].append(element.name)
+            problem = "emissions left out, because they do not follow from power alone"
+            self._named[codes.EMISSIONS_LEFT_OUT, problem].append(element.name)
             return np.zeros(1)
         return emitted / per_mwh
 
@@ -274,7 +272,8 @@ class _Reader:
         tail, outputs = self._buses[first], [(self._buses[bus], ratio / -drawn) for bus, ratio in others]
         head, efficiency = outputs[0]
         if operation.low.min() < 0 and efficiency.min() < 1:
-            self._named["links that gain energy when they run backwards, as in PyPSA"].append(element.name)
+            problem = "links that gain energy when they run backwards, as in PyPSA"
+            self._named[codes.LINK_GAINS_ENERGY, problem].append(element.name)
         if len(outputs) > 1 or head.carrier != tail.carrier:
             name = _unique(element.name, "link", self._units, self._buses)
             self._add_converter(name, element.text("carrier") or "converter", tail, outputs, operation)
@@ -341,7 +340,9 @@ class _Reader:
         for store in stores:
             row, fields = self._stores.as_store(store, _unique(store.name, "store", rows))
             if remedy := store_remedy(row, grid):
-                self._named[f"stores left out ({remedy})"].append(row.id)
+                is_unbuilt = not (row.max_mwh or row.initial_mwh or row.min_mwh or (row.inflow_mw and row.discharge_mw))
+                code = codes.UNUSED_RECORD if is_unbuilt else codes.INVALID_STORE_LEFT_OUT
+                self._named[code, f"stores left out ({remedy})"].append(row.id)
                 continue
             rows[row.id] = row
             self._bidding[row.id] = store
@@ -372,6 +373,14 @@ class _Reader:
             transformer=is_transformer,
             circuits=circuits_of(element.row["num_parallel"]),
         )
+
+
+def _expansion_warnings(elements: Elements) -> list[Diagnostic]:
+    if not (names := [element.name for element in elements.extendable]):
+        return []
+    if elements.is_expanded:
+        return [codes.PYPSA_RESULTS_USED.counted(_EXPANDED, names)]
+    return [codes.NETWORK_NOT_EXPANDED.counted(_NOT_EXPANDED, names, codes.NETWORK_NOT_EXPANDED.remedy)]
 
 
 def _with_first_slacks(grid: Grid) -> Grid:

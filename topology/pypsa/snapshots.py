@@ -13,6 +13,8 @@ from typing import Any
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.arrays import FloatArray
 from topology.pypsa.elements import compact
 from topology.series import DURATION, SECONDS_PER_HOUR, WEIGHT, Key, Series
@@ -28,7 +30,7 @@ class Snapshots:
     """
 
     def __init__(self, network: Any) -> None:
-        self.notes: list[str] = []
+        self.notes: list[Diagnostic] = []
         weights, cost_hours = network.snapshot_weightings, network.snapshot_weightings["objective"]
         if network.has_periods:
             cost_hours = cost_hours.mul(network.investment_period_weightings["objective"], level=0)
@@ -85,14 +87,16 @@ class Snapshots:
                 starts.append(f"{scenario} {'' if period is None else period}".strip() + f" in {year}")
                 free_year = (max(own) + later).year + 1
         if len(starts) > 1:
-            self.notes.append(f"scenarios and periods follow one another, and totals weigh them: {', '.join(starts)}")
+            note = f"scenarios and periods follow one another, and totals weigh them: {', '.join(starts)}"
+            self.notes.append(codes.FORMAT_CONVENTION(note))
         return times
 
     def _periods(self, network: Any) -> Iterator[tuple[int | None, list[datetime]]]:
         labels = list(network.snapshots) if network.has_periods else [(None, one) for one in network.snapshots]
         are_times = all(isinstance(label, datetime) for _, label in labels) and len(set(labels)) == len(labels)
         if not are_times:
-            self.notes.append("snapshots have no distinct times, so they are shown as hours from 1 January")
+            note = "snapshots have no distinct times, so they are shown as hours from 1 January"
+            self.notes.append(codes.FORMAT_CONVENTION(note))
         step = timedelta(hours=1)
         for period, own in groupby(labels, key=lambda label: label[0]):
             if are_times:

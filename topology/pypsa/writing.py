@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.arrays import FloatArray
 from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
 from topology.errors import GridError
@@ -25,7 +27,6 @@ from topology.pypsa.reading import NETCDF, pypsa_library
 from topology.series import SECONDS_PER_HOUR, Series
 from topology.tables.text import as_text
 from topology.units import W_PER_MW
-from topology.validation import counted
 from topology.varying import CO2, EFFICIENCIES, QUANTITIES, Emissions, varied, varied_grid
 
 _Row = dict[str, str | float | FloatArray]
@@ -36,7 +37,7 @@ _UNLIMITED_MW = 1e6
 """The rating of a phase shifter without a limit. PyPSA relates a transformer's reactance to its rating."""
 
 
-def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
+def write_pypsa(case: Case, path: Path) -> tuple[Diagnostic, ...]:
     """Write `case` to a netCDF file if the path ends in .nc, otherwise to a folder. Return warnings about lost data.
 
     Raises GridError if a series lacks values, or varies something that is constant in PyPSA.
@@ -72,7 +73,11 @@ def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
     network.export_to_csv_folder(path)
     cells = (cell for rows in elements.values() for name, row in rows.items() for cell in (name, *row.values()))
     formulas = sorted({cell for cell in cells if isinstance(cell, str) and as_text(cell) != cell})
-    unsafe = [counted("names that a spreadsheet would run as formulas", formulas)] if formulas else []
+    unsafe = (
+        [codes.NAME_LIKE_FORMULA.counted("names that a spreadsheet would run as formulas", formulas)]
+        if formulas
+        else []
+    )
     return (*_warnings(case, models), *unsafe)
 
 
@@ -230,32 +235,36 @@ def _limits(low_mw: FloatArray, high_mw: FloatArray) -> _Row:
     return {"p_nom": capacity_mw, "p_min_pu": low_mw / capacity_mw, "p_max_pu": high_mw / capacity_mw}
 
 
-def _warnings(case: Case, models: _Models) -> Iterator[str]:
+def _warnings(case: Case, models: _Models) -> Iterator[Diagnostic]:
     grid, differs = case.grid, models.in_mw("flow_max_w") != -models.in_mw("flow_min_w")
     unequal = [name for at, name in enumerate(models.by_interval[0].branch_ids) if differs[at].any()]
     if unequal:
-        yield counted("branches with a different limit in each direction (the lower one is used)", unequal)
+        yield codes.EXPORT_WITH_LOWER_LIMIT.counted(
+            "branches with a different limit in each direction (the lower one is used)", unequal
+        )
     elements: tuple[Branch | ControllableLink | Resource, ...] = (*grid.branches, *grid.links, *grid.resources)
     idle = [one.id for one in elements if not one.in_service]
     if idle:
-        yield counted("elements left out because they are out of service", idle)
+        yield codes.OUT_OF_SERVICE.counted("elements left out because they are out of service", idle)
     if failing := [element.id for element in elements if element.outage_rate]:
-        yield counted("elements whose outage rates are left out", failing)
+        yield codes.NOT_EXPORTED.counted("elements whose outage rates are left out", failing)
     if reserves := [one.id for one in case.stores if _values(case.table, "min_mwh", one.id, one.min_mwh).any()]:
-        yield counted("stores whose min_mwh is left out", reserves)
+        yield codes.EXPORT_WITHOUT_MIN_ENERGY.counted("stores whose min_mwh is left out", reserves)
     if ruled := [one.id for one in case.commitment.units]:
-        yield counted("units whose rules of commitment are left out", ruled)
+        yield codes.EXPORT_WITHOUT_COMMITMENT.counted("units whose rules of commitment are left out", ruled)
     if required := [one.id for one in case.commitment.reserves]:
-        yield counted("reserves that are left out", required)
+        yield codes.EXPORT_WITHOUT_RESERVES.counted("reserves that are left out", required)
     if case.reactive.buses or case.reactive.units:
-        yield "reactive power and voltages are left out"
+        yield codes.NOT_EXPORTED("reactive power and voltages are left out")
     if grid.interfaces:
-        yield counted("interfaces left out", [one.id for one in grid.interfaces])
+        yield codes.EXPORT_WITHOUT_INTERFACES.counted("interfaces left out", [one.id for one in grid.interfaces])
     if grid.named_outages:
-        yield counted("named outages left out", [one.id for one in grid.named_outages])
+        yield codes.NOT_EXPORTED.counted("named outages left out", [one.id for one in grid.named_outages])
     if grid.shift_keys or grid.borders:
-        yield "shift keys and the capacities of borders are left out"
+        yield codes.NOT_EXPORTED("shift keys and the capacities of borders are left out")
     if emitting := [unit for unit in Emissions(case).usual_t_per_mwh if unit in {one.id for one in grid.converters}]:
-        yield counted("converters whose emissions are left out", emitting)
+        yield codes.EXPORT_WITHOUT_EMISSIONS.counted("converters whose emissions are left out", emitting)
     if grid.measures:
-        yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])
+        yield codes.NOT_EXPORTED.counted(
+            "carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures]
+        )

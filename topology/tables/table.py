@@ -22,6 +22,8 @@ from typing import NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
 from topology.tables.numbers import CellError, NumberReader, meanings
 from topology.tables.text import LARGEST_BYTES, Notation, cleaned, encoding_of, keyword, read_bytes
@@ -101,7 +103,7 @@ class Table:
     lines: NDArray[np.int32]
     last_line: int
     broken_lines: tuple[int, ...]
-    warnings: tuple[str, ...]
+    warnings: tuple[Diagnostic, ...]
     preamble: Sequence[Sequence[str]] = ()
     """The rows above the header."""
 
@@ -303,6 +305,7 @@ def _without_totals(table: Table) -> Table:
     for mark in ".,":
         found = np.array([meanings(text).get(mark, 0.0) for text in texts])[codes].sum(axis=0)
         if found.any() and np.allclose(found, [meanings(cell).get(mark, math.nan) for _, cell in sums], rtol=1e-3):
-            warning = f"{Path(table.source).name}: line {table.lines[-1]} is a row of totals and was left out"
+            file = Path(table.source).name
+            warning = UNUSED_RECORD(f"{file}: line {table.lines[-1]} is a row of totals and was left out", [file])
             return replace(body, warnings=(*table.warnings, warning))
     return table

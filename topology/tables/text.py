@@ -8,6 +8,8 @@ import unicodedata
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.errors import GridError
 
 DecimalMark = Literal[".", ","]
@@ -57,7 +59,7 @@ def read_bytes(path: Path, largest_bytes: int = LARGEST_TEXT_BYTES) -> bytes:
         raise GridError(str(path), "", f"cannot be read ({error.strerror})", "give a readable file") from None
 
 
-def encoding_of(content: bytes, source: str, notation: Notation) -> tuple[str, tuple[str, ...]]:
+def encoding_of(content: bytes, source: str, notation: Notation) -> tuple[str, tuple[Diagnostic, ...]]:
     """Return an encoding that decodes all of the content, and a warning if it had to be assumed."""
     if content.startswith(_WORKBOOKS_AND_ARCHIVES):
         raise GridError(source, "", "is a workbook or an archive", "save the table as CSV, or unpack it")
@@ -74,7 +76,9 @@ def encoding_of(content: bytes, source: str, notation: Notation) -> tuple[str, t
         except LookupError:
             raise GridError(source, "", f"the encoding {name!r} is unknown", remedy) from None
         if name == "cp1252" and not notation.encoding:
-            return name, (f"{Path(source).name} is not UTF-8 and was read as cp1252; if names look wrong, {remedy}",)
+            file = Path(source).name
+            problem = f"{file} is not UTF-8 and was read as cp1252"
+            return name, (codes.ENCODING_ASSUMED(problem, [file], f"if names look wrong, {remedy}"),)
         return name, ()
     raise GridError(source, "", f"is not text in {' or '.join(candidates)}", remedy)
 

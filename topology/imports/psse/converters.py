@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
+from topology import codes
 from topology.account import Use
 from topology.grid import Branch, Bus, ControllableLink
 from topology.imports.psse.network import Network
@@ -120,7 +121,7 @@ def _add_series_device(network: Network, record: Record, name: str, buses: list[
     ends, mode, set_mw = (buses[0].id, buses[1].id), record.whole("MODE"), record.number("PDES")
     if mode in _MODES_THAT_HOLD_POWER:
         network.draft.add_link(ControllableLink(name, *ends, set_mw, set_mw, saved_mw=set_mw))
-        network.draft.note("FACTS devices that hold their flow", f"{name} at {set_mw:g} MW")
+        network.draft.note("FACTS devices that hold their flow", name, codes.FORMAT_CONVENTION, f"at {set_mw:g} MW")
     elif mode in (_BYPASSED, _CONSTANT_IMPEDANCE):
         scale = network.per_unit if mode == _CONSTANT_IMPEDANCE else 0.0
         branch = Branch(name, *ends, scale * record.number("SET1"), scale * record.number("SET2"))

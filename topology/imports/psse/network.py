@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from topology import codes
 from topology.account import Use
 from topology.grid import Bus, Ratings
 from topology.imports.draft import BASE_MVA, LEFT_OUT, Draft
@@ -23,7 +24,7 @@ class Network:
             if self.bus_records.setdefault(name := record.bus("I"), record) is not record:
                 raise record.error(f"the number {name} is used twice", "give each bus its own number")
             if record.code("IDE", range(ISOLATED_BUS + 1)) == ISOLATED_BUS:
-                draft.note("isolated buses (type 4), left out", name)
+                draft.note("isolated buses (type 4), left out", name, codes.OUT_OF_SERVICE)
                 continue
             base_kv, area = record.number("BASKV") or 1.0, str(record.whole("AREA"))
             draft.add_bus(Bus(name, area=area, base_kv=base_kv, name=record.text("NAME")))
@@ -35,7 +36,9 @@ class Network:
         while unique in self._taken:
             unique = f"{name}#{(count := count + 1)}"
         if count > 1:
-            self.draft.note("elements that repeat the id of another, and got a new one", unique)
+            self.draft.note(
+                "elements that repeat the id of another, and got a new one", unique, codes.FORMAT_CONVENTION
+            )
         self._taken.add(unique)
         return unique
 
@@ -46,7 +49,7 @@ class Network:
         elif is_on and len({*numbers} & self.draft.buses.keys()) == len(numbers):
             return [self.draft.buses[number] for number in numbers]
         else:
-            self.draft.note(LEFT_OUT, name)
+            self.draft.note(LEFT_OUT, name, codes.OUT_OF_SERVICE)
         return []
 
     def in_service(self, kind: str, pattern: str, *ends: str) -> Iterator[tuple[Record, str, list[Bus]]]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
+from topology import codes
 from topology.account import Use
 from topology.grid import Branch, Case, Resource, UnitData
 from topology.imports.draft import Draft
@@ -58,7 +59,11 @@ def _add_demand(network: Network) -> None:
     for record, name, (bus,) in network.in_service("induction machine", "B{}-M{}", "I"):
         draft.add_demand(bus.id, record.number("PSET"))
         if record.code("PCODE", range(1, 3)) == _MECHANICAL:
-            draft.note("induction machines that are given by their mechanical power, taken without losses", name)
+            draft.note(
+                "induction machines that are given by their mechanical power, taken without losses",
+                name,
+                codes.MACHINE_LOSSES_IGNORED,
+            )
 
 
 def _add_units(network: Network) -> None:
@@ -67,9 +72,15 @@ def _add_units(network: Network) -> None:
         bus_type, saved_mw, min_mw = network.bus_records[bus.id].whole("IDE"), record.number("PG"), record.number("PB")
         if min_mw <= _NO_MINIMUM_MW:
             min_mw = min(0.0, saved_mw, record.number("PT"))
-            draft.note("units without a minimum (PB), taken as unable to consume more than they do", name)
+            draft.note(
+                "units without a minimum (PB), taken as unable to consume more than they do",
+                name,
+                codes.FORMAT_CONVENTION,
+            )
         if bus_type == LOAD_BUS:
-            draft.note("units at a bus of type 1, which run here although PSS/E may ignore them", name)
+            draft.note(
+                "units at a bus of type 1, which run here although PSS/E may ignore them", name, codes.UNIT_AT_LOAD_BUS
+            )
         draft.add_unit(
             Resource(name, bus.id, min_mw, record.number("PT"), saved_mw=saved_mw, slack=bus_type == SLACK_BUS)
         )
@@ -101,7 +112,7 @@ def _add_lines(network: Network) -> None:
             Branch(name, tail.id, head.id, *impedance, ratings=ratings_of(record)), record.number("B") / scale
         )
         if record.number("GI") or record.number("GJ"):
-            draft.note("lines whose shunts (GI, GJ) count as demand", name)
+            draft.note("lines whose shunts (GI, GJ) count as demand", name, codes.FORMAT_CONVENTION)
         for bus, end in ((tail, "I"), (head, "J")):
             if shunt_mva := base_mva * complex(record.number(f"G{end}"), record.number(f"B{end}")):
                 draft.add_demand(bus.id, shunt_mw=shunt_mva.real)

@@ -10,6 +10,8 @@ from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
 from topology.account import Account, Use
 from topology.errors import GridError
 from topology.imports.psse.layouts import PARTS, SECTIONS, VERSIONS, fields_of
@@ -91,14 +93,17 @@ class RawFile:
     """The records of a file by their kind. All of them are entered in the account. Raises GridError."""
 
     def __init__(self, source: str, text: str, account: Account) -> None:
-        self.source, self._account, self.warnings = source, account, list[str]()
+        self.source = source
+        self._account = account
+        self.warnings: list[Diagnostic] = []
         lines = [(number, line) for number, line in enumerate(re.split(r"\r\n?|\n", text), 1) if line[:2] != "@!"]
         self.version, self.base_mva = self._header(_line(*lines[0]) if lines else Line(1, ()))
         self._blocks = self._named(self._split(lines[_HEADER_LINES:]))
         units = self.lines("generator")
         if self.version == 34 and units and all(line.texts[8:9] == ["0"] for line in units):
             self.version = 35
-            self.warnings.append("the file says version 34, but has the fields of version 35, and is read as that")
+            problem = "the file says version 34, but has the fields of version 35, and is read as that"
+            self.warnings.append(codes.FORMAT_CONVENTION(problem))
         self.records = {kind: self._records(kind) for kind in SECTIONS}
 
     def lines(self, kind: str) -> list[Line]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
+from topology import codes
 from topology.grid import Branch, Bus
 from topology.imports.psse.network import Network, ratings_of
 from topology.imports.psse.records import RawFile, Record
@@ -44,7 +45,9 @@ class _Transformer:
         if 1 in buses:
             draft.add_reactive(buses[1].id, shunt_mvar=self._magnetizing_mvar(buses[1]))
         if any(abs(self._windings[leg].whole("COD")) in _CONTROLS_OF_POWER for leg in buses):
-            draft.note("phase shifters that control their flow, and keep their saved angle", name)
+            draft.note(
+                "phase shifters that control their flow, and keep their saved angle", name, codes.PHASE_SHIFTER_FIXED
+            )
         if len(self._windings) == 2:
             impedance = self._between("12") * self._correction(1, buses[1])
             self._add_branch(name, 1, buses[1], buses[2], impedance, self._ratio(2, buses[2]), "")
@@ -104,7 +107,11 @@ class _Transformer:
         if not (number := winding.whole("TAB")):
             return 1
         if not (table := self._tables.get(number)):
-            self._network.draft.note("impedance correction tables that the file lacks, taken as 1", str(number))
+            self._network.draft.note(
+                "impedance correction tables that the file lacks, taken as 1",
+                str(number),
+                codes.CORRECTION_TABLE_MISSING,
+            )
             return 1
         positions, factors = zip(*table, strict=True)
         if abs(winding.whole("COD")) in _CONTROLS_OF_POWER or positions[0] <= 0:
