@@ -21,8 +21,10 @@ from gridaccord.ledgers.errors import RunError
 from gridaccord.locking import locked_folder
 from gridaccord.runs.results.tables import FOLDER
 from gridaccord.scenario.scenario import Scenario
-from gridaccord_base.diagnostics import Diagnostic
+from gridaccord.terminal import show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, restored, warning_texts
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -89,12 +91,11 @@ class RunListener:
 
     def heading(self, prepared: Run) -> None:
         """Receive the run before its first interval. By default, print the warnings about its case."""
-        for warning in prepared.warnings:
-            print(f"warning: {warning}", file=sys.stderr)
+        show_diagnostics(prepared.warnings, in_full=True)
 
     def warning(self, text: str) -> None:
         """Receive a warning about the plan of a later day, or about the results. By default, print it."""
-        print(f"warning: {text}", file=sys.stderr)
+        show_diagnostics([restored(text)], in_full=True)
 
     def event(self, kind: str, fields: Mapping[str, Value]) -> None:
         """Receive an event, as the run's file of events has it."""
@@ -114,6 +115,8 @@ def run(
     `output` is a new folder, by default one in `results/`. With `resume`, the run in that folder continues.
     `in_process` runs without Ray, as `cluster.network: simulated` always does. A failed check raises no error: look at
     `verified` of the result. `ac` adds the AC check to the tables and the report.
+
+    A `strict` scenario raises StrictError at its first doubt. If the report is written by then, the error has `result`.
     """
     if resume and output is None:
         raise ConfigurationError("resume needs `output`, the folder of the run to continue")
@@ -121,12 +124,13 @@ def run(
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
     from gridaccord.report.day_tasks import DayTasks
-    from gridaccord.report.incidents import read_diagnostics, read_warnings
+    from gridaccord.report.incidents import read_diagnostics
     from gridaccord.runs.results.checks.ac import check_ac_inputs
     from gridaccord.runs.results.checks.audits import Auditors
     from gridaccord.runs.results.overview import production_totals
     from gridaccord.runs.runner.first_release import EARLIER, begin_again, is_of_first_release
     from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
+    from gridaccord.runs.runner.stored_diagnostics import Origin, stored_diagnostics
 
     if ac:
         check_ac_inputs(given.case)
@@ -145,15 +149,22 @@ def run(
             _run_intervals(given, folder, resume, in_process, listener, auditors)
         tasks = DayTasks(listener.say, not in_process, given.cluster.address)
         verification, _ = create_report(folder.path, listener.say, ac, auditors, tasks)
-        warnings = tuple(read_warnings(folder.path))
-        for text in warnings:
-            _warn(listener, text)
         diagnostics = tuple(read_diagnostics(folder.path))
+        announced = {*stored_diagnostics(folder.path, Origin.INPUT, Origin.PLANS)}
         totals = production_totals(folder.path)
-        return RunResult(folder.path, folder.path / REPORT, totals, verification, warnings, diagnostics)
+    for diagnostic in diagnostics:
+        if not (diagnostic.is_note or diagnostic in announced):
+            _warn(listener, diagnostic)
+    warnings = tuple(warning_texts(diagnostics))
+    result = RunResult(folder.path, folder.path / REPORT, totals, verification, warnings, diagnostics)
+    if refused := given.strictness.refused(diagnostics):
+        error = StrictError(refused)
+        error.result = result
+        raise error
+    return result
 
 
-def _warn(listener: RunListener, text: str) -> None:
+def _warn(listener: RunListener, text: Diagnostic) -> None:
     # A listener that was written for an earlier release need not be a subclass, and may lack this method.
     getattr(listener, "warning", RunListener().warning)(text)
 
@@ -211,7 +222,7 @@ def drive(
         if kind == "planning":
             listener.say(f"  {fields['step']}")
         elif kind == "day_planned":
-            warnings = cast("list[str]", fields["warnings"])
+            warnings = cast("list[Diagnostic]", fields["warnings"])
             if fields["number"] == first:
                 listener.heading(replace(prepared, warnings=(*prepared.warnings, *warnings)))
             else:

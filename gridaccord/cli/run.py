@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
 
@@ -13,12 +13,15 @@ import typer
 
 from gridaccord.api import running
 from gridaccord.api.files import new_results_folder
+from gridaccord.runs.results.events import event_diagnostics
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
 from gridaccord.studies.tasks.progress import Progress
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts
+from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     from gridaccord.runs.runner.driver import Run
@@ -44,18 +47,31 @@ def run(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     ac: Annotated[bool, typer.Option("--ac", help="Also check the schedules with an AC power flow.")] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Run a scenario from offers to payments, verify the result, and write a report."""
-    given = read_scenario(scenario)
+    # A run that has failed the strict check continues with `--resume --accept CODE`.
+    given = read_scenario(scenario).with_strictness(strict or (resume and bool(accept)), accept)
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the run to continue")
     folder = output or new_results_folder(scenario.stem)
+    progress = _Progress(quiet)
+    options = [*(["--strict"] if strict else []), *(f"--accept={code}" for code in accept or ())]
+    again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder), *options])
     try:
-        result = running.run(given, folder, resume=resume, in_process=in_process, listener=_Progress(quiet), ac=ac)
+        result = running.run(given, folder, resume=resume, in_process=in_process, listener=progress, ac=ac)
     except (KeyboardInterrupt, asyncio.CancelledError):
-        again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder)])
         echo(f"interrupted; continue with: {again}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
+    except StrictError as error:
+        if isinstance(finished := getattr(error, "result", None), running.RunResult):
+            _show(finished, as_json, _commitment_note(given, RunFolder(folder)))
+        else:
+            progress.show_new(error.diagnostics)
+        if RunFolder(folder).consortium.is_dir():
+            echo(f"the run is kept; continue with: {again} --accept CODE", err=True)
+        raise
     _show(result, as_json, _commitment_note(given, RunFolder(result.folder)))
     if not result.verified:
         raise typer.Exit(1)
@@ -69,7 +85,6 @@ def _commitment_note(scenario: Scenario, folder: RunFolder) -> str:
 def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
     from gridaccord.report.ac import read_ac_summary
     from gridaccord.report.command import show, verdict
-    from gridaccord.runs.results.overview import notes_on_defaults
 
     if as_json:
         document = {
@@ -79,8 +94,8 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
             "totals": result.totals,
             **verdict(result.verification),
             "ac": read_ac_summary(result.folder),
-            "warnings": list(result.warnings),
-            "notes": notes_on_defaults(result.folder),
+            **diagnostics_json(result.diagnostics),
+            "notes": note_texts(result.diagnostics),
         }
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:
@@ -97,6 +112,13 @@ class _Progress(running.RunListener):
         self._done = 0
         self._count = 0
         self._pace: Progress | None = None
+        self._shown: set[Diagnostic] = set()
+
+    def show_new(self, diagnostics: Iterable[Diagnostic]) -> None:
+        """Print the diagnostics that have not been printed yet, even if progress output is turned off."""
+        new = [diagnostic for diagnostic in diagnostics if diagnostic not in self._shown]
+        self._shown.update(new)
+        show_diagnostics(new)
 
     def say(self, line: str) -> None:
         """Print a line, unless progress output is turned off."""
@@ -113,8 +135,7 @@ class _Progress(running.RunListener):
             f"{len(regions)} {'area trades' if len(regions) == 1 else 'areas trade'} electricity, "
             f"{checking} every step, {meters:,} meters sign their readings"
         )
-        for warning in prepared.warnings:
-            echo(f"warning: {warning}", err=True)
+        self.show_new(prepared.warnings)
         self.say(_commitment_note(prepared.scenario, prepared.folder))
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
@@ -130,12 +151,7 @@ class _Progress(running.RunListener):
 
     def event(self, kind: str, fields: Mapping[str, Value]) -> None:
         """Print a line about an event. A warning is printed even if progress output is turned off."""
-        if kind == "validators_absent":
-            text = f"warning: the node of {fields['organization']} does not answer; its log says why: {fields['log']}"
-            echo(text, err=True)
-        if kind == "ledgers_left":
-            problem = f"cannot reach the ledgers of {fields['organization']} at {fields['place']}"
-            echo(f"warning: {problem}; --resume collects them once that machine is back", err=True)
+        self.show_new(event_diagnostics(kind, fields))
         show = {
             "chains_ready": lambda: (
                 f"the chains are ready after {fields['seconds']} {self._unit_of_time}\n{self._columns}"
@@ -143,13 +159,11 @@ class _Progress(running.RunListener):
             "interval_ended": lambda: _interval_line(fields),
             "fault": lambda: f"  fault begins: {fields['fault']} {fields['target']}",
             "recovered": lambda: f"  fault ends: {fields['fault']} {fields['target']}",
-            "bills_open": lambda: f"  {_area(str(fields['region']))}: {fields['reason']}; its last bills are not final",
         }.get(kind)
         if show is not None:
             self.say(show())
-        if kind == "day_planned" and fields["number"] != self._done:
-            for text in cast("list[str]", fields["warnings"]):
-                echo(f"warning: {text}", err=True)
+        if kind == "day_planned":
+            self.show_new(cast("list[Diagnostic]", fields["warnings"]))
         if kind == "chains_ready":
             self._pace = Progress(self._count, "intervals", lambda line: self.say(f"  {line}"), self._done)
         if kind == "interval_ended" and self._pace is not None:

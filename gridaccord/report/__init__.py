@@ -3,6 +3,7 @@
 totals     the totals, as the command prints them
 lines      the figures of outages and losses
 links      a link with losses as one link between real buses
+claims     where a run falls short of what its passed checks suggest
 figures    the data for the charts, from the tables of a run
 diagnostics  the data for the top of any page: how far its result can be trusted
 ac         the findings of the AC check
@@ -13,7 +14,8 @@ feeders    the voltage along each feeder, and who was curtailed
 stores     the level, the spill and the value of energy of each store
 payments   the warnings about uplift, reserve and deficits
 contracts  the warnings about contracts and communities
-incidents  the warnings about the results, from the ledgers
+incidents  the diagnostics of a run, with those about its results from the ledgers
+answers    the answers of the verification, as the command prints them
 page       the page with its style, scripts and data
 steps      longer steps for the charts of many intervals
 study      the data for the same page, from the folder of a study

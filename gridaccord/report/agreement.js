@@ -14,7 +14,7 @@ const CHECK_MEANINGS = {
   schedule_cost: "the schedules also cost the same as in that central market",
   balance: "injections sum to zero",
   limits: "no line exceeds its limit",
-  outages: "after any one secured outage of lines, no line exceeds its emergency rating",
+  outages: "after any one secured outage of lines, no monitored line exceeds its emergency rating",
   losses: "each area produces the losses of its lines",
   voltages: "the stated voltages fit each bus's AC balance and keep their limits, and the priced rows are true there",
   shadow_prices: "only lines at their limit have a shadow price",
@@ -40,6 +40,13 @@ const CHECK_MEANINGS = {
   complete: "a finished run has all its intervals, offers and schedules",
   suspension_prices: "uncoupled intervals have the suspension price",
   suspension_payments: "payments between regions for deviations and uncoupled intervals follow from the bills",
+};
+// A check tolerates the market's last resorts. If the run has used them, it proves only this.
+const MEANINGS_WITH_LAST_RESORTS = {
+  balance: CHECK_MEANINGS.balance,
+  limits: "the market knew of no overload without a penalty",
+  outages: "each overload after a secured outage has its penalty",
+  voltages: "the stated voltages fit each bus's AC balance, and the priced rows are true there",
 };
 
 // Money.
@@ -142,7 +149,7 @@ function showBills() {
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
     grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [isMixed ? "remainder" : rent, "", ...left]),
-    note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."),
+    note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : hasPassed("bills") && hasPassed("metered_energy") ? "All bills follow from signed meter readings." : "The bills are not verified against signed meter readings."),
     isMixed ? note("The remainder also has money for day-ahead positions, or for contracts and deviations between areas. The table of costs and surpluses has the congestion rent.") : [],
     hasLinks ? note("The rent of a link is paid to its owner. The table of costs and surpluses counts half of it in the area at each end.") : []);
 }
@@ -156,8 +163,13 @@ function showVerdict() {
   const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
   const verdict = document.getElementById("verdict");
   verdict.href = "#proof";
-  verdict.className = `verdict ${failed || !checked ? "bad" : DOUBTS.length ? "warned" : "good"}`;
-  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : ""}: ${number(checked)} conditions hold`);
+  const resorts = Object.values(DATA.last_resorts).flat();
+  const shortfall = DATA.overloads.length ? "not secure" : resorts.length ? `with ${resorts.join(" and ")}` : "";
+  const warning = [DOUBTS.length ? "figures in doubt" : "", shortfall].filter(Boolean).join(", ");
+  const scope = DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : "";
+  const passed = `${warning ? `⚠ ${warning}; rules` : "✓"} verified${scope}: ${number(checked)} conditions hold`;
+  verdict.className = `verdict ${failed || !checked ? "bad" : warning ? "warned" : "good"}`;
+  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : passed);
 }
 
 function showAgreement() {
@@ -165,14 +177,14 @@ function showAgreement() {
   const lacking = objective.filter((value) => !known(value)).length;
   const rounds = DATA.intervals.map((one) => one.rounds), mean = sum(rounds) / (rounds.length || 1);
   const coupled = DATA.intervals.filter((one) => one.coupled).length, moved = sum(DATA.regions.map((region) => Math.max(0, DATA.transfers[region].settled)));
-  const bills = sum(DATA.bills.map((one) => one.bills)), optimum = DATA.checks.find((check) => check.check === "optimum" && check.checked);
+  const bills = sum(DATA.bills.map((one) => one.bills)), optimum = checkNamed("optimum");
   put("agreement-tiles",
     tile("Coupled", ["coupled", coupled], number(coupled), `of ${plural(labels.length, "interval")}`, "all areas in one market"),
     tile("Rounds", ["rounds_mean", mean], number(mean, 2), "on average", `at most ${number(Math.max(0, ...rounds))} until all areas agreed`),
     money("Cost of accepted bids", "cost_eur", energy(objective), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
     money("Settled between areas", "moved_eur", moved / MICRO, "paid between their chains"),
-    tile("Bills", ["bills", bills], number(bills), "", "verified to the micro-unit"),
-    tile("Distance from the optimum", ["optimum_worst", optimum ? optimum.worst : ""], optimum ? exponent(optimum.worst) : "–", "", "relative, in the worst interval"));
+    tile("Bills", ["bills", bills], number(bills), "", hasPassed("bills") && hasPassed("bills_paid") ? "verified to the micro-unit" : "not verified"),
+    tile("Distance from the optimum", ["optimum_worst", optimum ? optimum.worst : ""], optimum ? exponent(optimum.worst) : "–", "", optimum ? `relative, in the worst coupled interval, for the same offers${DATA.feeders ? " and rows; the AC optimum may differ" : ""}` : "not checked"));
   if (labels.length) showPace();
   const rows = DATA.blocks.map((chain) => [chain.chain, number(chain.blocks), number(chain.transactions), number(chain.payload_bytes / 1000), number(chain.median_step_s, 2), number(chain.longest_step_s, 1),
     Object.entries(chain.signed).map(([name, count]) => `${name} ${percent(count / chain.certificates)}`).join(", ")]);
@@ -209,10 +221,21 @@ function showFaults() {
     refused.length ? [el("h3", {}, "Refused"), grid(["times", "event", "reason"], refused, "ntt")] : []);
 }
 
+// The mark of a check and its meaning. It gets a tick only if its sentence is true of the whole run.
+function checkClaim({ check, checked, failures }) {
+  const mark = (sign, label, style) => el("span", { class: style, role: "img", "aria-label": label, "data-check": check }, sign);
+  const meaning = CHECK_MEANINGS[check] || check;
+  if (failures) return [mark("✗", "fails", "bad-text"), meaning];
+  if (!checked) return [mark("–", "not checked", "soft"), el("span", { class: "soft" }, `not checked: ${meaning}`)];
+  const resorts = DATA.last_resorts[check] ?? [];
+  const exceptions = [...resorts.map((resort) => `the run has ${resort}`), ...(DATA.reservations[check] ?? [])];
+  if (!exceptions.length) return [mark("✓", "holds", "good-text"), meaning];
+  return [mark("⚠", "holds with exceptions"), `${resorts.length ? MEANINGS_WITH_LAST_RESORTS[check] : meaning}; but ${exceptions.join(", and ")}`];
+}
+
 function showProof() {
   const rows = DATA.checks.map((check) => [
-    el("span", { class: check.failures ? "bad-text" : "good-text", role: "img", "aria-label": check.failures ? "fails" : "holds" }, check.failures ? "✗" : "✓"),
-    CHECK_MEANINGS[check.check] || check.check,
+    ...checkClaim(check),
     el("span", { "data-figure": `checked/${check.check}`, "data-value": check.checked }, number(check.checked)),
     check.unit ? `${exponent(check.worst)} ${check.unit.replace("EUR", CURRENCY)}` : "",
     check.unit ? exponent(check.tolerance) : "",

@@ -17,33 +17,38 @@ import typer
 from actors.fleet.roles import shown_names
 from coordinator.ledger.formats.codec import forget_decoded
 from gridaccord.ledgers.errors import RunError
-from gridaccord.report.ac import ac_summary, read_ac_summary
+from gridaccord.report.ac import read_ac_summary
+from gridaccord.report.answers import answer_lines, security_lines
+from gridaccord.report.claims import unsecured
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.day_tasks import DayTasks
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
-from gridaccord.report.incidents import read_diagnostics, read_warnings, write_warnings
+from gridaccord.report.incidents import read_diagnostics, write_warnings
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
 from gridaccord.report.stores import store_figures
 from gridaccord.report.study import study_lines, study_page, study_summary
 from gridaccord.report.totals import total_lines, totals_json
+from gridaccord.runs import codes
 from gridaccord.runs.results.checks.ac import write_ac_check
 from gridaccord.runs.results.checks.audits import Auditors
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.checks.verification import verify_record, write_verification
 from gridaccord.runs.results.collect import MANIFEST, read_run, write_record
-from gridaccord.runs.results.interval_outcome import RULES
-from gridaccord.runs.results.overview import notes_on_defaults, run_overview
+from gridaccord.runs.results.overview import run_overview
 from gridaccord.runs.results.performance import write_performance
 from gridaccord.runs.results.production import trusted_market
 from gridaccord.runs.results.tables import FOLDER, StoredTables
+from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, stored_diagnostics
+from gridaccord.strictness import strictness_of
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts, restored
+from gridaccord_base.verdicts import doubts
 from topology.ac.check import summary_lines
-from topology.units import W_PER_MW
 
 REPORT = "report.html"
 _FAILURES_SHOWN = 20
@@ -58,14 +63,22 @@ Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 WithAc = Annotated[bool, typer.Option("--ac", help="Also check the schedules with an AC power flow.")]
 
 
-def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: WithAc = False) -> None:
+def report(
+    run: RunPath,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+    ac: WithAc = False,
+    strict: Strict = False,
+    accept: Accept = None,
+) -> None:
     """Write an HTML report of a run, node or study. Build tables from any ledgers, and verify them independently."""
+    strictness = strictness_of(strict, accept)
     if studies := studies_of_sweep(run):
         raise RunError(f"{run}: this is a sweep; use `gridaccord compare`, or give one study, such as {studies[0]}")
     if StudyFolder(run).exists():
         if ac:
             raise RunError(f"{run}: --ac needs the ledgers of a run; check a study with `Study.simulate(ac=True)`")
-        _report_study(run, as_json)
+        strictness.check(_report_study(run, as_json))
         return
 
     def show_progress(line: str) -> None:
@@ -73,36 +86,44 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
             echo(line, err=True)
 
     verification, counts = create_report(run, show_progress, ac)
+    diagnostics = read_diagnostics(run)
     if as_json:
         document = {
             "report": str(run / REPORT),
             "tables": counts,
             **totals_json(run_overview(run)),
-            "notes": notes_on_defaults(run),
+            "notes": note_texts(diagnostics),
             **verdict(verification),
+            "ac": read_ac_summary(run),
+            **diagnostics_json(diagnostics),
         }
-        echo(
-            json.dumps(
-                document | {"ac": read_ac_summary(run), "warnings": read_warnings(run)}, indent=2, allow_nan=False
-            )
-        )
+        echo(json.dumps(document, indent=2, allow_nan=False))
     else:
         show(verification, run / REPORT)
+    if strict and not has_diagnostics(run, Origin.INPUT):
+        problem = "this folder has no diagnostics about its input, so --strict judges only its results"
+        show_diagnostics([codes.INPUT_NOT_JUDGED(problem)])
+    strictness.check(diagnostics)
     if not verification.passed:
         raise typer.Exit(1)
 
 
-def _report_study(folder: Path, as_json: bool) -> None:
+def _report_study(folder: Path, as_json: bool) -> list[Diagnostic]:
+    """Write and print the report of a study, and return its diagnostics."""
     study = StoredStudy.read(folder, allow_unfinished=True)
     summary = study_summary(study)
+    diagnostics = [*map(restored, summary["diagnostics"])]
     file = folder / REPORT
     file.write_text(study_page(study, summary), encoding="utf-8")
     if as_json:
         echo(json.dumps({"report": str(file), **summary}, indent=2, allow_nan=False))
-        return
+        return diagnostics
+    show_caution(diagnostics)
     for label, text in study_lines(study, summary):
         echo(f"{label:<16} {text}")
+    show_diagnostics(diagnostics, err=False)
     _show_paths(file)
+    return diagnostics
 
 
 def create_report(
@@ -147,7 +168,7 @@ def write_report(
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
     is_apart = is_apart or bool(unseen)
     network = None if is_apart else network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
-    found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
+    found = figures(tables) | {"network": network, "ac": read_ac_summary(run), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
     found["stores"] = store_figures(tables)
@@ -156,11 +177,12 @@ def write_report(
         found["names"] = shown_names(market.identities)
     found["unseen"] = list(unseen)
     found["apart"] = is_apart
-    found |= page_diagnostics(read_diagnostics(run))
+    diagnostics = read_diagnostics(run)
+    found |= page_diagnostics(diagnostics)
+    found["unsecured"] = [diagnostic.message for diagnostic in unsecured(diagnostics)]
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     facts |= {"trust:": trust} if trust else {}
-    facts |= {"note:": "; ".join(notes)} if (notes := notes_on_defaults(run)) else {}
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 
@@ -193,88 +215,20 @@ def verdict(verification: Verification) -> dict[str, object]:
     }
 
 
-_QUESTIONS = {
-    "complete": ("complete",),
-    "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
-    "feasible": ("balance", "limits", "outages", "losses", "voltages", "stored_energy"),
-    "paid": (
-        "bills",
-        "bills_paid",
-        "position_payments",
-        "contracts",
-        "certificates",
-        "metered_energy",
-        "transfers",
-        "metered_exchange",
-        "suspension_prices",
-        "suspension_payments",
-        "zero_sum",
-        "neutral_accounts",
-    ),
-    "committed": ("commitments", "unit_limits", "positions", "side_payments"),
-    "proven": ("audits", "tips"),
-}
-"""The checks that answer each question about a run."""
-_ANSWERS = {
-    "complete": "every interval of the run has ended, with the offers and schedules of every area",
-    "optimal": "no other dispatch of the same offers costs less, and the prices fit it",
-    "feasible": "supply meets demand, and no line carries more than its limit",
-    "paid": "every bill follows from schedule, price and meter, and all money adds up",
-    "committed": "every planned unit keeps its limits, and every side payment follows the rule",
-    "proven": "a quorum signed every block, and no copy of a ledger has a different one",
-}
-_ANSWERS_FOR_OWN_REGIONS = {
-    "optimal": "your schedules are the best at their prices, and your borders have the agreed prices",
-    "feasible": "your schedules give the agreed flows on the tie-lines, and your lines keep their limits",
-    "paid": "your bills follow from schedule, price and meter, and payments between regions add up",
-}
-_OPTIMAL_FOR_ROWS = (
-    "this is the optimum for the agreed rows, which are true at this dispatch; it need not be the global AC optimum"
-)
-
-
 def show(verification: Verification, file: Path) -> None:
     """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
     overview = run_overview(file.parent)
+    tables = StoredTables(file.parent / FOLDER)
+    diagnostics = read_diagnostics(file.parent)
+    show_caution(diagnostics)
     for label, text in total_lines(overview, _PRINTED, unless_zero=("co2_t", "missing_mwh", "spilled_mwh")):
         echo(f"{label:<16} {text}")
-    heading = "verified" if verification.passed else "NOT verified"
-    if verification.passed and verification.is_apart:
-        heading = "verified in part"
-    echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")
-    answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
-    if verification.is_apart:
-        answers |= {question: f"in part: {answer}" for question, answer in _ANSWERS_FOR_OWN_REGIONS.items()}
-    whole = [check for check in verification.checks if check.name == "complete" and check.checked]
-    if not whole:
-        answers["complete"] = "not checked: this is no finished run, so totals and answers cover the intervals so far"
-    elif whole[0].failures:
-        answers |= dict.fromkeys(
-            ("optimal", "feasible", "paid", "committed"), "unknown: only a part of the run could be checked"
-        )
-    more = {"outages": ", also after an outage of lines", "losses": "; the losses are produced"}
-    if any(check.name == "positions" for check in verification.checks):
-        sold = "the positions are optimal and keep the units' limits"
-        answers["committed"] = answers["committed"].replace("every planned unit keeps its limits", sold)
-    if any(check.name == "voltages" for check in verification.checks):
-        more["voltages"] = "; the voltages and currents of feeders fit an AC power flow, and keep their limits"
-        answers["optimal"] = answers["optimal"].replace(_ANSWERS["optimal"], _OPTIMAL_FOR_ROWS)
-    answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
-    if used := _last_resorts(file.parent):
-        answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
-    if overview.keyed_totals.get("missing_mwh"):
-        answers["feasible"] = f"{answers['feasible'].removeprefix('yes: ')}; but stores lack energy"
-    for question, names in _QUESTIONS.items():
-        if question == "committed" and not any(check.checked for check in verification.checks if check.name in names):
-            continue
-        failed = sum(len(check.failures) for check in verification.checks if check.name in names)
-        echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
+    for line in answer_lines(verification, tables, diagnostics):
+        echo(line)
+    for line in security_lines(tables, diagnostics, overview.currency):
+        echo(line)
     if verification.trust:
         echo(f"{'trust':<16} {verification.trust}")
-    for line in read_warnings(file.parent):
-        echo(f"{'warning':<16} {line}")
-    for line in notes_on_defaults(file.parent):
-        echo(f"{'note':<16} {line}")
     for line in verification.unchecked:
         echo(f"{'not checked':<16} {line}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()
@@ -287,6 +241,8 @@ def show(verification: Verification, file: Path) -> None:
     if ac := read_ac_summary(file.parent):
         for line in summary_lines(ac):
             echo(line)
+    listed = {*stored_diagnostics(file.parent, Origin.AC_CHECK)} - {*doubts(diagnostics)}
+    show_diagnostics((diagnostic for diagnostic in diagnostics if diagnostic not in listed), err=False)
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
         echo(f"error: {failure}", err=True)
@@ -298,17 +254,3 @@ def show(verification: Verification, file: Path) -> None:
 def _show_paths(file: Path) -> None:
     echo(f"{'report':<16} {file}  (open it in a browser)")
     echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
-
-
-def _last_resorts(run: Path) -> list[str]:
-    """List the last resorts that the market used: shed demand and overloaded lines. Neither makes a check fail."""
-    flows = pq.read_table(run / FOLDER / "flows.parquet", columns=["flow_mw", "limit_mw"])
-    excess_mw = abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy()
-    shed_mw = pq.read_table(run / FOLDER / "intervals.parquet", columns=["shed_mw"])["shed_mw"].to_numpy()
-    found = {"shed demand": shed_mw, "overloaded lines": excess_mw}
-    if (file := run / FOLDER / "outages.parquet").is_file():
-        after = pq.read_table(file, columns=["flow_mw", "limit_mw"])
-        found["overloads after an outage"] = abs(after["flow_mw"].to_numpy()) - after["limit_mw"].to_numpy()
-    if (file := run / FOLDER / "limits.parquet").is_file():
-        found["exceeded limits on voltages, currents or sums of flows"] = pq.read_table(file)["overload_mw"].to_numpy()
-    return [name for name, power_mw in found.items() if (power_mw > RULES.tolerance_w / W_PER_MW).any()]

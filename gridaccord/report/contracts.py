@@ -13,13 +13,14 @@ from coordinator.economy.terms import PPM
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import CENT_MICRO, MICRO
+from gridaccord.runs import codes
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.simulation.incidents.log import Notice
-from gridaccord_base.text import printable
+from gridaccord_base.diagnostics import Code
 
 _CAUSES = {
-    "formula": "its formula failed, as by a division by zero; check it with `gridaccord contract try`",
-    "price": "one of its buses had no price; choose a bus with a resource that always makes offers",
+    "formula": ("its formula failed, as by a division by zero", "check it with `gridaccord contract try`"),
+    "price": ("one of its buses had no price", "choose a bus with a resource that always makes offers"),
 }
 
 
@@ -37,11 +38,13 @@ def contract_notices(region: RegionHistory) -> Iterator[Notice]:
             communities[terms.payee][number] = contract
     for (name, problem), contracts in sorted(failed.items()):
         if unpaid := _after_last_payment(region, contracts):
-            yield _notice("contract", unpaid, f"contract {name} has ended early, and pays nothing", _CAUSES[problem])
+            ended = f"contract {name} has ended early, and pays nothing"
+            yield _notice(codes.CONTRACT_ENDED_EARLY, name, unpaid, ended, *_CAUSES[problem])
     for name, amount in sorted(owed_micro.items()):
         if amount >= CENT_MICRO and region.schedules:
             problem = f"{amount / MICRO:,.2f} of the payments of contract {name} are still owed"
-            yield _notice("contract", [max(region.schedules)], problem, "a party's account and collateral are used up")
+            cause = "a party's account and collateral are used up"
+            yield _notice(codes.CONTRACT_IN_ARREARS, name, [max(region.schedules)], problem, cause)
     for name, members in sorted(communities.items()):
         yield from _remainder(region, name, members)
     yield from _positions(region)
@@ -61,7 +64,8 @@ def _positions(region: RegionHistory) -> Iterator[Notice]:
         if abs(amounts.total()) >= CENT_MICRO:
             result = f"{'gain' if amounts.total() > 0 else 'lose'} {abs(amounts.total()) / MICRO:,.2f}"
             cause = "a contract replaces only the real-time price, and day-ahead positions are paid apart"
-            yield _notice("contract", amounts, f"beside the price of contract {name}, its meters {result}", cause)
+            problem = f"beside the price of contract {name}, its meters {result}"
+            yield _notice(codes.POSITION_OUTSIDE_CONTRACT, name, amounts, problem, cause)
 
 
 def _after_last_payment(region: RegionHistory, contracts: dict[bytes, Contract]) -> set[Interval]:
@@ -90,11 +94,15 @@ def _remainder(region: RegionHistory, name: str, members: dict[bytes, Contract])
     if abs(total_micro) >= CENT_MICRO:
         result = f"{'keeps' if total_micro > 0 else 'lacks'} {abs(total_micro) / MICRO:,.2f}"
         cause = "the market's price differs between the members' buses, and no member bears the difference"
-        yield _notice("community", kept_micro, f"the account of community {name} {result}", cause)
+        yield _notice(codes.COMMUNITY_REMAINDER, name, kept_micro, f"the account of community {name} {result}", cause)
 
 
-def _notice(kind: str, intervals: Collection[Interval], problem: str, cause: str) -> Notice:
+def _notice(
+    code: Code, name: str, intervals: Collection[Interval], problem: str, cause: str, remedy: str = ""
+) -> Notice:
     starts_s = sorted(interval.start_s for interval in intervals)
     first, last = (datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in (starts_s[0], starts_s[-1]))
     when = f"at {first}" if first == last else f"in {len(starts_s):,} intervals from {first} to {last}"
-    return Notice(kind, starts_s[0], starts_s[-1], len(starts_s), printable(f"{problem} {when}. Cause: {cause}"))
+    kind = "community" if code is codes.COMMUNITY_REMAINDER else "contract"
+    diagnostic = code(f"{problem} {when}. Cause: {cause}", [name], remedy)
+    return Notice(kind, starts_s[0], starts_s[-1], len(starts_s), diagnostic)

@@ -1,8 +1,8 @@
-"""Gives the intervals on the ledgers to the monitor of simulations, and keeps its warnings in a table."""
+"""Gives the intervals on the ledgers to the monitor of simulations, and stores the diagnostics of the results."""
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pyarrow.parquet as pq
 
-from actors.fleet.roles import registered_identities
+from actors.fleet.roles import registered_identities, shown_names
 from actors.fleet.storage import UNITS_PER_WH
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
@@ -19,12 +19,16 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import in_force
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
+from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.report.contracts import contract_notices
 from gridaccord.report.payments import RunPayments
+from gridaccord.runs.codes import COMMUNITY_REMAINDER
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
+from gridaccord.runs.results.events import lasting_diagnostics
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.interval_outcome import RULES, stated_voltages
+from gridaccord.runs.results.overview import notes_on_defaults, production_totals
 from gridaccord.runs.results.production import (
     Costs,
     known_stores,
@@ -35,15 +39,18 @@ from gridaccord.runs.results.production import (
     unsecured_outages,
 )
 from gridaccord.runs.results.tables import FOLDER, WARNINGS, write_tables
+from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.incidents.causes import ALONE, LINE_OUTAGE
 from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Roster
 from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_reactive_prices
-from gridaccord.simulation.incidents.log import Notice
+from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
-from gridaccord_base.diagnostics import Diagnostic, restored
+from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic, warning_texts
+from topology.codes import INJECTION_OUTAGE_NOT_SECURED
 from topology.units import W_PER_MW, watts
 
 _FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
@@ -51,12 +58,17 @@ _NO_OFFER = Curve(0, ())
 _VERSION_OF_0_6 = 5
 _KINDS_OF_0_5 = ("shed", "missing", "minimum", "ramp", "minimum_time", "overload", "price_cap", "price_floor")
 """A run of an earlier release gets no other kinds of rows than these."""
+_CODE_OF_ROW = {kind.name.lower(): kind.code for kind in Kind} | {
+    "unsecured": INJECTION_OUTAGE_NOT_SECURED,
+    "community": COMMUNITY_REMAINDER,
+}
+"""The kind `contract` has several causes, and so no code."""
 _Limits = Mapping[int, Sequence[LimitResult]]
 """Limits that bind or are exceeded, by the start of their interval in ms."""
 
 
 def write_warnings(record: RunRecord, verification: Verification) -> dict[str, int]:
-    """Write the table `warnings` if there are any, and return its number of rows."""
+    """Store the diagnostics of the results. Write any incidents to the table `warnings`, and return its size."""
     run = record.folder.path
     limits = _verified_limits(verification)
     # Reading the case takes time. It is needed only for causes, and for the limits of units in real time.
@@ -70,6 +82,8 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
         notices += (
             Notice("unsecured", starts_s[0], starts_s[-1], len(starts_s), text) for text in unsecured_outages(run)
         )
+    others = _beside_incidents(record) if has_diagnostics(run, Origin.INPUT) else ()
+    store_diagnostics(run, Origin.RESULTS, [*(notice.text for notice in notices), *others, *notes_on_defaults(run)])
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
@@ -80,12 +94,40 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
 
 def read_diagnostics(run: Path) -> list[Diagnostic]:
     """Return the diagnostics of a run whose report has been written."""
-    return [*map(restored, read_warnings(run))]
+    stored = stored_diagnostics(run, *Origin)
+    if has_diagnostics(run, Origin.RESULTS):
+        return stored
+    rows = pq.read_table(run / _FILE).to_pylist() if (run / _FILE).is_file() else []
+    of_earlier_report = (_CODE_OF_ROW.get(row["kind"], UNCLASSIFIED)(row["text"]) for row in rows)
+    return [*dict.fromkeys((*stored, *of_earlier_report, *notes_on_defaults(run)))]
 
 
 def read_warnings(run: Path) -> list[str]:
     """Return the warnings of a run whose report has been written."""
-    return pq.read_table(run / _FILE)["text"].to_pylist() if (run / _FILE).is_file() else []
+    return warning_texts(read_diagnostics(run))
+
+
+def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:
+    """Yield the diagnostics of the results that the table `warnings` has no kind for."""
+    run = record.folder.path
+    yield from stored_value_warnings(production_totals(run))
+    yield from lasting_diagnostics(record.events)
+    paying = {
+        region.name
+        for region in record.regions
+        for day in region.day_ahead.days.values()
+        if any(line.amount and not (line.resource or line.withdrawn_wh) for line in day.lines or ())
+    }
+    if paying:
+        problem = "regions whose operator pays the side payments, because they have no consumers"
+        yield codes.OPERATOR_PAYS_UPLIFT.counted(problem, sorted(paying))
+    limits = (signed.schedule.limits for region in record.regions for signed in region.schedules.values())
+    if unsafe := [row for stated in limits if stated for row in stated.rows if row.is_below_floor]:
+        market = trusted_market(run)
+        shown = shown_names(market.identities) if market else {}
+        counts = Counter("+".join(shown.get(name, name) for name in row.named_resources) for row in unsafe)
+        problem = "connections with a limit below its floor, which is not safe"
+        yield codes.CONNECTION_BELOW_FLOOR.counted(problem, [name for name, _ in counts.most_common()])
 
 
 def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, costs: Costs) -> list[Notice]:

@@ -31,7 +31,7 @@ function showHead() {
 function congestionCauses() {
   if (STUDY) return "with a limit of the grid that binds";
   const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`;
-  const outages = DATA.outages.length ? [`${plural(DATA.outages.length, "outage")} would fill a line`] : [];
+  const outages = DATA.outages.length ? [`${plural(DATA.outages.length, "outage")} would fill${DATA.overloads.length ? " or overload" : ""} a line`] : [];
   const limits = Object.entries(DATA.limits).map(([kind, count]) => `${plural(count, `${kind} limit`)} bind${count === 1 ? "s" : ""}`);
   return [lines, ...outages, ...limits].join("; ");
 }
@@ -352,22 +352,28 @@ function showOutagesAndLosses() {
   const { outages, losses } = DATA, scale = moneyScale(outages.map((one) => one.cost_micro));
   if (outages.length) put("outages",
     el("h3", {}, "Outages that limit the market"),
-    note("The dispatch survives each of these outages of lines. The cost of an outage is what the same offers would save if the market ignored it alone, so these costs do not add up."),
-    grid(["failing line", "lines that are then full", "intervals", `cost, ${scale.unit}`], outages.map((one) => [
+    note("The cost of an outage is what the same offers would save if the market ignored it alone, so these costs do not add up." + (DATA.overloads.length ? " They include the penalties for overloads." : "")),
+    grid(["failing line", `lines that are then full${DATA.overloads.length ? " or overloaded" : ""}`, "intervals", `cost, ${scale.unit}`], outages.map((one) => [
       one.outage, one.branches.join(", "), number(one.intervals),
       el("span", {}, [one.is_complete ? "" : "at least ", scale.cell(one.cost_micro, { "data-figure": `outage/${one.outage}`, "data-value": one.cost_micro })]),
     ]), "stnn"));
   const refunds = moneyScale(losses.map((one) => one.refund_micro));
   if (losses.length) put("losses",
     el("h3", {}, "Losses"),
-    note("Units produce the losses of the lines. Prices for marginal losses collect more than the losses cost, and consumers get the difference back."),
+    note("The market has bought these losses of the lines. Prices for marginal losses collect more than the losses cost, and consumers get the difference back."),
     grid(["area", `losses, ${ENERGY_UNIT}`, `refund, ${refunds.unit}`], losses.map((one) => [area(one.region), scaled(one.loss_mwh, 1), refunds.cell(one.refund_micro)]), "tnn"));
+}
+
+function whyNoLoadings() {
+  if (!DATA.feeders) return "The market has no limit on the flow of any line.";
+  const where = DATA.ac ? "The AC check above has" : "`gridaccord report --ac` adds";
+  return withCode(`In feeders, the market limits currents instead of active power. ${where} their loadings.`);
 }
 
 function showLines() {
   showOutagesAndLosses();
   const most = DATA.lines.most;
-  if (!most.length) return put("lines", labels.length ? note("No line has a limit.") : none());
+  if (!most.length) return put("lines", labels.length ? note(whyNoLoadings()) : none());
   const strip = (line) => el("img", { class: "strip", alt: "", src: pixels([line.loading], 0, 1) });
   const row = (line) => [`${line.branch} (${line.from_bus}–${line.to_bus})`, [...new Set(line.regions)].map(area).join(" – "), line.binding ? number(line.binding * each, each % 1 ? 2 : 0) : "–",
     percent(Math.max(...line.loading.filter(known))), line.binding ? number(line.shadow_price_sum / line.binding, 2) : "–", strip(line)];

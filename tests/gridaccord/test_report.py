@@ -16,7 +16,7 @@ import pytest
 from gridaccord.report.command import show
 from gridaccord.report.figures import figures
 from gridaccord.report.page import page
-from gridaccord.runs.results.checks.verdict import Verification
+from gridaccord.runs.results.checks.verdict import Check, Verification
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.gridaccord.runs.results.own_regions import home_with
 from tests.gridaccord.studies.clearing.coupled_tables import coupled_tables, many_areas
@@ -63,7 +63,8 @@ def test_report_prints_the_results_of_the_verification(
     assert document["report"] == str(run / "report.html")
     ran = gridaccord("report", run)
     answers = re.findall(r"^  (\w+) +yes: ", ran.out, re.M)
-    assert answers == ["optimal", "paid", "proven"]
+    assert answers == ["paid", "proven"]
+    assert re.search(r"optimal +in part: .*; but an area that cleared its own market was checked on its own", ran.out)
     # The trade of the others flows through the excluded region, which cannot object, and overloads one of its lines.
     assert "  feasible       only with overloaded lines" in ran.out
     assert "reading the ledgers" in ran.err
@@ -272,8 +273,10 @@ def test_the_summary_names_shed_demand_and_overloads(
     file = shutil.copytree(run / FOLDER, tmp_path / FOLDER) / f"{name}.parquet"
     table = pq.read_table(file)
     pq.write_table(table.drop_columns(column).append_column(column, pa.array([9999.0] * len(table))), file)
-    show(Verification((), ()), tmp_path / "report.html")
-    assert f"feasible       {answer}" in capsys.readouterr().out
+    show(Verification((Check("limits", 0.0, "W", checked=1),), ()), tmp_path / "report.html")
+    printed = capsys.readouterr().out
+    assert f"feasible       {answer}" in printed
+    assert "optimal        not checked" in printed
 
 
 @in_a_browser

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 
 from gridaccord.ledgers.errors import RunError
+from gridaccord.runs import codes
 from gridaccord.runs.results.tables import Row
+from gridaccord_base.diagnostics import Diagnostic
 
 EVENTS = "events.jsonl"
 PHASES = ("offers", "coupling", "dispatch", "readings")
@@ -51,6 +53,34 @@ def _event(path: Path, number: int, line: str) -> Event:
             f"{path}, line {number}: an event needs the fields `at` and `kind`; restore the line or remove it"
         )
     return found
+
+
+def event_diagnostics(kind: object, fields: Mapping[str, object]) -> Iterator[Diagnostic]:
+    """Yield the diagnostic of an event, if the readers of the results must know of it."""
+    organization = str(fields.get("organization"))
+    if kind == "validators_absent":
+        problem = f"the validators of {organization} had not started with the first interval"
+        yield codes.VALIDATORS_ABSENT(problem, [organization], f"their log says why: {fields['log']}")
+    elif kind == "ledgers_left":
+        problem = f"cannot reach the ledgers of {organization} at {fields['place']}"
+        yield codes.LEDGERS_OUT_OF_REACH(problem, [organization], codes.LEDGERS_OUT_OF_REACH.remedy)
+    elif kind == "bills_open":
+        region = str(fields["region"])
+        yield codes.BILLS_NOT_FINAL(f"the last bills of region {region} are not final: {fields['reason']}", [region])
+
+
+def lasting_diagnostics(events: list[Event]) -> Iterator[Diagnostic]:
+    """Yield the diagnostics of a run's events. Each try that ends has fetched the ledgers and the bills anew."""
+    start = 0
+    start_of_ended_try = 0
+    for place, event in enumerate(events):
+        if event["kind"] == "run_started":
+            start = place
+        elif event["kind"] == "run_ended":
+            start_of_ended_try = start
+    for place, event in enumerate(events):
+        if place >= start_of_ended_try or event["kind"] == "validators_absent":
+            yield from event_diagnostics(event["kind"], event)
 
 
 def milliseconds(text: object) -> int:

@@ -20,6 +20,7 @@ from gridaccord.figures.totals import totals_of
 from gridaccord.ledgers.run_ledgers import complete_chains
 from gridaccord.runs.results.tables import FOLDER, PRODUCTION, PRODUCTION_FIGURES
 from gridaccord.scenario.scenario import read_scenario
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from topology.arrays import FloatArray
 from topology.series import SECONDS_PER_HOUR
@@ -41,7 +42,7 @@ def run_overview(run: Path) -> Overview:
     return overview if "figures" in files else replace(overview, currency=_asset(run) or overview.currency)
 
 
-def notes_on_defaults(run: Path) -> list[str]:
+def notes_on_defaults(run: Path) -> list[Diagnostic]:
     """Return the defaults and assumptions that have changed the results of a run, although users may not know them."""
     with suppress(GridAccordError):
         scenario = read_scenario(run / "scenario.yaml")

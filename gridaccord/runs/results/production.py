@@ -29,6 +29,7 @@ from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
+from gridaccord_base.diagnostics import Diagnostic
 from topology.dc import DcNetwork
 from topology.grid import load_name
 from topology.plausibility import unsecured_warnings
@@ -79,7 +80,7 @@ def trusted_market(run: Path) -> ScenarioMarket | None:
     return market_of(scenario, stored_case(folder, scenario), choices=choices, with_plans=False)
 
 
-def unsecured_outages(run: Path) -> list[str]:
+def unsecured_outages(run: Path) -> list[Diagnostic]:
     """Return a warning if the scenario of a run selects outages of units or links."""
     path = run / "scenario.yaml"
     scenario = read_scenario(path) if path.is_file() else None

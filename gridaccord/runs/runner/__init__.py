@@ -2,6 +2,7 @@
 
 events         the events of a run, one JSON object per line
 run_folder     the folder of a run
+stored_diagnostics  keeps the diagnostics of a run in its folder
 run_market     stores the case and the market of a run, and rebuilds them
 network        delays and cuts the links between organizations
 real_time      the rehearsal of a run with two stages, and what its devices take from it

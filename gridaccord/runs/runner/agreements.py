@@ -15,8 +15,10 @@ from coordinator.economy.templates import TEMPLATES
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from coordinator.settings.contract_file import ContractTerms
+from gridaccord.runs import codes
 from gridaccord.scenario.parties import MEMBERS_MAX, Community, Event, HouseholdGroup
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 
@@ -44,18 +46,21 @@ def contracts_of(scenario: Scenario, intervals: Sequence[Interval]) -> tuple[Con
     return tuple(found)
 
 
-def period_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[str]:
+def period_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[Diagnostic]:
     """Return a warning for each contract that applies to no interval of the run."""
     starts = [_time(interval.start_s) for interval in intervals]
-    remedy = f"the run's intervals start from {starts[0].isoformat()} to {starts[-1].isoformat()}"
+    period = f"the run's intervals start from {starts[0].isoformat()} to {starts[-1].isoformat()}"
     return [
-        f"contracts[{number}]: {contract.name} pays nothing, because of its `begins` and `ends`; {remedy}"
+        codes.CONTRACT_OUTSIDE_RUN(
+            f"contracts[{number}]: {contract.name} pays nothing, because of its `begins` and `ends`; {period}",
+            [contract.name],
+        )
         for number, contract in enumerate(scenario.contracts)
         if not any(contract.begins <= start < contract.ends for start in starts)
     ]
 
 
-def baseline_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[str]:
+def baseline_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list[Diagnostic]:
     """Return a warning for each event that has too few earlier days for its baseline."""
     warnings = []
     for number, event in enumerate(scenario.events):
@@ -66,9 +71,9 @@ def baseline_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list
             days = sum(at_s // DAY_S not in event_days for at_s in earlier_s)
             if days < event.baseline_days:
                 problem = f"the run has this time on {days} earlier days without an event, and the baseline needs"
-                warnings.append(
-                    f"events[{number}]: {problem} {event.baseline_days}; begin later, or it pays no premium"
-                )
+                place = f"events[{number}]"
+                remedy = "begin later, or it pays no premium"
+                warnings.append(codes.SHORT_BASELINE(f"{place}: {problem} {event.baseline_days}", [place], remedy))
     return warnings
 
 

@@ -45,6 +45,7 @@ from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, owner_of
 from gridaccord.scenario.stores import Store
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.grid import Case, Grid, load_name
@@ -222,14 +223,15 @@ def write_consortium(
     load_buses: Sequence[str] = (),
     ratings_w: Mapping[str, int] | None = None,
     case: Case | None = None,
-    warn: Callable[[str], None] = lambda text: None,
+    warn: Callable[[Diagnostic], None] = lambda diagnostic: None,
+    approve: Callable[[Consortium], None] = lambda consortium: None,
 ) -> None:
     """Write the folders of all organizations to `output`, which must not exist yet.
 
     `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
     a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
     `case` is the scenario's case, if it has been read. `warn` gets the warnings about contracts.
-    Raises ConfigurationError.
+    `approve` follows it, and may raise an error so that nothing is written. Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -294,4 +296,4 @@ def write_consortium(
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )
-    create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn)
+    create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn, approve=approve)

@@ -19,9 +19,11 @@ from coordinator.runtime import runtime
 from gridaccord.runs.runner.day_ahead import check_sizes, store_plans, stored_plans
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, plans_for_chains
+from gridaccord.runs.runner.stored_diagnostics import Origin, store_diagnostics
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, plan_warnings, plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 
 
@@ -31,7 +33,7 @@ class NextDay:
 
     plans: Mapping[str, DayPlan]
     offers: DayOffers
-    warnings: tuple[str, ...]
+    warnings: tuple[Diagnostic, ...]
 
 
 class DailyPlans:
@@ -84,6 +86,7 @@ class DailyPlans:
     def _save(self, day: PlannedDay) -> None:
         # The plans come last. After a crash before them, the day is planned again, and its targets are replaced.
         self._folder.write_stores([replace(store, targets=self._targets[store.name]) for store in self._stores])
+        store_diagnostics(self._folder.path, Origin.PLANS, plan_warnings([*self.days, day]))
         store_plans(self._folder, [*self.days, day])
         self.days.append(day)
 

@@ -24,6 +24,7 @@ from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.network import Network
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 
 _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
@@ -50,8 +51,8 @@ class Run:
     intervals: tuple[Interval, ...]
     times: tuple[str, ...]
     parts: tuple[Part, ...]
-    warnings: tuple[str, ...] = ()
-    """Warnings about the case, one line each."""
+    warnings: tuple[Diagnostic, ...] = ()
+    """The diagnostics about the input, and about the plans so far."""
     outages: tuple[Fault, ...] = ()
     """The outages in the series of the case."""
     grid_changes: tuple[tuple[str, GridChange], ...] = ()
@@ -149,7 +150,9 @@ class Driver:
             self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
 
     async def _next_day(self, number: int) -> NextDay | None:
-        return None if self._planning is None else await self._planning.day_from(number)
+        day = None if self._planning is None else await self._planning.day_from(number)
+        self._run.scenario.strictness.check(day.warnings if day else ())
+        return day
 
     async def _follow(self, day: NextDay | None) -> None:
         """Give a new day to the fleets, and begin to plan the one after it."""

@@ -8,8 +8,10 @@ from coordinator.interval.chain.hub_books import HELD
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.feeder import feeders_of, is_feeder
 from coordinator.market.tree.layout import TOP, Groups, check_supported, grouped, named, region_outlines
+from gridaccord.runs import codes
 from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties, tree_of
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.dc import build_dc_network
 from topology.errors import GridError
@@ -34,7 +36,9 @@ def check_fits(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None
         _check_fits_tree(scenario, has_changes)
 
 
-def runs_as_tree(scenario: Scenario, groups: Groups, cut: RegionCut, *, has_changes: bool) -> tuple[bool, list[str]]:
+def runs_as_tree(
+    scenario: Scenario, groups: Groups, cut: RegionCut, *, has_changes: bool
+) -> tuple[bool, list[Diagnostic]]:
     """Return whether the chains form a tree, and a warning if its feeders cannot go upward as curves.
 
     If `groups` gives only one hub, a tree serves only for these curves. A run that no tree supports does without them.
@@ -48,7 +52,8 @@ def runs_as_tree(scenario: Scenario, groups: Groups, cut: RegionCut, *, has_chan
         _check_fits_tree(scenario, has_changes)
         feeders_of(cut)
     except (ConfigurationError, GridError) as error:
-        return False, [f"the hub sees the rows and offers of feeders, not their curves: {error}"]
+        problem = f"the hub sees the rows and offers of feeders, not their curves: {error}"
+        return False, [codes.FEEDER_OFFERS_DISCLOSED(problem, ["groups"])]
     return True, []
 
 

@@ -9,8 +9,10 @@ from collections.abc import Collection
 
 from actors.backends.backend import Backend
 from coordinator.consensus.validators import quorum
+from gridaccord.runs import codes
 from gridaccord.runs.runner.events import Events
 from gridaccord.scenario.scenario import PACE_KEYS, Fault, FaultKind, Scenario
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 
@@ -32,16 +34,19 @@ def check_network_faults(scenario: Scenario) -> None:
             raise ConfigurationError(f"{place}: {problem}; add `seconds` to end the partition")
 
 
-def network_warnings(scenario: Scenario) -> list[str]:
+def network_warnings(scenario: Scenario) -> list[Diagnostic]:
     """Return a warning for each timeout that is too short for the delay, and for each setting without an effect."""
     if len(scenario.organizations) > 1:
         hasty = [f"{key}.delay_ms" for key in PACE_KEYS if getattr(scenario, key).delay_ms < scenario.cluster.delay_ms]
         problem = "so validators may give up on blocks that are still on their way"
-        return [f"{key} is below cluster.delay_ms, {problem}; raise it" for key in hasty]
+        return [
+            codes.TIMEOUT_BELOW_DELAY(f"{key} is below cluster.delay_ms, {problem}", [key], "raise it") for key in hasty
+        ]
     places = ["cluster.delay_ms"] if scenario.cluster.delay_ms else []
     between = (FaultKind.DELAY, FaultKind.BYZANTINE)
     places += [f"faults[{number}]" for number, fault in enumerate(scenario.faults) if fault.kind in between]
-    return [f"{place} has no effect, because one organization sends no messages to others" for place in places]
+    problem = "has no effect, because one organization sends no messages to others"
+    return [codes.UNUSED_NETWORK_SETTING(f"{place} {problem}", [place]) for place in places]
 
 
 def link_delay_s(scenario: Scenario, faults: Collection[Fault], one: str, other: str) -> float:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from actors.cluster.machines.ports import free_ports
@@ -41,14 +42,17 @@ from gridaccord.runs.runner.real_time import (
 from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
 from gridaccord.runs.runner.simulated import founding
+from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.day_ahead.planning import plan_warnings
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario
+from gridaccord.scenario.stores import Store
 from gridaccord.simulation.cycles import with_closed_cycles
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
-from topology.grid import Branch, ControllableLink
+from topology.grid import Branch, Case, ControllableLink
 from topology.regions import tie_name
 
 
@@ -64,7 +68,8 @@ def prepare(
     A new run that must plan all days before it starts calls `begin_planning` after all quick checks. Its result gets
     the progress of the plans. Other runs with commitment leave their plans to `Run.daily`.
 
-    Raises ConfigurationError, DayAheadRefused, GridError, OfferError, FleetError and FileExistsError.
+    Raises ConfigurationError, DayAheadRefused, GridError, OfferError, FleetError and FileExistsError. A strict scenario
+    raises StrictError: for its input before anything is written, and for its plans once the run can be resumed.
     """
     if resume:
         scenario = folder.as_begun(folder.with_kept_series(scenario, only_missing=True))
@@ -74,9 +79,6 @@ def prepare(
     for fleet in market.plans.values():
         check_strategies(fleet)
     has_plans = scenario.commitment or market.parameters.stores
-    about_strategies = preview_warnings(market.plans.values()) if has_plans and case is not None else ()
-    about_contracts = period_warnings(scenario, case_intervals(market.intervals))
-    about_contracts += baseline_warnings(scenario, case_intervals(market.intervals))
     _check_faults(scenario, market)
     check_network_faults(scenario)
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
@@ -87,21 +89,38 @@ def prepare(
         changes += tuple(feeder_changes(market.case.grid, market.region_of_site, market.intervals))
     check_fits(scenario, groups, has_changes=has_changes)
     is_tree, about_feeders = runs_as_tree(scenario, groups, cut, has_changes=has_changes)
+    tree = groups if is_tree else None
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
+    patient = with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses))
+    if has_begun and has_diagnostics(folder.path, Origin.INPUT):
+        about_input = stored_diagnostics(folder.path, Origin.INPUT)
+    else:
+        about_input = [
+            *market.warnings,
+            *about_feeders,
+            *network_warnings(patient),
+            *(preview_warnings(market.plans.values()) if has_plans and case is not None else ()),
+            *period_warnings(scenario, case_intervals(market.intervals)),
+            *baseline_warnings(scenario, case_intervals(market.intervals)),
+            *(() if case is None else _contract_warnings(scenario, folder, market, case, tree)),
+        ]
+    scenario.strictness.check(about_input)
     days = []
+    about_rehearsal: list[Diagnostic] = []
     if not has_begun:
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
+    store_diagnostics(folder.path, Origin.INPUT, about_input)
     scenario = folder.with_kept_series(scenario)
     is_daily = bool(folder.manifest().get(PLANNED_DAILY)) if has_begun else _can_plan_daily(scenario, market)
     if scenario.commitment and case is None and not is_daily:
         days, market = stored_plans(folder, market), as_planned(folder, market)
     elif scenario.day_ahead and case is not None:
-        days, real_time, targets = rehearse(scenario, case, begin_planning())
+        days, real_time, targets = rehearse(scenario, case, begin_planning(), about_rehearsal.extend)
         store_real_time(folder, real_time)
         market = as_planned(folder, market).with_targets(targets)
     elif scenario.strategies and has_plans and case is not None:
-        days, targets = rehearse_strategies(scenario, case, begin_planning())
+        days, targets = rehearse_strategies(scenario, case, begin_planning(), about_rehearsal.extend)
         market = (market.with_plans(days) if days else market).with_targets(targets)
     elif scenario.commitment and not is_daily:
         market = market.with_plans(days := make_plans(market, begin_planning()))
@@ -109,9 +128,9 @@ def prepare(
         market = with_stored_targets(folder, market)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
-    patient = with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses))
     if case is not None:
         check_sizes(days)
+        store_diagnostics(folder.path, Origin.PLANS, [*plan_warnings(days), *about_rehearsal])
         store_case(folder, scenario, case)
         convention, relaxed = market.case.grid.convention, market.parameters.relax_minimum
         folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
@@ -122,25 +141,20 @@ def prepare(
         folder.write_stores([site.store for site in market.parameters.stores])
         if scenario.commitment:
             store_plans(folder, days)
-        with_grid = {store.resource for store in market.case.unit_stores}  # Genesis registers these by itself.
-        stores = [
-            store for store in stores_of(scenario, market.case, market.intervals) if store.resource not in with_grid
-        ]
-        ports, tree = _ports(scenario), groups if is_tree else None
+        ports = _ports(scenario)
         with founding(scenario):
             write_consortium(
                 patient,
                 market.region_of_site,
                 market.intervals,
-                stores,
+                _extra_stores(scenario, market),
                 meters,
                 ports,
                 folder.consortium,
                 tree,
-                load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
+                load_buses=_extra_load_buses(market, case),
                 ratings_w=anchor_ratings_w(market),
                 case=case,
-                warn=about_contracts.append,
             )
     parts = [_part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()]
     daily = DailyPlans(folder, market) if is_daily else None
@@ -148,26 +162,64 @@ def prepare(
         days = daily.days
         for offers in daily.offers():
             parts = [part.with_offers(offers) for part in parts]
+    if not has_diagnostics(folder.path, Origin.PLANS):  # An earlier release has begun this run.
+        store_diagnostics(folder.path, Origin.PLANS, plan_warnings(days))
+    diagnostics = stored_diagnostics(folder.path, Origin.INPUT, Origin.PLANS)
+    scenario.strictness.check(diagnostics)
     return Run(
         scenario,
         folder,
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
         tuple(parts),
-        (
-            *market.warnings,
-            *about_feeders,
-            *network_warnings(patient),
-            *about_strategies,
-            *about_contracts,
-            *plan_warnings(days),
-        ),
+        tuple(diagnostics),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),
         instructions=stored_real_time(folder).instructions if scenario.day_ahead else (),
         daily=daily,
     )
+
+
+class _TermsChecked(Exception):
+    """Stops the creation of a consortium before its first file."""
+
+
+def _contract_warnings(
+    scenario: Scenario, folder: RunFolder, market: ScenarioMarket, case: Case, tree: Groups | None
+) -> list[Diagnostic]:
+    """Return the warnings about the terms of contracts. The real consortium comes too late: it needs the plans."""
+
+    def stop(_consortium: object) -> None:
+        raise _TermsChecked
+
+    warnings: list[Diagnostic] = []
+    if scenario.contracts or scenario.communities or scenario.events:
+        with suppress(_TermsChecked):
+            write_consortium(
+                scenario,
+                market.region_of_site,
+                market.intervals,
+                _extra_stores(scenario, market),
+                dict.fromkeys(market.regions, ()),
+                _ports(scenario),
+                folder.path / "never-written",
+                tree,
+                load_buses=_extra_load_buses(market, case),
+                case=case,
+                warn=warnings.append,
+                approve=stop,
+            )
+    return warnings
+
+
+def _extra_stores(scenario: Scenario, market: ScenarioMarket) -> list[Store]:
+    with_grid = {store.resource for store in market.case.unit_stores}  # Genesis registers these by itself.
+    return [store for store in stores_of(scenario, market.case, market.intervals) if store.resource not in with_grid]
+
+
+def _extra_load_buses(market: ScenarioMarket, case: Case) -> list[str]:
+    return sorted({*market.case.load_buses} - {*case.load_buses}) if market.ahead else []
 
 
 def _can_plan_daily(scenario: Scenario, market: ScenarioMarket) -> bool:

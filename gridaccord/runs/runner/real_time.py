@@ -6,6 +6,7 @@ A run in one stage is rehearsed too if it has strategies, because its plans depe
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from pydantic import TypeAdapter, ValidationError
@@ -24,10 +25,13 @@ from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
 _FILE = "real_time.json"
+_Warn = Callable[[Iterable[Diagnostic]], None]
+"""Gets what the plans of a rehearsal could not achieve."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +60,11 @@ class RealTime:
 _REAL_TIME = TypeAdapter(RealTime)
 
 
-def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], RealTime, dict[str, list[Target]]]:
+def rehearse(
+    scenario: Scenario, case: Case, say: Say, warn: _Warn = lambda diagnostics: None
+) -> tuple[list[PlannedDay], RealTime, dict[str, list[Target]]]:
     """Simulate all days, and return the plans, real time and the stores' targets. Raises as `Simulation.step`."""
-    stages = _simulated(scenario, case, say).stages
+    stages = _simulated(scenario, case, say, warn).stages
     assert stages is not None
     offers = list(stages.offers().values())
     real_time = RealTime(
@@ -71,17 +77,20 @@ def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay]
     return list(stages.planned), real_time, stages.stores.targets
 
 
-def rehearse_strategies(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], dict[str, list[Target]]]:
+def rehearse_strategies(
+    scenario: Scenario, case: Case, say: Say, warn: _Warn = lambda diagnostics: None
+) -> tuple[list[PlannedDay], dict[str, list[Target]]]:
     """Return the plans and the stores' targets of a run in one stage. Raises as `Simulation.step`."""
-    simulation = _simulated(scenario, case, say)
+    simulation = _simulated(scenario, case, say, warn)
     days = [day.planned for day in simulation.days.accounts.passed] if simulation.days else []
     return days, simulation.setting.tables.outlook.targets()
 
 
-def _simulated(scenario: Scenario, case: Case, say: Say) -> Simulation:
+def _simulated(scenario: Scenario, case: Case, say: Say, warn: _Warn) -> Simulation:
     simulation = Simulation(Setting(scenario, case, say=say), coupled=True, say=say)
     while not simulation.is_over:
         simulation.step()
+    warn(simulation.days.warnings if simulation.days else ())
     return simulation
 
 

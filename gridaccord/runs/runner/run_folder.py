@@ -8,6 +8,7 @@ market.json      the convention, the regions, and where quadratic costs have the
 plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
 stores.json      the limits and targets of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
+diagnostics/     how far the results can be trusted
 events.jsonl     the events of the run
 progress.json    where to resume: the next interval, and a block height for each region
 fleets/          snapshots of each region's devices after the last interval

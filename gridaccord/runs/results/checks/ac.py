@@ -12,11 +12,13 @@ from pathlib import Path
 
 from actors.fleet.roles import registered_identities
 from gridaccord.ledgers.errors import RunError
+from gridaccord.runs import codes
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
 from gridaccord.runs.results.interval_outcome import IntervalOutcome, stated_voltages
 from gridaccord.runs.results.tables import AC_TABLES, FOLDER, Row, write_tables
 from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
 from gridaccord.runs.runner.run_market import stored_case, stored_market
+from gridaccord.runs.runner.stored_diagnostics import Origin, store_diagnostics
 from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import read_scenario
@@ -57,6 +59,7 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
             rows[table] += [(start_ms, *row) for row in solved]
     rows["ac_assumptions"] += check.assumptions.items()
     counts = write_tables(run / FOLDER, AC_TABLES, rows)
+    store_diagnostics(run, Origin.AC_CHECK, check.assumptions)
     complete_manifest(run, counts)
     return counts
 
@@ -79,7 +82,7 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
         closed = {one.id for one in grid.branches if one.in_service}
         is_same = {*network.bus_ids} == {*grid.bus_position} and {*network.branch_ids} == closed
         assumption = "the values in the case are unchanged; a run of ledger format 2 has no hash of them"
-        case.reactive.warnings.append(assumption)
+        case.reactive.warnings.append(codes.CASE_WITHOUT_HASH(assumption))
     else:
         is_same = folder.is_of(scenario)
     if not is_same:

@@ -8,6 +8,7 @@ import pytest
 
 from gridaccord import read_tables
 from gridaccord.report.ac import ac_summary
+from gridaccord.report.incidents import read_diagnostics
 from gridaccord.report.layout import positions
 from gridaccord.report.network import coordinates_of
 from gridaccord.runs.results.checks.ac import write_ac_check
@@ -15,6 +16,7 @@ from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
 from tests.releases.stored import FORMAT_2, FORMAT_3, unpack
+from tests.support.diagnostics import raised
 from tests.topology.test_ac import save
 
 pytestmark = pytest.mark.slow
@@ -71,7 +73,9 @@ def test_intervals_without_a_solution_are_named_and_have_no_values(run, case, tm
 
 
 def test_a_run_of_the_first_release_is_checked_too(tmp_path):
-    assert write_ac_check(read_run(unpack(FORMAT_2, tmp_path) / "run"), print)["ac_buses"] == 4 * 5
+    run = unpack(FORMAT_2, tmp_path) / "run"
+    assert write_ac_check(read_run(run), print)["ac_buses"] == 4 * 5
+    assert raised("case-without-hash", read_diagnostics(run))
 
 
 def test_a_changed_case_is_refused_but_the_page_is_written(run, case):

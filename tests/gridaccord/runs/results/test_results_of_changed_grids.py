@@ -11,7 +11,7 @@ import pytest
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
-from gridaccord.report.incidents import read_warnings, write_warnings
+from gridaccord.report.incidents import read_diagnostics, write_warnings
 from gridaccord.runs.results.checks import market_days
 from gridaccord.runs.results.checks.market import MarketChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
@@ -20,6 +20,7 @@ from gridaccord.runs.results.collect import RunRecord, read_run, table_rows
 from tests.coordinator.interval.test_changing_grids import MW, announce, during, out, rated
 from tests.gridaccord.runs.results.own_regions import check_region_alone
 from tests.gridaccord.runs.results.run_folders import LOAD, RunMaker
+from tests.support.diagnostics import raised
 from topology.dc import RESISTANCE_BITS
 
 pytestmark = pytest.mark.slow
@@ -132,7 +133,7 @@ def test_a_warning_states_the_losses_that_an_excluded_region_does_not_buy(tmp_pa
     made.couple(1, without=1)
     record = read_run(made.write(tmp_path))
     write_warnings(record, verify(tmp_path))
-    (text,) = (text for text in read_warnings(tmp_path) if text.startswith("nobody buys"))
+    text = raised("unbought-losses", read_diagnostics(tmp_path))
     outcome = record.outcomes[made.day[1][0]]
     lost_w = record.study.grid.network.resistance / 2.0**RESISTANCE_BITS @ outcome.flow_w**2
     assert float(text.split()[2]) * MW == pytest.approx(lost_w - outcome.injection_w.sum(), abs=0.01 * lost_w)

@@ -9,6 +9,7 @@ from gridaccord.api.running import RunListener
 from tests.gridaccord.runs.runner.support import scenario_file
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
+from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
@@ -49,7 +50,11 @@ def test_each_contract_that_does_not_pay_as_written_gets_a_warning(tmp_path, cap
     file = congested(tmp_path, contracts=contracts, communities=communities)
     result = ga.run(file, tmp_path / "run", in_process=True)
     assert result.verified
-    failed, owed, community = result.warnings
+    idle = raised("contract-outside-run", result.diagnostics)
+    failed = raised("contract-ended-early", result.diagnostics)
+    owed = raised("contract-in-arrears", result.diagnostics)
+    community = raised("community-remainder", result.diagnostics)
+    assert result.warnings == (idle, failed, owed, community)
     assert failed.startswith("contract by zero has ended early, and pays nothing in 2 intervals from 2035-05-01T12")
     # Two payments of three billion meet a credit limit of one billion. The sun also earns a few euros.
     assert "of the payments of contract too dear are still owed" in owed
@@ -123,6 +128,7 @@ def test_terms_that_hardly_mean_what_they_say_get_a_warning_before_the_run(tmp_p
         "contract stranger: shade-001 is not known as a participant of coast",
     ]
     assert [text[: len(start)] for text, start in zip(listener.warnings, beginnings, strict=True)] == beginnings
+    assert raised("short-baseline", listener.warnings).subjects == ("events[0]",)
 
 
 def test_a_price_that_is_replaced_twice_and_a_month_in_utc_get_a_warning_even_with_quiet(tmp_path):
@@ -176,6 +182,7 @@ def test_a_fixed_price_names_the_day_ahead_positions_that_it_leaves_out(tmp_path
     scenario = ga.read_scenario(file).model_copy(update={"load_profile": None})
     result = ga.run(scenario, tmp_path / "run", in_process=True)
     (warning,) = (text for text in result.warnings if "contract" in text)
+    assert warning == raised("position-outside-contract", result.diagnostics)
     assert warning.startswith("beside the price of contract tariff, its meters gain 540.00 in 2 intervals")
 
 

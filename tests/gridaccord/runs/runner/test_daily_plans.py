@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pandas as pd
 import pytest
@@ -10,10 +11,13 @@ import pytest
 import gridaccord as ga
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.scenario import codes
+from gridaccord_base.diagnostics import Kind
 from tests.actors.cluster.ray_nodes import descendants, end, wait
 from tests.coordinator.day_ahead.support import scenario_file
 from tests.gridaccord.runs.runner.support import PATIENT, WITHIN_S, events, interrupt, of_kind, run, start_run
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 
@@ -89,6 +93,22 @@ def three_days(folder, series, values, min_up_h):
     for name, text in files.items():
         (folder / "case" / name).write_text(text, encoding="utf-8")
     return scenario
+
+
+def test_a_strict_run_stops_before_a_doubtful_day_and_keeps_the_doubt_when_it_resumes(tmp_path, monkeypatch):
+    # Plans that miss their gap are large, so an event of a small plan stands in for that doubt.
+    doubt = replace(codes.SERIES_BREAK_UNIT_RULES, kind=Kind.INEXACT_RESULT, affects=("costs",))
+    monkeypatch.setattr(codes, "SERIES_BREAK_UNIT_RULES", doubt)
+    folder = tmp_path / "run"
+    command = ("run", three_days(tmp_path, "unit_in_service", (1, 1, 1, 1, 0, 1), 48), "-o", folder, "--in-process")
+    for options in (["--strict"], ["--strict", "--resume"]):
+        stopped = gridaccord(*command, *options)
+        assert stopped.code == 1
+        assert raised(doubt.name, stopped.err)
+        assert RunFolder(folder).progress().next_interval == 4
+    document = gridaccord(*command, "--resume", "--json").json
+    assert document["verified"]
+    assert document["warnings"].count(raised(doubt.name, document["diagnostics"])) == 1
 
 
 def test_a_resumed_run_counts_what_is_left_and_warns_of_a_day_that_was_planned_but_not_reached(tmp_path):

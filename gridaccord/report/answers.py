@@ -1,0 +1,128 @@
+"""The answers of a run's verification, as the commands print them. Each follows from the checks of that run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from gridaccord.report.claims import last_resorts, overloads_after_outages, reservations, unsecured
+from gridaccord.report.figures import Tables
+from gridaccord.runs.results.checks.verdict import Verification
+from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.text import some_of
+from gridaccord_base.verdicts import doubts
+
+_OVERLOADS_SHOWN = 5
+_QUESTIONS = {
+    "complete": ("complete",),
+    "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
+    "feasible": ("balance", "limits", "outages", "losses", "voltages", "stored_energy"),
+    "paid": (
+        "bills",
+        "bills_paid",
+        "position_payments",
+        "contracts",
+        "certificates",
+        "metered_energy",
+        "transfers",
+        "metered_exchange",
+        "suspension_prices",
+        "suspension_payments",
+        "zero_sum",
+        "neutral_accounts",
+    ),
+    "committed": ("commitments", "unit_limits", "positions", "side_payments"),
+    "proven": ("audits", "tips"),
+}
+"""The checks that answer each question about a run."""
+_ANSWERS = {
+    "complete": "every interval of the run has ended, with the offers and schedules of every area",
+    "optimal": "no other dispatch of the same offers costs less, and the prices fit it",
+    "feasible": "supply meets demand, and no line carries more than its limit",
+    "paid": "every bill follows from schedule, price and meter, and all money adds up",
+    "committed": "every planned unit keeps its limits, and every side payment follows the rule",
+    "proven": "a quorum signed every block, and no copy of a ledger has a different one",
+}
+_ANSWERS_FOR_OWN_REGIONS = {
+    "optimal": "your schedules are the best at their prices, and your borders have the agreed prices",
+    "feasible": "your schedules give the agreed flows on the tie-lines, and your lines keep their limits",
+    "paid": "your bills follow from schedule, price and meter, and payments between regions add up",
+}
+_OPTIMAL_FOR_ROWS = (
+    "this is the optimum for the agreed rows, which are true at this dispatch; it need not be the global AC optimum"
+)
+_ALSO_FEASIBLE = {
+    "outages": ", also after a secured outage of lines",
+    "losses": "; the losses are produced",
+    "voltages": "; the voltages and currents of feeders fit an AC power flow, and keep their limits",
+}
+
+
+def answer_lines(verification: Verification, tables: Tables, diagnostics: Sequence[Diagnostic]) -> Iterator[str]:
+    """Yield the verdict, and the answer to each question."""
+    heading = "verified" if verification.passed else "NOT verified"
+    basis = f"from the ledgers alone, {sum(check.checked for check in verification.checks):,} conditions"
+    if verification.passed and doubts(diagnostics):
+        heading = "rules verified"
+        basis += ", which do not remove the caution above"
+    if verification.passed and verification.is_apart:
+        heading = "verified in part"
+    yield f"{heading:<16} {basis}:"
+    answers = _answers(verification, tables)
+    is_incomplete = any(failure.check == "complete" for failure in verification.failures)
+    for question, names in _QUESTIONS.items():
+        checks = [check for check in verification.checks if check.name in names and check.checked]
+        if question == "committed" and not checks:
+            continue
+        if failed := sum(len(check.failures) for check in checks):
+            answer = f"NO: {failed:,} conditions fail"
+        elif is_incomplete and question != "proven":
+            answer = "unknown: only a part of the run could be checked"
+        elif checks:
+            answer = answers[question]
+        elif question == "complete":
+            answer = "not checked: this is no finished run, so totals and answers cover the intervals so far"
+        else:
+            answer = "not checked: the ledgers have nothing to check"
+        yield f"  {question:<14} {answer}"
+
+
+def _answers(verification: Verification, tables: Tables) -> dict[str, str]:
+    """Return the answer to each question, given that its checks have passed."""
+    checked = {check.name for check in verification.checks if check.checked}
+    claims = dict(_ANSWERS)
+    if "positions" in checked:
+        claims["committed"] = (
+            "the positions are optimal and keep the units' limits, and every side payment follows the rule"
+        )
+    if "voltages" in checked:
+        claims["optimal"] = _OPTIMAL_FOR_ROWS
+    claims["feasible"] += "".join(words for name, words in _ALSO_FEASIBLE.items() if name in checked)
+    if verification.is_apart:
+        claims |= _ANSWERS_FOR_OWN_REGIONS
+    # Stores that no check covers may lack energy too.
+    narrowing = {name: words for name, words in reservations(tables).items() if name in {*checked, "stored_energy"}}
+    resorts = [resort for of_check in last_resorts(tables).values() for resort in of_check]
+    answers = {}
+    for question, names in _QUESTIONS.items():
+        exceptions = dict.fromkeys(words for name in names for words in narrowing.get(name, ()))
+        is_partial = bool(exceptions) or (verification.is_apart and question in _ANSWERS_FOR_OWN_REGIONS)
+        answer = f"{'in part' if is_partial else 'yes'}: {claims[question]}"
+        if question == "feasible" and resorts:
+            answer = f"only with {' and '.join(resorts)}, which the market allows as a last resort"
+        answers[question] = f"{answer}; but {', and '.join(exceptions)}" if exceptions else answer
+    return answers
+
+
+def security_lines(tables: Tables, diagnostics: Sequence[Diagnostic], currency: str) -> Iterator[str]:
+    """Yield the worst overloads after outages, and the outages that the market has left out."""
+    if overloads := overloads_after_outages(tables):
+        penalties = sum(overload["penalty"] for overload in overloads)
+        yield f"{'NOT secure':<16} outages would overload lines, for penalties of {penalties:,.2f} {currency}:"
+    for overload in overloads[:_OVERLOADS_SHOWN]:
+        excess = f"{overload['excess_mw']:+,.3f} MW"
+        rating = f"its rating is {overload['limit_mw']:,.3f} MW"
+        yield f"  {excess:<14} branch {overload['branch']} after the outage of {overload['outage']}; {rating}"
+    if rest := overloads[_OVERLOADS_SHOWN:]:
+        yield f"  and {len(rest):,} more, which the report lists"
+    if left_out := [subject for diagnostic in unsecured(diagnostics) for subject in diagnostic.subjects]:
+        yield f"{'not secured':<16} the outages of {some_of(left_out, _OVERLOADS_SHOWN)}"

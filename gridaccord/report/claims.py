@@ -1,0 +1,98 @@
+"""Finds where a run falls short of what its passed checks suggest, for the terminal and the page.
+
+A check passes if the market has followed its rules. These rules allow last resorts, such as an overload at a penalty.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+import pyarrow as pa
+
+from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord_base.diagnostics import Diagnostic
+from topology import codes
+from topology.series import SECONDS_PER_HOUR
+from topology.units import W_PER_MW
+
+_Tables = Mapping[str, pa.Table]
+_TOLERANCE_MW = RULES.tolerance_w / W_PER_MW
+_OF_FEEDERS = ("voltage", "current")
+_UNSECURED = (
+    codes.INJECTION_OUTAGE_NOT_SECURED,
+    codes.NAMED_OUTAGE_SPLITS_GRID,
+    codes.OUTAGE_SPLITS_GRID,
+    codes.N_1_ONLY_BRANCHES,
+)
+_OF_INCIDENTS = {
+    "minimum": ("unit_limits", "units run below their minimum"),
+    "ramp": ("unit_limits", "units exceed their ramps"),
+    "reserve": ("unit_limits", "reserve cannot be delivered"),
+    "minimum_time": ("commitments", "units cut their minimum times"),
+    "missing": ("stored_energy", "stores lack energy"),
+    "feeder_losses": ("losses", "feeders lose more than the market buys"),
+    "unbought_losses": ("losses", "nobody buys a part of the losses"),
+}
+"""For a kind in the table `warnings`: the check that tolerates it, and its words."""
+
+
+def last_resorts(tables: _Tables) -> dict[str, list[str]]:
+    """Return the last resorts that the market has used, by the check that tolerates them."""
+    limits = tables["limits"].to_pylist()
+    exceeded = {row["kind"] for row in limits if row["overload_mw"] > _TOLERANCE_MW}
+    resorts = (
+        ("balance", "shed demand", (tables["intervals"]["shed_mw"].to_numpy() > _TOLERANCE_MW).any()),
+        ("limits", "overloaded lines", len(_overloaded(tables["flows"]))),
+        ("outages", "overloads after an outage", len(_overloaded(tables["outages"]))),
+        ("limits", "exceeded limits on sums of flows", exceeded.difference(_OF_FEEDERS)),
+        ("voltages", "exceeded limits on voltages or currents", exceeded.intersection(_OF_FEEDERS)),
+    )
+    return _by_check((check, words) for check, words, is_used in resorts if is_used)
+
+
+def reservations(tables: _Tables) -> dict[str, list[str]]:
+    """Return the other facts that narrow the claim of a check, by that check."""
+    kinds = tables["warnings"]["kind"].to_pylist() if "warnings" in tables else []
+    pairs = [pair for kind, pair in _OF_INCIDENTS.items() if kind in kinds]
+    intervals = tables["intervals"].select(["coupled", "excluded"]).to_pylist()
+    if any(row["excluded"] or not row["coupled"] for row in intervals):
+        alone = "an area that cleared its own market was checked on its own"
+        pairs += [(check, alone) for check in ("optimum", "schedule_cost", "outages")]
+    return _by_check(pairs)
+
+
+def overloads_after_outages(tables: _Tables) -> list[dict[str, Any]]:
+    """Return each pair of an outage and a branch that it overloads, with its worst interval. The worst comes first."""
+    durations = tables["intervals"].select(["interval", "duration_s"]).to_pylist()
+    hours = {row["interval"]: row["duration_s"] / SECONDS_PER_HOUR for row in durations}
+    by_pair = defaultdict[tuple[str, str], list[dict[str, Any]]](list)
+    for row in _overloaded(tables["outages"]).to_pylist():
+        by_pair[row["outage"], row["branch"]].append(row | {"excess_mw": abs(row["flow_mw"]) - row["limit_mw"]})
+    overloads = []
+    for _, rows in sorted(by_pair.items()):
+        worst = max(rows, key=lambda row: row["excess_mw"])
+        # The shadow price of an overloaded limit is the violation price.
+        penalty = sum(row["excess_mw"] * row["shadow_price_eur_per_mwh"] * hours[row["interval"]] for row in rows)
+        overloads.append(
+            {name: worst[name] for name in ("outage", "branch", "flow_mw", "limit_mw", "excess_mw")}
+            | {"interval": worst["interval"].isoformat(), "intervals": len(rows), "penalty": penalty}
+        )
+    return sorted(overloads, key=lambda overload: -round(overload["excess_mw"], 3))
+
+
+def unsecured(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
+    """Return the diagnostics whose subjects are outages that the market has left out."""
+    return [diagnostic for code in _UNSECURED for diagnostic in diagnostics if diagnostic.code == code.name]
+
+
+def _overloaded(flows: pa.Table) -> pa.Table:
+    return flows.filter(pa.array(abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy() > _TOLERANCE_MW))
+
+
+def _by_check(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+    grouped: dict[str, list[str]] = {}
+    for check, words in pairs:
+        grouped.setdefault(check, []).append(words)
+    return grouped

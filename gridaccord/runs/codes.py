@@ -1,0 +1,109 @@
+"""The codes of the diagnostics that only a run on chains has."""
+
+from __future__ import annotations
+
+from gridaccord_base.diagnostics import Code, Kind
+
+# The scenario.
+
+CONTRACT_OUTSIDE_RUN = Code(
+    "contract-outside-run",
+    Kind.SUSPECT_INPUT,
+    "a contract applies to no interval of the run",
+    "correct its `begins` and `ends`, or remove it",
+    ("payments",),
+)
+SHORT_BASELINE = Code(
+    "short-baseline",
+    Kind.SUSPECT_INPUT,
+    "a demand response event has too few earlier days for its baseline, and pays no premium",
+    "begin the event later, or lower its `baseline_days`",
+    ("payments",),
+)
+TIMEOUT_BELOW_DELAY = Code(
+    "timeout-below-delay",
+    Kind.SUSPECT_INPUT,
+    "validators expect a shorter delay than the network has",
+    "raise `delay_ms` of `pace` and `hub_pace` to `cluster.delay_ms`",
+    ("timings",),
+)
+UNUSED_NETWORK_SETTING = Code(
+    "unused-network-setting",
+    Kind.UNUSED_INPUT,
+    "a delay or a fault concerns messages between organizations, but the run has only one",
+    "add organizations, or remove the setting",
+)
+FEEDER_OFFERS_DISCLOSED = Code(
+    "feeder-offers-disclosed",
+    Kind.EVENT,
+    "the hub sees the rows and offers of feeders, because this run cannot send them as curves",
+    "remove the setting that the message names",
+)
+
+# The course of a run.
+
+VALIDATORS_ABSENT = Code(
+    "validators-absent",
+    Kind.EVENT,
+    "the node of an organization did not answer when the intervals began",
+    "read the log of that node",
+)
+LEDGERS_OUT_OF_REACH = Code(
+    "ledgers-out-of-reach",
+    Kind.EVENT,
+    "the ledgers of an organization are still on a machine that does not answer",
+    "--resume collects them once that machine is back",
+)
+BILLS_NOT_FINAL = Code(
+    "bills-not-final",
+    Kind.INEXACT_RESULT,
+    "the run ended before a region had billed its last interval",
+    "see the logs of the nodes and the table `faults`; --resume waits for the bills again",
+    ("payments",),
+)
+
+# The ledgers.
+
+CONTRACT_ENDED_EARLY = Code(
+    "contract-ended-early",
+    Kind.SUSPECT_INPUT,
+    "a contract pays nothing any more, because its formula failed or one of its buses had no price",
+    "correct the contract, and run again",
+    ("payments",),
+)
+CONTRACT_IN_ARREARS = Code(
+    "contract-in-arrears",
+    Kind.EVENT,
+    "payments of a contract are still owed, because a party's account and collateral are used up",
+    "check the amounts of the contract",
+)
+POSITION_OUTSIDE_CONTRACT = Code(
+    "position-outside-contract",
+    Kind.INEXACT_RESULT,
+    "a contract replaces only the real-time price, so its meters gain or lose on their day-ahead positions",
+    "settle this amount apart, or run without `day_ahead`",
+    ("payments",),
+)
+COMMUNITY_REMAINDER = Code(
+    "community-remainder",
+    Kind.EVENT,
+    "the payments of a community do not cancel, because the prices at its members' buses differ",
+    "form a community on each side of the congestion, or settle the remainder apart",
+)
+
+# Runs of earlier releases.
+
+CASE_WITHOUT_HASH = Code(
+    "case-without-hash",
+    Kind.EVENT,
+    "the AC check cannot tell whether the case has changed since a run of the first release",
+    "run the scenario again with this release",
+    is_note=True,
+)
+INPUT_NOT_JUDGED = Code(
+    "input-not-judged",
+    Kind.EVENT,
+    "`report --strict` judges only the results of a node's folder, or of a run of an earlier release",
+    "run the scenario with this release",
+    is_note=True,
+)
