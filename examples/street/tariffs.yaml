@@ -1,6 +1,7 @@
 currency: EUR
 time_zone: Europe/Vienna
 vat_percent: 20
+strict: true
 supplier: {name: Valley Energy, address: "Example Road 1, 1000 Sampletown"}
 tariffs:
   home:

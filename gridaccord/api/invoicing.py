@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from datetime import datetime
@@ -17,9 +17,11 @@ from coordinator.economy.supply.module import SKIPPED_MAX
 from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
+from gridaccord.billing import codes
 from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders
 from gridaccord.billing.documents.outbox import Outbox
-from gridaccord.billing.documents.writing import check_pages, write_documents, write_drafts
+from gridaccord.billing.documents.writing import DRAFT_DIAGNOSTICS, check_pages, write_documents, write_drafts
+from gridaccord.billing.invoices.findings import Findings, Review
 from gridaccord.billing.invoices.ledger import (
     InvoiceError,
     Ledger,
@@ -30,9 +32,24 @@ from gridaccord.billing.invoices.ledger import (
     use_node,
 )
 from gridaccord.billing.invoices.month import MonthInvoices, Wishes, invoice_month
+from gridaccord.billing.invoices.payments import unconfirmed
 from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
 from gridaccord.billing.readings.folders import import_meters
-from gridaccord.billing.readings.own_meters import Progress, time_text
+from gridaccord.billing.readings.own_meters import Progress
+from gridaccord.strictness import strictness_of
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.verdicts import StrictError, Strictness
+
+_ESTIMATED = (codes.MISSING_READINGS, codes.MISSING_DIRECTION)
+"""Whoever asks for estimates accepts these."""
+
+
+class DraftsInDoubt(StrictError):
+    """Strict invoices have stayed drafts. `result` is that of their preview."""
+
+    def __init__(self, refused: Sequence[Diagnostic], result: dict[str, Any]) -> None:
+        super().__init__(refused)
+        self.result = result
 
 
 def invoice(
@@ -47,8 +64,14 @@ def invoice(
     progress: Callable[[str], None] = lambda text: None,
     after_number: int = 0,
     customers: Collection[str] = (),
+    strict: bool = False,
+    accept: Sequence[str] = (),
+    on_diagnostics: Callable[[Sequence[Diagnostic]], None] = lambda diagnostics: None,
 ) -> dict[str, Any]:
-    """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`."""
+    """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`.
+
+    `on_diagnostics` gets the diagnostics also before an error. Strict invoices in doubt raise StrictError.
+    """
     if not PERIOD.fullmatch(month) or not "1971" <= month < "9998":
         raise InvoiceError(f"--month: {month[:20]!r} is no month; write it like 2030-01, or 2030-Q1 or 2030")
     if not 0 <= after_number <= SKIPPED_MAX:
@@ -56,12 +79,19 @@ def invoice(
     if chain and node is None:
         raise InvoiceError("--chain names a chain of a node; give --node too")
     tariffs = read_tariffs(Path(folder))
+    strictness = strictness_of(strict, accept, tariffs.strictness)
+    if estimate:
+        strictness = Strictness(strictness.strict, (*strictness.accept, *(code.name for code in _ESTIMATED)))
     check_pages(Path(folder), tariffs)
     if node is not None:
         use_node(Path(folder), Path(node), chain)
     chosen = (customers,) if isinstance(customers, str) else tuple(sorted({*customers}))
-    wishes = Wishes(preview, estimate, reprice, after_number, chosen)
-    return run_to_end(_invoice(Path(folder), tariffs, tariffs.month(month), wishes, progress))
+    wishes = Wishes(preview, estimate, reprice, after_number, chosen, strictness)
+    invoicing = _Invoicing(Path(folder), tariffs, tariffs.month(month), wishes, progress)
+    try:
+        return run_to_end(invoicing.run())
+    finally:
+        on_diagnostics(invoicing.diagnostics)
 
 
 def run_to_end(work: Coroutine[Any, Any, dict[str, Any]]) -> dict[str, Any]:
@@ -76,22 +106,73 @@ def run_to_end(work: Coroutine[Any, Any, dict[str, Any]]) -> dict[str, Any]:
     return asyncio.run(work)
 
 
-async def _invoice(
-    folder: Path, tariffs: TariffFile, month: Month, wishes: Wishes, progress: Progress
-) -> dict[str, Any]:
-    after = wishes.after_number
-    async with preview_ledger(folder, after) if wishes.preview else open_ledger(folder, after, progress) as ledger:
-        importing = partial(_import, folder, ledger, tariffs, month, progress)
+class _Invoicing:
+    """One call of `invoice`. A strict one first tries all steps on a scratch ledger, so a doubt records nothing."""
+
+    def __init__(self, folder: Path, tariffs: TariffFile, month: Month, wishes: Wishes, progress: Progress) -> None:
+        self._folder = folder
+        self._tariffs = tariffs
+        self._month = month
+        self._wishes = wishes
+        self._progress = progress
+        self._warnings: list[Diagnostic] = []
+
+    @property
+    def diagnostics(self) -> list[Diagnostic]:
+        return list(dict.fromkeys(self._warnings))
+
+    @property
+    def _review(self) -> Review:
+        return Review(self._wishes.customers, self.diagnostics, self._wishes.strictness.accept)
+
+    async def run(self) -> dict[str, Any]:
+        wishes = self._wishes
+        if wishes.preview or wishes.strictness.strict:
+            async with preview_ledger(self._folder, wishes.after_number) as ledger:
+                result = await self._compute(ledger)
+                if refused := wishes.strictness.refused(self.diagnostics):
+                    raise DraftsInDoubt(refused, self._draft(ledger, result))
+                if wishes.preview:
+                    return self._draft(ledger, result)
+            self._progress("the strict check has passed; recording the files")
+        async with open_ledger(self._folder, wishes.after_number, self._progress) as ledger:
+            return await self._issue(ledger)
+
+    async def _compute(self, ledger: Ledger) -> MonthInvoices:
+        folder = self._folder
+        tariffs = self._tariffs
+        self._warnings = Findings.of(folder, self._month.name).changes()
         outbox = Outbox(folder)
         await ledger.until_idle()
         await record_orders(outbox, ledger, tariffs.time_zone)
-        result = await invoice_month(folder, ledger, tariffs, month, wishes, importing, progress)
-        result.warnings += paid_although_cancelled(outbox, ledger)
-        progress("writing the pages")
-        new = [document for document in result.documents if document.number >= result.first_new]
-        drafts = write_drafts(folder, new, result.warnings, progress) if wishes.preview else {}
-        files = {} if wishes.preview else await _write_pages(folder, ledger, result, progress)
+        importing = partial(_import, folder, ledger, tariffs, self._month, self._progress)
+        result = await invoice_month(
+            folder, ledger, tariffs, self._month, self._wishes, importing, self._warnings, self._progress
+        )
+        self._warnings += unconfirmed(paid_although_cancelled(outbox, ledger), tariffs)
+        return result
 
+    def _draft(self, ledger: Ledger, result: MonthInvoices) -> dict[str, Any]:
+        self._progress("writing the pages")
+        new = [document for document in result.documents if document.number >= result.first_new]
+        if drafts := write_drafts(self._folder, new, self._warnings, self._progress):
+            Findings(self._folder / DRAFT_DIAGNOSTICS).add(self._review)
+        return self._json(ledger, result, drafts=drafts, files={})
+
+    async def _issue(self, ledger: Ledger) -> dict[str, Any]:
+        try:
+            result = await self._compute(ledger)
+            self._progress("writing the pages")
+            files = await _write_pages(self._folder, ledger, result, self._warnings, self._progress)
+        except BaseException:
+            Findings.of(self._folder, self._month.name).add_failed_try(self._warnings)
+            raise
+        Findings.of(self._folder, self._month.name).add(self._review)
+        return self._json(ledger, result, drafts={}, files=files)
+
+    def _json(
+        self, ledger: Ledger, result: MonthInvoices, drafts: Mapping[int, Path], files: Mapping[int, Path]
+    ) -> dict[str, Any]:
         def fields(one: Invoice) -> dict[str, Any]:
             owed = ledger.books.account(one.supplier, one.customer).owed
             draft = str(drafts[one.number]) if one.number in drafts else None
@@ -102,36 +183,45 @@ async def _invoice(
             }
 
         return {
-            "month": month.name,
+            "month": self._month.name,
             "currency": result.documents[0].currency,
-            "final": not wishes.preview,
+            "final": not ledger.is_scratch,
             "invoices": list(map(fields, result.invoices)),
             "credit_notes": list(map(fields, result.credit_notes)),
-            "warnings": result.warnings,
+            **diagnostics_json(self.diagnostics),
             "outdated": list(map(asdict, result.outdated)),
-            "ledger": str(ledger_path(folder)),
+            "ledger": str(ledger_path(self._folder)),
         }
 
 
-async def _write_pages(folder: Path, ledger: Ledger, result: MonthInvoices, progress: Progress) -> dict[int, Path]:
+async def _write_pages(
+    folder: Path, ledger: Ledger, result: MonthInvoices, warnings: list[Diagnostic], progress: Progress
+) -> dict[int, Path]:
     """Write the month's pages, and those that an interrupted run for another month has not written."""
     documents = result.documents
     if (printed := last_printed(folder)) < result.first_new - 1:
         every = ledger.books.invoices(ledger.supplier)
         documents = [other for other in every if other.number > printed or other.month == result.documents[0].month]
-    return await write_documents(folder, ledger, documents, result.warnings, progress)
+    return await write_documents(folder, ledger, documents, warnings, progress)
 
 
 async def _import(
     folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, progress: Progress, meters: Collection[str]
-) -> tuple[list[str], list[str]]:
+) -> tuple[list[Diagnostic], list[Diagnostic]]:
     """Import the files of some meters. Return all warnings, and those about refused values of the month."""
-    found = await import_meters(folder, ledger, tariffs, meters, progress)
+    found = await import_meters(folder, ledger, tariffs, meters, progress, (month.from_s, month.until_s))
     if not tariffs.needs_parts:
         found.left_out = [values for values in found.left_out if not meter_of_part(values.device)]
-    begins, ends = time_text(month.from_s), time_text(month.until_s)
-    refused = [str(one) for one in found.left_out if one.is_error and one.last > begins and one.first <= ends]
-    return [*found.warnings, *map(str, found.left_out)], refused
+    warnings = list(found.warnings)
+    refused = []
+    for values in found.left_out:
+        warning = values.diagnostic
+        if not values.touches(month.from_s, month.until_s):
+            warning = codes.LEFT_OUT_OF_OTHER_PERIOD(warning.message, warning.subjects, warning.remedy)
+        elif values.is_error:
+            refused.append(warning)
+        warnings.append(warning)
+    return warnings, refused
 
 
 def _fields(invoice: Invoice, files: Mapping[int, Path]) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from importlib.util import find_spec
 from os import PathLike
 from pathlib import Path
@@ -14,8 +14,11 @@ from gridaccord.billing.documents.ordered import paid_although_cancelled, record
 from gridaccord.billing.documents.outbox import Order
 from gridaccord.billing.documents.writing import INSTALL_EXTRA, write_open_items
 from gridaccord.billing.invoices.ledger import InvoiceError, ledger_path, open_ledger
-from gridaccord.billing.invoices.payments import record_payments
-from gridaccord.billing.invoices.tariffs import read_tariffs
+from gridaccord.billing.invoices.payments import record_payments, unconfirmed
+from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
+from gridaccord.strictness import strictness_of
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.verdicts import Strictness
 
 
 def send(
@@ -26,35 +29,51 @@ def send(
     cancel: Collection[str] = (),
     progress: Callable[[str], None] = lambda text: None,
     again: int | None = None,
+    strict: bool = False,
+    accept: Sequence[str] = (),
+    on_diagnostics: Callable[[Sequence[Diagnostic]], None] = lambda diagnostics: None,
 ) -> dict[str, Any]:
-    """Do what `gridaccord send` does, and return what it prints with `--json`. It only writes files."""
+    """Do what `gridaccord send` does, and return what it prints with `--json`. It only writes files.
+
+    `on_diagnostics` gets the diagnostics also before an error. A strict batch in doubt raises StrictError.
+    """
     if not all(map(find_spec, ("sepaxml", "reportlab", "holidays"))):
         raise InvoiceError(f"e-mails and files for the bank need more packages; {INSTALL_EXTRA}")
     names = [cancel] if isinstance(cancel, str) else cancel
     if again is not None and (since is not None or whole_balance or names):
         raise InvoiceError("--again only writes e-mails; give --since, --whole-balance or --cancel in another run")
-    return run_to_end(_send(Path(folder), since, whole_balance, names, again, progress))
+    settings = read_tariffs(Path(folder))
+    strictness = strictness_of(strict, accept, settings.strictness)
+    warnings: list[Diagnostic] = []
+    try:
+        return run_to_end(
+            _send(Path(folder), settings, strictness, since, whole_balance, names, again, warnings, progress)
+        )
+    finally:
+        on_diagnostics(list(dict.fromkeys(warnings)))
 
 
 async def _send(
     folder: Path,
+    settings: TariffFile,
+    strictness: Strictness,
     since: int | None,
     whole_balance: bool,
     cancel: Collection[str],
     again: int | None,
+    warnings: list[Diagnostic],
     progress: Callable[[str], None],
 ) -> dict[str, Any]:
     from gridaccord.billing.sending.batch import Sender
 
-    settings = read_tariffs(folder)
     if not ledger_path(folder).exists():
         raise InvoiceError(f"{folder}: there are no invoices; run `gridaccord invoice` first")
     async with open_ledger(folder) as ledger:
         await ledger.until_idle()
-        warnings = await record_payments(folder, ledger, settings)
-        sender = Sender(folder, ledger, settings, warnings)
+        warnings += await record_payments(folder, ledger, settings)
+        sender = Sender(folder, ledger, settings, warnings, strictness)
         cancelled = sender.cancel(cancel)
-        warnings += paid_although_cancelled(sender.outbox, ledger)
+        warnings += unconfirmed(paid_although_cancelled(sender.outbox, ledger), settings)
         batch = await (
             sender.write(since, whole_balance, progress) if again is None else sender.write_again(again, progress)
         )
@@ -74,7 +93,7 @@ async def _send(
         "orders": list(map(_fields, batch.orders)) if batch and again is None else [],
         "pending": list(map(_fields, waiting)),
         "cancelled": list(map(_fields, cancelled)),
-        "warnings": warnings,
+        **diagnostics_json(list(dict.fromkeys(warnings))),
     }
 
 

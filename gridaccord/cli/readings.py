@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, fields
 from datetime import datetime
 from fractions import Fraction
-from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
@@ -21,29 +20,33 @@ from coordinator.economy.supply.courses import amendments_of
 from coordinator.economy.supply.records import FOREVER_S
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent
 from coordinator.node.setup.home import Home
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.ledger import Ledger, is_invoice_folder, ledger_path, node_calls, open_ledger, place_of
 from gridaccord.billing.invoices.month import customers_of, operated_meters
 from gridaccord.billing.invoices.tariffs import read_tariffs
+from gridaccord.billing.readings.combining import span_of
 from gridaccord.billing.readings.folders import import_meters
-from gridaccord.billing.readings.importing import Imported, import_series
+from gridaccord.billing.readings.importing import Imported, foreseen, import_series, is_explained
 from gridaccord.billing.readings.naming import Naming, by_device, lasting_targets
 from gridaccord.billing.readings.own_meters import MeterError, OwnMeters, kwh_text, time_text
 from gridaccord.billing.readings.planning import Choices
 from gridaccord.billing.readings.recording import last_reading_s, record_event
 from gridaccord.billing.readings.showing import HistoryRow, MeterRow, history_rows, meter_rows
 from gridaccord.inputs.meter_files.formats import Formats, options_in
-from gridaccord.inputs.meter_files.series import WH_PER_UNIT, Direction, Kind, MeterFormat, Stamp, Unit
+from gridaccord.inputs.meter_files.series import WH_PER_UNIT, Direction, Kind, MeterFormat, MeterSeries, Stamp, Unit
 from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.ledgers.run_ledgers import region_ledgers
 from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
-from gridaccord.terminal import echo, table_console
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.verdicts import StrictError, Strictness
 from topology.tables.text import DateOrder, DecimalMark
 
 _T = TypeVar("_T")
 _ENERGY = re.compile(r"(\d{1,12}(?:\.\d{1,6})?) ?([kK]?[Ww]h|MWh)")
-_LINES_SHOWN = 20
 
 
 def readings() -> None:
@@ -122,12 +125,15 @@ def import_file(
     quality_column: Annotated[str | None, _format("The column that tells measured values from estimates.")] = None,
     measured: Annotated[str | None, _format("The qualities that mean a measured value, separated by commas.")] = None,
     new_keys: Annotated[bool, typer.Option("--new-keys", help="Replace the meters' keys that are not here.")] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Sign the values of a meter file, and wait until they are final. Importing a file again changes nothing.
 
     Doubtful values are left out and listed. All others are imported, and the exit code is then 1. The node's folder
     remembers the options for later files with the same columns.
     """
+    strictness = strictness_of(strict, accept, _strictness_in(home))
     formats, columns = Formats(state_folder(*_place(home, chain))), (column, time_column, meter_column)
     given = MeterFormat(
         kind, unit, time_zone, decimal, date_order, encoding, *columns, interval_s, stamp,
@@ -141,32 +147,39 @@ def import_file(
         if not quiet:
             echo(text, err=True)
 
-    def warn(text: str) -> None:
-        echo(f"warning: {text}", err=True)
-
     if earlier := [f"{name}: {one}" for name, one in options_in(form).items() if name not in options_in(given)]:
         progress(f"read with {', '.join(earlier)}, as {formats.path} says")
-    for warning in found.warnings:
-        warn(warning)
+    diagnostics = list(found.warnings)
 
     async def work(own: OwnMeters) -> Imported:
         resources = {*own.ledger.resources(), *own.ledger.metered_by(own.organization), *own.listed}
-        series = by_device(found.series, naming, resources, own.ledger.devices_of(own.organization), warn)
+        series = by_device(found.series, naming, resources, own.ledger.devices_of(own.organization), diagnostics.append)
+        diagnostics[:] = _unexplained(diagnostics, own.ledger, series)
+        for device, values in series.items():
+            diagnostics.extend(_amendments(own.ledger, device, *span_of(values)))
+        choices = Choices(replace, with_estimates)
+        expected = foreseen(own, series, choices) if strictness.strict else []
+        if refused := strictness.refused([*diagnostics, *expected]):
+            diagnostics.extend(expected)
+            raise StrictError(refused)
         if new_keys:
             await own.replace_lost_keys(series)
-        for device, values in series.items():
-            _warn_if_amended(own.ledger, device, int(values.start_s[0]), int(values.end_s[-1]))
-        choices = Choices(replace, with_estimates)
         return await import_series(own, series, choices, may_register=register, progress=progress)
 
-    result = _with_node(home, chain, work)
-    if as_json:
-        echo(json.dumps(asdict(result), indent=2))
-    else:
-        _show_import(result)
+    try:
+        result = _with_node(home, chain, work)
+        diagnostics.extend(result.diagnostics)
+        if as_json:
+            echo(json.dumps(asdict(result) | diagnostics_json(diagnostics), indent=2))
+        else:
+            show_caution(diagnostics)
+            _show_import(result)
+    finally:
+        show_diagnostics(diagnostics)
     if not result.imported + result.unchanged:
         raise MeterError(f"{file}: no value was imported, so nothing of it is billed; see why the values were left out")
     formats.remember(header, given, lasting_targets(found.series, targets), is_correction=replace)
+    strictness.check(diagnostics)
     if any(one.is_error for one in result.left_out):
         raise typer.Exit(1)
 
@@ -174,10 +187,25 @@ def import_file(
 def _show_import(result: Imported) -> None:
     left_out = sum(one.values for one in result.left_out)
     echo(f"values: {result.imported:,} imported, {result.unchanged:,} unchanged, {left_out:,} left out")
-    for one in result.left_out[:_LINES_SHOWN]:
-        echo(f"{'error' if one.is_error else 'warning'}: {one}", err=True)
-    if result.left_out[_LINES_SHOWN:]:
-        echo(f"and {len(result.left_out) - _LINES_SHOWN:,} more; --json lists all", err=True)
+
+
+def _strictness_in(folder: Path) -> Strictness | None:
+    """Return the keys of a folder of invoices. A faulty file of tariffs does not stop an import, which warns of it."""
+    with suppress(GridAccordError):
+        if is_invoice_folder(folder):
+            return read_tariffs(folder).strictness
+    return None
+
+
+def _unexplained(
+    warnings: Sequence[Diagnostic], ledger: RegionLedger, series: Mapping[str, MeterSeries]
+) -> Iterator[Diagnostic]:
+    with ledger.meters() as (_, facts):
+        for warning in warnings:
+            labels = set(warning.subjects)
+            spans = {device: span_of(values) for device, values in series.items() if values.meter in labels}
+            if not is_explained(warning, facts.view, spans):
+                yield warning
 
 
 @commands.command()
@@ -195,7 +223,7 @@ def show(
     rows = (
         history_rows(ledger, device, held)[-last:] if device else meter_rows(ledger, opened.settings.organization, held)
     )
-    _warn_if_amended(ledger, device, 0, FOREVER_S)
+    show_diagnostics(_amendments(ledger, device, 0, FOREVER_S))
     if as_json:
         echo(json.dumps([asdict(row) for row in rows], indent=2))
     elif rows:
@@ -307,7 +335,9 @@ def cancel(
 
 
 def _record(home: Path, chain: str, device: str, event: MeterEvent, is_forced: bool, as_json: bool) -> None:
-    note = partial(echo, err=True)
+    def note(diagnostic: Diagnostic) -> None:
+        show_diagnostics([diagnostic])
+
     height = _with_node(home, chain, lambda own: record_event(own, device, event, is_forced=is_forced, note=note))
     kind, time = event.kind.text, time_text(event.at_s)
     if as_json:
@@ -341,18 +371,18 @@ async def _import_folder(folder: Path, ledger: Ledger) -> set[str]:
         await ledger.until_idle()
         warnings = (await import_meters(folder, ledger, tariffs, names, lambda text: None)).warnings
     except GridAccordError as error:
-        warnings = [f"the folder's meter files are not imported: {error}"]
-    for warning in warnings[:_LINES_SHOWN]:
-        echo(f"warning: {warning}", err=True)
+        warnings = [codes.METER_FILES_NOT_IMPORTED(f"the folder's meter files are not imported: {error}")]
+    show_diagnostics(warnings)
     return names
 
 
-def _warn_if_amended(ledger: RegionLedger, device: str, from_s: int, until_s: int) -> None:
+def _amendments(ledger: RegionLedger, device: str, from_s: int, until_s: int) -> Iterator[Diagnostic]:
     with ledger.meters() as (_, facts):
         marks = amendments_of(facts.view, device)
     if times_s := marks["at_s"][(marks["until_s"] > from_s) & (marks["at_s"] < until_s)].tolist():
         amended = f"{device} has {len(times_s):,} amendments, {time_text(times_s[0])} to {time_text(times_s[-1])}"
-        echo(f"warning: {amended}, which invoices use instead of readings; change them by files in meters/", err=True)
+        problem = f"{amended}, which invoices use instead of readings"
+        yield codes.READINGS_AMENDED(problem, device, codes.READINGS_AMENDED.remedy)
 
 
 def _place(folder: Path, chain: str) -> tuple[Path, str]:

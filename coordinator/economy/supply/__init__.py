@@ -3,6 +3,7 @@
 It needs no market. A supplier asks for the invoices of a month. Each validator then computes the customers' energy from
 its own copy of the readings. Once a quorum has signalled the same energy, the chain prices it and issues the invoices.
 
+codes       the diagnostics about the energy on invoices
 records     connections, invoices and payments
 tariffs     the records of prices: tariffs and communities, and their components
 open_items  what is left of each invoice after payments, credits and bank orders

@@ -7,10 +7,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.economy.supply.codes import REGISTER_LEAP
 from coordinator.economy.supply.courses import Course, Registers, read_courses
 from coordinator.economy.supply.profiles import Calendar, Profile
 from coordinator.economy.supply.records import DAY_S, Run
 from coordinator.ledger.machine.view import View
+from gridaccord_base.diagnostics import Diagnostic
 
 _HISTORY_S = 366 * DAY_S
 """Rare readings are compared with those of a whole year, so that a season is no leap."""
@@ -20,7 +22,6 @@ _DAY_FACTOR = 10
 _SPAN_FACTOR = 4
 """A longer span leaps if it has this many times the energy of the highest other rate, and `_LEAP_WH` more."""
 _LONG_S = 2 * DAY_S
-_REMEDY = "if it is wrong, correct the files or record the meter's exchange"
 
 
 class Span(NamedTuple):
@@ -31,14 +32,14 @@ class Span(NamedTuple):
     energy_wh: int
 
 
-def day_warnings(direction: str, profile: Profile, steps: slice, calendar: Calendar) -> Iterator[str]:
+def day_warnings(direction: str, profile: Profile, steps: slice, calendar: Calendar) -> Iterator[Diagnostic]:
     """Yield a warning about a day that leaps. The leap may be spread over two days."""
     day_starts = np.flatnonzero(np.diff(calendar.days[steps], prepend=-1))
     daily_wh = np.add.reduceat(profile.energy_wh, day_starts)
     if len(daily_wh) > 2 and daily_wh.max() > max(_LEAP_WH, _DAY_FACTOR * int(np.sort(daily_wh)[-3])):
         day = calendar.text(steps.start + int(day_starts[daily_wh.argmax()]))[:10]
         problem = f"the {direction} of {int(daily_wh.max()) // 1000:,} kWh on {day} is far above that of other days"
-        yield f"{problem}; {_REMEDY}"
+        yield REGISTER_LEAP(problem, remedy=REGISTER_LEAP.remedy)
 
 
 def steepest_span(course: Course, from_s: int, until_s: int) -> Span | None:
@@ -50,7 +51,9 @@ def steepest_span(course: Course, from_s: int, until_s: int) -> Span | None:
     return max(spans, key=lambda span: span.energy_wh / (span.until_s - span.from_s), default=None)
 
 
-def span_warnings(view: View, run: Run, spans: Mapping[str, Span], registers: Registers) -> Iterator[tuple[str, str]]:
+def span_warnings(
+    view: View, run: Run, spans: Mapping[str, Span], registers: Registers
+) -> Iterator[tuple[str, Diagnostic]]:
     """Yield each device whose span leaps beside its other readings, with a warning."""
     if not spans:
         return
@@ -64,4 +67,5 @@ def span_warnings(view: View, run: Run, spans: Mapping[str, Span], registers: Re
         usual_wh = round((others["energy_wh"] / (others["until_s"] - others["at_s"])).max() * length_s)
         if span.energy_wh > max(_SPAN_FACTOR * usual_wh, usual_wh + _LEAP_WH):
             rise = f"the register rises by {span.energy_wh // 1000:,} kWh in {round(length_s / DAY_S)} days"
-            yield device, f"{rise}, but its other readings suggest at most {round(usual_wh / 1000):,} kWh; {_REMEDY}"
+            problem = f"{rise}, but its other readings suggest at most {round(usual_wh / 1000):,} kWh"
+            yield device, REGISTER_LEAP(problem, remedy=REGISTER_LEAP.remedy)

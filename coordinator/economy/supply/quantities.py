@@ -8,6 +8,7 @@ from functools import cache, cached_property
 
 import numpy as np
 
+from coordinator.economy.supply import codes
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.pricing import Basis, Pricing, Quantity
 from coordinator.economy.supply.profiles import Profile
@@ -19,6 +20,7 @@ from coordinator.economy.supply.tariffs import COMMUNITY_ITEMS, IMPORT_ITEMS, MA
 from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import BoolArray, IntArray
 
 _FREE = -1
@@ -60,10 +62,10 @@ class Measuring:
         self._calendar = pricing.calendar
         self._timetable = cache(self._make_timetable)
         self._series = cache(self._read_series)
-        self.warnings: dict[str, set[str]] = {}
+        self.warnings: dict[Diagnostic, set[str]] = {}
 
-    def warn(self, meter: str, text: str) -> None:
-        self.warnings.setdefault(text, set()).add(meter)
+    def warn(self, meter: str, warning: Diagnostic) -> None:
+        self.warnings.setdefault(warning, set()).add(meter)
 
     def check_supplied(self, supply: Supply, steps: slice) -> None:
         """Raise Rejected if the dates of a tariff's components leave power from the grid without any price."""
@@ -136,7 +138,8 @@ class Measuring:
         by_register = _steps_by_register(component, metered)
         for name, profile in metered.rates.items():
             if (is_lacking := by_register & profile.is_unknown & ~metered.total.is_unknown).any():
-                self.warn(metered.meter, f"the clock chooses the rate while register {name} lacks readings; add them")
+                problem = f"the clock chooses the rate while register {name} lacks readings"
+                self.warn(metered.meter, codes.RATE_REGISTER_GAP(problem, remedy="add them"))
                 by_register &= ~is_lacking
         if by_register.any():
             is_named = names_any(component, metered.rates)
@@ -145,19 +148,23 @@ class Measuring:
             registers = f"the registers {' and '.join(metered.rates)}"
             remedy = f"give the rates of {basis.terms} their `register`"
             if any(table.lacks_price[metered.steps][by_register].any() for table in timetables.values()):
-                self.warn(metered.meter, f"{registers} are added up and priced by the clock; {remedy}")
+                problem = f"{registers} are added up and priced by the clock"
+                self.warn(metered.meter, codes.RATE_REGISTERS_UNMATCHED(problem, remedy=remedy))
                 by_register[:] = False
             elif shares_wh is None:
-                self.warn(metered.meter, f"{registers} do not add up to the total, which is priced by the clock")
+                problem = f"{registers} do not add up to the total, which is priced by the clock"
+                self.warn(metered.meter, codes.RATE_REGISTERS_DIFFER(problem))
                 by_register[:] = False
             else:
                 if not is_named and any(map(str.isdigit, metered.rates)):
-                    self.warn(metered.meter, f"register 1 is taken for the day, and 2 for the night; {remedy}")
+                    problem = "register 1 is taken for the day, and 2 for the night"
+                    self.warn(metered.meter, codes.RATE_REGISTERS_ASSUMED(problem, remedy=remedy))
                 for name, profile in metered.rates.items():
                     yield timetables[name], replace(metered, energy_wh=shares_wh[name], total=profile), by_register
         elif not metered.rates and _has_times(component) and metered.total.is_guessed.mean() > 0.5:
             remedy = "give hourly values, or a register for each rate (protocol version 4)"
-            self.warn(metered.meter, f"the energy between readings is spread evenly over the rates; {remedy}")
+            problem = "the energy between readings is spread evenly over the rates"
+            self.warn(metered.meter, codes.ENERGY_SPREAD_OVER_RATES(problem, remedy=remedy))
         timetable = self._timetable(basis, number)
         is_idle = (metered.energy_wh == 0) & any(not rate.weekdays for rate in component.rates)
         yield timetable, metered, ~by_register & ~(is_idle & timetable.lacks_price[metered.steps])

@@ -9,6 +9,7 @@ from enum import Enum, auto
 
 import numpy as np
 
+from coordinator.economy.supply import codes
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.courses import Registers, read_courses
 from coordinator.economy.supply.leaps import day_warnings, span_warnings, steepest_span
@@ -34,6 +35,7 @@ from coordinator.economy.supply.tariffs import SharingKey
 from coordinator.interval.metering.energy import meters_by_owner
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import View
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import some_of
 from topology.arrays import IntArray
 
@@ -75,7 +77,7 @@ class _Flows:
     parts: dict[str, Profile]
     """The registers that divide the totals, by `part_device`."""
     registers: list[Register]
-    leaps: list[str]
+    leaps: list[Diagnostic]
     """The warnings about totals that leap between rare readings."""
     bought_wh: IntArray | int = 0
     sold_wh: IntArray | int = 0
@@ -93,7 +95,7 @@ class MonthUsage:
 
     usages: list[Usage] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[Diagnostic] = field(default_factory=list)
 
 
 def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
@@ -117,7 +119,10 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     for name in sorted(members.keys() - {""}):
         _share(books, name, members[name], calendar, measuring)
     usages = [_usage(customer, own, measuring, calendar) for customer, own in sorted(by_customer.items())]
-    warnings = [f"{some_of(sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
+    warnings = [
+        warning.at(some_of(sorted(meters))).changed(subjects=sorted(meters))
+        for warning, meters in measuring.warnings.items()
+    ]
     return MonthUsage(usages, [gap for one in flows for gap in _gaps(one, calendar)], warnings)
 
 
@@ -213,9 +218,11 @@ def _check_shared_parts(books: SupplyBooks, flows: _Flows, from_s: int, measurin
     community = books.community(name, from_s) if name else None
     if community is None:
         remedy = "correct its `community` or its dates, or split the file's row on the day of the change"
-        measuring.warn(flows.meter, f"shared energy is not used while the contract has no community; {remedy}")
+        problem = "shared energy is not used while the contract has no community"
+        measuring.warn(flows.meter, codes.SHARED_ENERGY_IGNORED(problem, remedy=remedy))
     elif community.key is not SharingKey.BY_OPERATOR:
-        measuring.warn(flows.meter, f"the shared energy in the files is not used, as {name} lacks the key by_operator")
+        problem = f"the shared energy in the files is not used, as {name} lacks the key by_operator"
+        measuring.warn(flows.meter, codes.SHARED_ENERGY_IGNORED(problem))
 
 
 def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: Calendar, measuring: Measuring) -> None:
@@ -234,7 +241,8 @@ def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: C
     shares_ppm = None if community.key is SharingKey.BY_USE else np.zeros_like(imports_wh)
     for one in members:
         if (one.imports.is_guessed | one.exports.is_guessed).mean() > 0.5:
-            measuring.warn(one.meter, "the energy between readings is shared evenly, also at night; give hourly values")
+            problem = "the energy between readings is shared evenly, also at night"
+            measuring.warn(one.meter, codes.ENERGY_SHARED_EVENLY(problem, remedy="give hourly values"))
         own = one.steps, places[one.meter]
         imports_wh[own], exports_wh[own] = one.imports.energy_wh, one.exports.energy_wh
         if shares_ppm is not None and community.key is SharingKey.FIXED:
@@ -267,7 +275,8 @@ def _assigned(member: _Flows, measuring: Measuring, *, is_export: bool) -> tuple
         raise Rejected("unshared", f"{problem}; add a column `{direction} shared kWh` to its files, which may be 0")
     shared_wh = within(shared.energy_wh, total.energy_wh)
     if shared_wh.sum() < shared.energy_wh.sum() * 99 // 100:
-        measuring.warn(member.meter, f"the shared energy exceeds the {direction}, and is cut to it; check the files")
+        problem = f"the shared energy exceeds the {direction}, and is cut to it"
+        measuring.warn(member.meter, codes.SHARED_ENERGY_TOO_HIGH(problem, remedy="check the files"))
     is_substitute = total.is_substitute | shared.is_substitute
     return shared_wh, replace(total, is_unknown=total.is_unknown | shared.is_unknown, is_substitute=is_substitute)
 

@@ -11,9 +11,11 @@ from coordinator.ledger.storage.files import install_replacement, write_replacem
 from gridaccord.billing.documents.links import Tokens
 from gridaccord.billing.documents.notes import note_file
 from gridaccord.billing.documents.outbox import Outbox
-from gridaccord.billing.documents.writing import draft_files, file_safe, page_file, write_table
+from gridaccord.billing.documents.writing import DRAFT_DIAGNOSTICS, draft_files, file_safe, page_file, write_table
 from gridaccord.billing.invoices.customers import CONTACT_COLUMNS, CUSTOMERS
+from gridaccord.billing.invoices.findings import DIAGNOSTICS, Findings
 from gridaccord.billing.invoices.ledger import Ledger
+from gridaccord.billing.invoices.payments import payment_subject
 from topology.tables.table import header_with, is_notes, parse_table
 from topology.tables.text import Notation, cleaned, encoding_of, read_bytes
 
@@ -42,6 +44,20 @@ async def erase_customer(folder: Path, ledger: Ledger, customer: str) -> None:
         install_replacement(file.resolve())
     file.chmod(mode)
     write_table(folder, ledger)
+    _forget_diagnostics(folder, ledger, customer)
+
+
+def _forget_diagnostics(folder: Path, ledger: Ledger, customer: str) -> None:
+    """Remove the diagnostics about a customer, its payments and its PDFs. Those about its meter also concern others."""
+    books = ledger.books
+    references = [payment.reference for payment in books.payments(ledger.supplier, customer)]
+    references += [order.reference for order in Outbox(folder).orders if order.customer == customer]
+    pages = (page_file(folder, invoice) for invoice in books.invoices(ledger.supplier, customer))
+    subjects = {customer, *(page.with_suffix(".pdf").name for page in pages)}
+    subjects |= {payment_subject(customer, reference) for reference in references}
+    for file in (folder / DIAGNOSTICS).glob("*.json"):
+        Findings(file).forget(subjects)
+    (folder / DRAFT_DIAGNOSTICS).unlink(missing_ok=True)
 
 
 def _without_names(file: Path, customer: str) -> bytes:

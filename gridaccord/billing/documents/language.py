@@ -7,12 +7,15 @@ from pathlib import Path
 
 from pydantic import RootModel
 
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Address
 from gridaccord.billing.invoices.ledger import InvoiceError
 from gridaccord.billing.invoices.pages import ANY_LANGUAGE, PageSettings, Text, checked_language
 from gridaccord.billing.invoices.tariffs import TARIFFS
 from gridaccord.ledgers.verify import Invalid, Wording
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.settings import read_settings
+from topology.codes import UNUSED_KEY
 from topology.validation import counted
 
 LANGUAGES = "languages"
@@ -33,7 +36,7 @@ class Language(Wording):
 class Languages:
     """The languages of a folder. Doubts are added to `warnings`."""
 
-    def __init__(self, folder: Path, settings: PageSettings, warnings: list[str]) -> None:
+    def __init__(self, folder: Path, settings: PageSettings, warnings: list[Diagnostic]) -> None:
         """Raises GridAccordError, as `of` does."""
         self._settings = settings
         self._warnings = warnings
@@ -50,13 +53,14 @@ class Languages:
                 code = self._known(checked_language(cell))
             except (ValueError, LookupError) as error:
                 code = self._settings.language
-                self._warn(f"{CUSTOMERS}: pages are in {code}, because the language {cell[:40]!r} {error}")
+                problem = f"{CUSTOMERS}: pages are in {code}, because the language {cell[:40]!r} {error}"
+                self._warn(codes.MISSING_TRANSLATION(problem, cell[:40]))
             self._by_cell[cell] = self._read(code)
         return self._by_cell[cell]
 
-    def _warn(self, text: str) -> None:
-        if text not in self._warnings:
-            self._warnings.append(text)
+    def _warn(self, warning: Diagnostic) -> None:
+        if warning not in self._warnings:
+            self._warnings.append(warning)
 
     def _known(self, code: str) -> str:
         base = code.partition("-")[0]
@@ -71,11 +75,12 @@ class Languages:
         for file in (self._files[name] for name in dict.fromkeys((base, code)) if name in self._files):
             stated = _words_in(file)
             if unused := [repr(phrase) for phrase in stated if phrase not in phrases]:
-                self._warn(f"{LANGUAGES}/{file.name}: {counted('phrases that no page has', unused)}")
+                self._warn(UNUSED_KEY.counted("phrases that no page has", unused).at(f"{LANGUAGES}/{file.name}"))
             words |= {phrase: text for phrase, text in stated.items() if phrase in phrases}
             _check(words, str(file))
         if base != "en" and (missing := [repr(phrase) for phrase in phrases if phrase not in words]):
-            self._warn(f"{LANGUAGES}/{code}.yaml: {counted('missing phrases, which stay English', missing)}")
+            problem = f"{LANGUAGES}/{code}.yaml: {counted('missing phrases, which stay English', missing)}"
+            self._warn(codes.MISSING_TRANSLATION(problem, code))
         texts = {key: self._text(key, value, code) for key, value in self._settings if isinstance(value, dict)}
         if tax := texts["tax_name"]:
             usual = words.get("VAT", "VAT")
@@ -89,7 +94,8 @@ class Languages:
             if name in text:
                 return text[name].strip()
         if text:
-            self._warn(f"{TARIFFS}: pages.{key} is left out in {code}; add a text for `{code}` or `{ANY_LANGUAGE}`")
+            problem = f"{TARIFFS}: pages.{key} is left out in {code}"
+            self._warn(codes.MISSING_TRANSLATION(problem, code, f"add a text for `{code}` or `{ANY_LANGUAGE}`"))
         return ""
 
 

@@ -9,9 +9,11 @@ from coordinator.economy.supply.module import AT_ONCE, SET_ORDERS, BankOrders
 from coordinator.economy.supply.open_items import NO_PERIOD, references_in
 from coordinator.economy.supply.records import BankOrder, Invoice
 from coordinator.ledger.machine.versions import Rule
+from gridaccord.billing import codes
 from gridaccord.billing.documents.outbox import Order, Outbox
-from gridaccord.billing.invoices.customers import PAYMENTS
 from gridaccord.billing.invoices.ledger import Ledger
+from gridaccord.billing.invoices.payments import payment_doubt
+from gridaccord_base.diagnostics import Diagnostic
 
 
 def bank_orders(outbox: Outbox, ledger: Ledger, zone: str) -> defaultdict[str, list[BankOrder]]:
@@ -56,11 +58,15 @@ async def record_orders(outbox: Outbox, ledger: Ledger, zone: str) -> None:
         await ledger.submit([(SET_ORDERS, BankOrders(tuple(changes[first : first + AT_ONCE])).encode())])
 
 
-def paid_although_cancelled(outbox: Outbox, ledger: Ledger) -> list[str]:
+def paid_although_cancelled(outbox: Outbox, ledger: Ledger) -> list[Diagnostic]:
     """Return a warning for each cancelled order that payments name, unless they add up to nothing."""
     return [
-        f"{PAYMENTS}: a payment of {order.customer} names the cancelled order {order.reference}, and counts;"
-        " if the bank has not booked it, give its row the amount 0"
+        payment_doubt(
+            codes.PAYMENT_OF_CANCELLED_ORDER,
+            order.customer,
+            order.reference,
+            f"a payment of {order.customer} names the cancelled order {order.reference}, and counts",
+        )
         for order in outbox.orders
         if order.is_cancelled
         and sum(

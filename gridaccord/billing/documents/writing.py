@@ -12,6 +12,7 @@ from coordinator.economy.supply.books import Receivables
 from coordinator.economy.supply.records import Invoice
 from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.store import Store
+from gridaccord.billing import codes
 from gridaccord.billing.documents.accounting import accounting_table, open_items_table
 from gridaccord.billing.documents.content import Content, content_of
 from gridaccord.billing.documents.language import Languages
@@ -23,10 +24,12 @@ from gridaccord.billing.documents.proving import prove_invoice
 from gridaccord.billing.invoices.customers import Address, read_addresses
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
+from gridaccord_base.diagnostics import Diagnostic
 
 INVOICES, TABLE = "invoices", "invoices/invoices.csv"
 OPEN_ITEMS = "invoices/open-items.csv"
 DRAFTS = "drafts"
+DRAFT_DIAGNOSTICS = "drafts/diagnostics.json"
 INSTALL_EXTRA = "install them with `pip install 'gridaccord[invoices]'`"
 _PAGES_PER_REPORT = 200
 Progress = Callable[[str], None]
@@ -47,7 +50,7 @@ def draft_files(folder: Path) -> list[Path]:
 class Pages:
     """Writes the pages of a folder. Doubts are added to `warnings`."""
 
-    def __init__(self, folder: Path, settings: TariffFile, warnings: list[str]) -> None:
+    def __init__(self, folder: Path, settings: TariffFile, warnings: list[Diagnostic]) -> None:
         """Raises GridAccordError."""
         self._settings = settings
         self._warnings = warnings
@@ -66,7 +69,7 @@ class Pages:
 
     def reported(self, invoices: Sequence[Invoice], progress: Progress) -> Iterator[Invoice]:
         if self._settings.pages.pdf and self._printer is None:
-            progress(f"note: PDFs need more packages; {INSTALL_EXTRA}")
+            self._warnings.append(codes.PDF_PACKAGES_MISSING("PDFs need more packages", remedy=INSTALL_EXTRA))
         for count, invoice in enumerate(invoices, 1):
             yield invoice
             if count % _PAGES_PER_REPORT == 0:
@@ -86,7 +89,7 @@ class Pages:
             try:
                 _write(file, self._printer.pdf(content))
             except Unprintable as error:
-                self._warnings.append(f"{file.name} is not written: {error}")
+                self._warnings.append(codes.PDF_NOT_WRITTEN(f"{file.name} is not written: {error}", file.name))
 
 
 def check_pages(folder: Path, settings: TariffFile) -> None:
@@ -95,7 +98,7 @@ def check_pages(folder: Path, settings: TariffFile) -> None:
 
 
 async def write_documents(
-    folder: Path, ledger: Ledger, invoices: Sequence[Invoice], warnings: list[str], progress: Progress
+    folder: Path, ledger: Ledger, invoices: Sequence[Invoice], warnings: list[Diagnostic], progress: Progress
 ) -> dict[int, Path]:
     """Write the missing pages of final invoices, and return all their files by number. Erased customers get none."""
     pages = Pages(folder, read_tariffs(folder), warnings)
@@ -113,7 +116,9 @@ async def write_documents(
     return files
 
 
-def write_drafts(folder: Path, invoices: Sequence[Invoice], warnings: list[str], progress: Progress) -> dict[int, Path]:
+def write_drafts(
+    folder: Path, invoices: Sequence[Invoice], warnings: list[Diagnostic], progress: Progress
+) -> dict[int, Path]:
     """Replace the drafts of a folder, and return their files by number. A draft has no number, proof or link."""
     pages = Pages(folder, read_tariffs(folder), warnings)
     _remove_drafts(folder)
@@ -130,6 +135,7 @@ def _remove_drafts(folder: Path) -> None:
     """Remove the drafts, and their folder unless the user keeps other files in it."""
     for file in draft_files(folder):
         file.unlink()
+    (folder / DRAFT_DIAGNOSTICS).unlink(missing_ok=True)
     with suppress(OSError):
         (folder / DRAFTS).rmdir()
 

@@ -15,5 +15,6 @@ kept         decides which prices and VAT an invoiced period keeps
 prices       the transactions that give a period its prices
 outdated     finds the periods whose invoices do not follow from the files
 auditing     checks that a ledger's invoices follow from its readings
+findings     stores the diagnostics of each period
 month        all steps from the files to the invoices of a month
 """

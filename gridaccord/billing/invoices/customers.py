@@ -17,13 +17,15 @@ from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
 from coordinator.market.offers import MICRO
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.tariffs import NO_TARIFF, TARIFFS, TariffFile, checked_id
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import nearest, suggestion
+from topology.codes import UNUSED_COLUMN
 from topology.tables.numbers import CellError
 from topology.tables.table import Cells, Header, Table, header_with, is_notes, read_table
 from topology.tables.text import LARGEST_TEXT_BYTES, Notation, keyword
 from topology.tables.times import TimeReader
-from topology.validation import counted
 
 CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
 _CUSTOMER_COLUMNS = ("customer", "meter", "from")
@@ -67,12 +69,12 @@ class Customers:
 
     supplies: dict[str, list[Supply]]
     addresses: dict[str, Address]
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[Diagnostic] = field(default_factory=list)
     listed_from_s: dict[str, int] = field(default_factory=dict)
     """The time of each customer's first row. A row that ends when it begins counts here, but is no contract."""
     producers: Collection[str] = ()
     """The meters that never import."""
-    passing_warnings: Sequence[tuple[int, int, str]] = ()
+    passing_warnings: Sequence[tuple[int, int, Diagnostic]] = ()
     """Warnings that hold only for some time, each after its start and its end."""
 
 
@@ -116,7 +118,8 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
         if supplies[row].until_s > supplies[row].from_s:
             rows_of[meter].append(row)
         elif supplies[row].until_s == supplies[row].from_s:
-            warnings.append(f"{CUSTOMERS}: line {table.lines[row]}: `until` equals `from`, so nothing is supplied")
+            problem = f"{CUSTOMERS}: line {table.lines[row]}: `until` equals `from`, so nothing is supplied"
+            warnings.append(codes.EMPTY_SUPPLY_CONTRACT(problem, supplies[row].customer))
         else:
             raise table.error(row, "`until` is not after `from`", "give the first day without supply, or nothing")
         if not supplies[row].community and not any(tariffs.tariffs[supplies[row].tariff].rates()):
@@ -139,7 +142,7 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
     )
 
 
-def _rival_accounts(table: Table, supplies: Sequence[Supply]) -> Iterator[str]:
+def _rival_accounts(table: Table, supplies: Sequence[Supply]) -> Iterator[Diagnostic]:
     """Warn if the running contracts of a customer have different bank details, since it gets a single order."""
     for column in ("iban", "mandate"):
         stated = defaultdict[str, set[str]](set)
@@ -147,26 +150,29 @@ def _rival_accounts(table: Table, supplies: Sequence[Supply]) -> Iterator[str]:
             if cell and supply.until_s == FOREVER_S:
                 stated[supply.customer].add("".join(cell.upper().split()))
         if customers := [customer for customer, cells in stated.items() if len(cells) > 1]:
-            problem = counted(f"customers whose running contracts differ in `{column}`", customers)
-            yield f"{CUSTOMERS}: {problem}; the latest row counts for all, so give each account its own customer id"
+            problem = f"customers whose running contracts differ in `{column}`"
+            remedy = "the latest row counts for all, so give each account its own customer id"
+            yield codes.RIVAL_BANK_DETAILS.counted(problem, customers, remedy).at(CUSTOMERS)
 
 
 def _check_shares(
     table: Table, supplies: Sequence[Supply], tariffs: TariffFile
-) -> tuple[list[str], list[tuple[int, int, str]]]:
+) -> tuple[list[Diagnostic], list[tuple[int, int, Diagnostic]]]:
     """Raise GridError if a community's fixed shares exceed 100 % at some time. Return lasting and passing warnings."""
     changes: dict[str, Counter[int]] = {
         name: Counter() for name, one in tariffs.communities.items() if one.key == "fixed"
     }
-    warnings: list[str] = []
-    passing: list[tuple[int, int, str]] = []
+    warnings: list[Diagnostic] = []
+    passing: list[tuple[int, int, Diagnostic]] = []
     for row, supply in enumerate(supplies):
         if supply.from_s == supply.until_s:
             continue
         if supply.community in changes:
             changes[supply.community].update({supply.from_s: supply.share_ppm, supply.until_s: -supply.share_ppm})
         elif supply.share_ppm and supply.community in ("", *tariffs.communities) and not warnings:
-            warnings.append(f"{CUSTOMERS}: line {table.lines[row]}: share_percent is not used without the key `fixed`")
+            problem = f"{CUSTOMERS}: line {table.lines[row]}: share_percent is not used without the key `fixed`"
+            warnings.append(UNUSED_COLUMN(problem, "share_percent"))
+    rest = "the rest of its exports goes to the grid"
     for name, by_time in changes.items():
         times_s = sorted(by_time)
         totals_ppm = list(accumulate(by_time[at_s] for at_s in times_s))
@@ -175,21 +181,22 @@ def _check_shares(
         if by_time and not 0 < most_ppm <= PPM + len(supplies):
             raise table.error(None, shares, "give each member its share_percent, 100 or less in all")
         if by_time and most_ppm < _ALL_SHARES_PPM:
-            warnings.append(f"{CUSTOMERS}: {shares}; the rest of its exports goes to the grid")
+            warnings.append(codes.LOW_FIXED_SHARES(f"{CUSTOMERS}: {shares}; {rest}", name))
             continue
         for (from_s, until_s), total_ppm in zip(pairwise(times_s), totals_ppm, strict=False):
             if total_ppm < _ALL_SHARES_PPM:
                 day = datetime.fromtimestamp(from_s, ZoneInfo(tariffs.time_zone)).date()
                 shares = f"from {day} on, the shares of the community {name} add up to {total_ppm * 100 / PPM:g} %"
-                passing.append((from_s, until_s, f"{CUSTOMERS}: {shares}; the rest of its exports goes to the grid"))
+                passing.append((from_s, until_s, codes.LOW_FIXED_SHARES(f"{CUSTOMERS}: {shares}; {rest}", name)))
     return warnings, passing
 
 
-def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> tuple[list[Payment], list[str]]:
+def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> tuple[list[Payment], list[Diagnostic]]:
     """Return the payments in a folder's `payments.csv`, if it has one, and warnings. Raises GridError."""
     if not (folder / PAYMENTS).exists():
         others = sorted(file.name for file in folder.iterdir() if file.stem.lower() in ("payments", "payment"))
-        return [], [f"{name} is not read; save the payments as {PAYMENTS}" for name in others]
+        remedy = f"save the payments as {PAYMENTS}"
+        return [], [codes.PAYMENTS_NOT_READ(f"{name} is not read", name, remedy) for name in others]
     table, warnings = _table(folder / PAYMENTS, _PAYMENT_COLUMNS, ("instalment",))
     number = table.number_reader(_cells(table, "amount"))
 
@@ -242,7 +249,7 @@ def _check_returned_instalments(table: Table, payments: Sequence[Payment]) -> No
             raise table.error(row, f"pays back the amount of an instalment of {payment.customer}", remedy)
 
 
-def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[str]]:
+def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[Diagnostic]]:
     """Read a table, and warn of unused columns. Raises GridError if one may be a misspelt column."""
     find_header = header_with([*required, *optional])
 
@@ -260,7 +267,7 @@ def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) ->
             raise table.error(None, f"column {key!r} is not known", f"name it {meant!r}, or `note` if it is for people")
     for name in required:
         table.position(name)
-    return table, [*table.warnings, *(f"{path.name}: column {key!r} is not used" for key in unused)]
+    return table, [*table.warnings, *(UNUSED_COLUMN(f"{path.name}: column {key!r} is not used", key) for key in unused)]
 
 
 def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:

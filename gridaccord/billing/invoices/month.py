@@ -14,7 +14,9 @@ from coordinator.economy.supply.records import MONTH, Invoice, Month, Supply
 from coordinator.economy.supply.tariffs import Community
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.versions import Rule
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers, read_customers
+from gridaccord.billing.invoices.findings import Findings, Review
 from gridaccord.billing.invoices.gaps import judge_gaps, local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.outdated import (
@@ -34,12 +36,13 @@ from gridaccord.billing.invoices.terms import (
     send_connections,
     unlisted_contracts,
 )
+from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.verdicts import Strictness
 
-ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
+ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[Diagnostic], list[Diagnostic]]]]
 """Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
-_WARNINGS_BEFORE_ERROR = 20
-_ONE_VALIDATOR = (
-    "note: this ledger has one validator. A proof shows any later change to an invoice that somebody has kept."
+_ONE_VALIDATOR = codes.SOLE_INVOICE_VALIDATOR(
+    "this ledger has one validator. A proof shows any later change to an invoice that somebody has kept."
     " It does not protect against whoever holds the folder, who can sign wrong readings or write the ledger anew."
 )
 
@@ -54,6 +57,7 @@ class Wishes:
     after_number: int = 0
     customers: tuple[str, ...] = ()
     """If any are given, the others get no invoice."""
+    strictness: Strictness = field(default_factory=Strictness)
 
 
 @dataclass
@@ -62,7 +66,6 @@ class MonthInvoices:
 
     documents: list[Invoice]
     first_new: int
-    warnings: list[str] = field(default_factory=list)
     outdated: list[Outdated] = field(default_factory=list)
 
     @property
@@ -83,13 +86,18 @@ async def invoice_month(
     month: Month,
     wishes: Wishes,
     import_meters: ImportMeters,
+    warnings: list[Diagnostic],
     progress: Callable[[str], None],
 ) -> MonthInvoices:
-    """Bring the files to the ledger, and let it issue what is due. For a preview, the ledger must be a scratch copy."""
+    """Bring the files to the ledger, and let it issue what is due. A scratch ledger issues nothing.
+
+    Diagnostics are added to `warnings` at once, so that an error loses none.
+    """
     me, books = ledger.supplier, ledger.books
     await ledger.until_idle()
-    customers, warnings = await _send_terms(folder, ledger, tariffs, month, wishes)
+    customers = await _send_terms(folder, ledger, tariffs, month, wishes, warnings)
     notes, refused = await import_meters(operated_meters(ledger, customers))
+    warnings += notes
     progress(f"computing the energy of {month.name}")
     first_new = books.last_number(me) + 1
     height = ledger.last_block()[0]
@@ -97,36 +105,44 @@ async def invoice_month(
     due, usage = due_documents(ledger, month, wishes.customers)
     gap_warnings, gap_errors = judge_gaps(usage.gaps, ledger, customers, tariffs.time_zone)
     errors += gap_errors if due else ()
-    warnings += [*notes, *usage.warnings]
+    warnings += usage.warnings
     if errors and not wishes.estimate:
         if not wishes.preview:
-            # The next run would not repeat the warnings about changes that are now recorded.
-            for warning in warnings[:_WARNINGS_BEFORE_ERROR]:
-                progress(f"warning: {warning}")
             more = f" (--preview lists {len(errors) - 1:,} more)" if errors[1:] else ""
             raise InvoiceError(errors[0] + more + ("" if wishes.customers else _hint_at_leaver(ledger, month)))
-        warnings.insert(0, f"without --preview, this stops the command: {errors[0]}")
+        warnings.insert(0, codes.PREVIEW_WOULD_STOP(f"without --preview, this stops the command: {errors[0]}"))
     warnings += gap_warnings
-    if any(not document.sender for document in due if not document.cancels):
+
+    def chosen(unissued: Sequence[Invoice]) -> list[Invoice]:
+        every = *books.invoices(me, month=month.name), *unissued
+        return [document for document in every if not wishes.customers or document.customer in wishes.customers]
+
+    result = MonthInvoices(chosen(due), first_new)
+    if not result.documents:
+        raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
+    if any(not invoice.sender for invoice in result.invoices):
         remedy = f"add `supplier: {{name: ..., address: ...}}` to {TARIFFS}. --reprice then replaces issued ones"
-        warnings.append(f"the invoices name no sender; {remedy}")
-    if due and not wishes.preview:
+        warnings.append(codes.NO_SENDER("the invoices name no sender", month.name, remedy))
+    if not ledger.is_scratch:
+        wishes.strictness.check(warnings)
+    if due and not ledger.is_scratch:
+        # `send` must find the doubts even if this process is killed while the validators issue.
+        Findings.of(folder, month.name).add(Review(wishes.customers, warnings, wishes.strictness.accept))
         progress("the validators check it, and issue the invoices")
         await _issue(ledger, month, wishes.customers, due[-1].number)
-    documents = books.invoices(me, month=month.name) + (due if wishes.preview else [])
-    documents = [document for document in documents if not wishes.customers or document.customer in wishes.customers]
-    if not documents:
-        raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
-    if first_new == 1 and len(committee(ledger.view, CURRENT).names) == 1:
-        progress(_ONE_VALIDATOR)
+        result.documents = chosen(())
+    if any(document.number == 1 for document in result.documents) and len(committee(ledger.view, CURRENT).names) == 1:
+        warnings.append(_ONE_VALIDATOR)
 
     def prices(period: Month) -> list[Request]:
         return price_changes(books, me, folder, tariffs, customers.supplies, period)[0]
 
     outdated = await other_periods(ledger, tariffs, None if wishes.customers else month, height, prices, progress)
-    if wishes.preview:
+    if ledger.is_scratch:
         outdated = [period for period in outdated if period.month != month.name]
-    return MonthInvoices(documents, first_new, [*outdated_warnings(outdated), *warnings], outdated)
+    warnings[:0] = outdated_warnings(outdated)
+    result.outdated = outdated
+    return result
 
 
 def customers_of(folder: Path, ledger: Ledger, tariffs: TariffFile) -> Customers:
@@ -143,18 +159,21 @@ def operated_meters(ledger: Ledger, customers: Customers) -> set[str]:
 
 
 async def _send_terms(
-    folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, wishes: Wishes
-) -> tuple[Customers, list[str]]:
-    """Send what is new in all files but those of the meters. Return the customers, and warnings."""
+    folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, wishes: Wishes, warnings: list[Diagnostic]
+) -> Customers:
+    """Send what is new in all files but those of the meters. Return the customers."""
     books, me = ledger.books, ledger.supplier
     customers = customers_of(folder, ledger, tariffs)
     check_leading_zeros(books, me, customers)
     _check_chosen(ledger, customers, wishes.customers)
-    prices, warnings = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
+    prices, of_prices = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
+    warnings += of_prices
+    if month.name in books.periods(me) and not wishes.reprice:
+        warnings += _doubts_of_kept_prices(Findings.of(folder, month.name), has_new_prices=bool(prices))
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
     warnings += [
-        text
-        for from_s, until_s, text in customers.passing_warnings
+        warning
+        for from_s, until_s, warning in customers.passing_warnings
         if from_s < month.until_s and month.from_s < until_s
     ]
     warnings += await record_payments(folder, ledger, tariffs)
@@ -163,8 +182,16 @@ async def _send_terms(
     await ledger.submit(prices)
     await send_connections(ledger, changed_connections(books, me, customers))
     if end_of(books, new_run(ledger.view, me, month, 0, customers=wishes.customers)) > time.time():
-        warnings.append(f"{month.name} is not over yet by this computer's clock")
-    return customers, [*warnings, *unlisted_contracts(books, me, customers, tariffs.time_zone)]
+        warnings.append(codes.PERIOD_NOT_OVER(f"{month.name} is not over yet by this computer's clock", month.name))
+    warnings += unlisted_contracts(books, me, customers, tariffs.time_zone)
+    return customers
+
+
+def _doubts_of_kept_prices(findings: Findings, *, has_new_prices: bool) -> list[Diagnostic]:
+    """Return the doubts that today's files may no longer show, although the period keeps the prices in doubt."""
+    of_files = () if has_new_prices else (codes.PRICES_INCLUDE_VAT, codes.LOW_FILE_PRICES)
+    kept = findings.latest(codes.YEAR_WITHOUT_HOLIDAYS, codes.HIGH_PRICE_MARGIN, codes.LOW_HOURLY_SHARES, *of_files)
+    return [doubt.changed(remedy="correct the files if you have not yet, and give --reprice") for doubt in kept]
 
 
 def _check_chosen(ledger: Ledger, customers: Customers, chosen: Sequence[str]) -> None:
@@ -198,11 +225,14 @@ async def _issue(ledger: Ledger, month: Month, customers: tuple[str, ...], last_
         raise InvoiceError("the validators have not confirmed all invoices; check their logs, and run this again")
 
 
-def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str) -> list[str]:
+def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str) -> list[Diagnostic]:
     """Warn of meters that lack a customer for a part of the month. An `until` may have been meant as the last day."""
     return [
-        f"{CUSTOMERS}: nobody is invoiced for {meter} from {local_text(one.until_s, zone)} on; `until` is the first day"
-        " without supply"
+        codes.VACANT_METER(
+            f"{CUSTOMERS}: nobody is invoiced for {meter} from {local_text(one.until_s, zone)} on",
+            meter,
+            "`until` is the first day without supply",
+        )
         for meter, own in supplies.items()
         for one, following in pairwise([*own, None])
         if one

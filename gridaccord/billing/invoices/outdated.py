@@ -31,11 +31,13 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.market.offers import MICRO
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.run_ledgers import reading
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.stamps import Format, FormatError
 from topology.validation import counted
@@ -56,12 +58,14 @@ class Outdated:
 SKIPPED = "has no invoices"
 
 
-def outdated_warnings(periods: Sequence[Outdated]) -> Iterator[str]:
+def outdated_warnings(periods: Sequence[Outdated]) -> Iterator[Diagnostic]:
     for period in periods:
         if period.problem != SKIPPED:
-            yield f"{period.month} {period.problem}; run this command with --month {period.month}"
+            remedy = f"run this command with --month {period.month}"
+            yield codes.PERIOD_OUTDATED(f"{period.month} {period.problem}", period.month, remedy)
     if skipped := [period.month for period in periods if period.problem == SKIPPED]:
-        yield f"no invoices are issued for {', '.join(skipped)}; run this command with each as --month"
+        problem = f"no invoices are issued for {', '.join(skipped)}"
+        yield codes.PERIOD_SKIPPED(problem, skipped, "run this command with each as --month")
 
 
 def due_documents(ledger: Ledger, month: Month, customers: tuple[str, ...] = ()) -> tuple[list[Invoice], MonthUsage]:

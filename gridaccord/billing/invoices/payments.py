@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,14 +12,16 @@ from coordinator.economy.supply.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAY
 from coordinator.economy.supply.open_items import invoices_named_in, references_in
 from coordinator.economy.supply.records import Payment
 from coordinator.ledger.machine.versions import Rule
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import PAYMENTS, read_addresses, read_payments
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
-from gridaccord.billing.invoices.tariffs import TariffFile
+from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.ledgers.verify import money
+from gridaccord_base.diagnostics import Code, Diagnostic
 from topology.validation import counted
 
 
-async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> list[str]:
+async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> list[Diagnostic]:
     """Send the new and the corrected payments, and return warnings. Raises GridAccordError."""
     books = ledger.books
     recorded = {_key(payment): payment for payment in books.payments(ledger.supplier)}
@@ -33,16 +36,14 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
         if row.amount and row.paid_s != recorded[_key(row)].paid_s:
             remedy = "give this row a new reference. If the recorded one is wrong, also list it with the amount 0"
             raise InvoiceError(f"{PAYMENTS}: {_text(row)} is recorded with another date; {remedy}")
-        warnings.append(f"{PAYMENTS}: {_text(row)} is {'corrected' if row.amount else 'taken back'}")
-    warnings += _unlike_their_orders([*new, *changed], ledger)
-    warnings += _for_other_customers(new, ledger)
+        change = f"{PAYMENTS}: {_text(row)} is {'corrected' if row.amount else 'taken back'}"
+        warnings.append(codes.PAYMENT_CORRECTED(change, row.customer))
     replacements: list[Payment] = []
     for old, row in _renamed(list(unlisted.values()), new):
         del unlisted[_key(old)]
         replacements += replace(old, amount=0), row
-        warnings.append(
-            f"{PAYMENTS}: {_text(row)} replaces {_text(old)}, of the same date and amount; if both count, list both"
-        )
+        change = f"{PAYMENTS}: {_text(row)} replaces {_text(old)}, of the same date and amount"
+        warnings.append(codes.PAYMENT_CORRECTED(change, (row.customer, old.customer), "if both count, list both"))
     if (corrections := [*replacements, *changed]) and not Rule.AMENDMENTS.applies(ledger.view):
         problem = f"{_text(corrections[0])} has changed, which needs protocol version {Rule.AMENDMENTS.since}"
         raise InvoiceError(f"{PAYMENTS}: {problem}; restore its row, and add the difference with a new reference")
@@ -51,24 +52,43 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
             await ledger.submit([(kind, Payments(tuple(payments[first : first + AT_ONCE])).encode())])
     if unlisted:
         still = counted("recorded payments that it lacks, and that still count", list(map(_text, unlisted.values())))
-        warnings.append(f"{PAYMENTS}: {still}; to take one back, list it with the amount 0")
-    return warnings
+        payers = [customer for customer, _ in unlisted]
+        warnings.append(codes.UNLISTED_PAYMENTS(f"{PAYMENTS}: {still}", payers, codes.UNLISTED_PAYMENTS.remedy))
+    counting = books.payments(ledger.supplier)
+    doubts = *_unlike_their_orders(counting, ledger), *_for_other_customers(counting, ledger)
+    return [*warnings, *unconfirmed(doubts, tariffs)]
 
 
-def _unlike_their_orders(rows: Sequence[Payment], ledger: Ledger) -> Iterator[str]:
+def payment_subject(customer: str, reference: str) -> str:
+    return f"{customer}/{reference}"
+
+
+def payment_doubt(code: Code, customer: str, reference: str, problem: str, remedy: str = "") -> Diagnostic:
+    """Return a doubt about a payment or its order. It lasts for good, so its remedy also says how to accept it."""
+    subject = payment_subject(customer, reference)
+    entry = json.dumps(f"{code.name}:{subject}", ensure_ascii=False)
+    confirm = f"If it is right, add {entry} to `accept` in {TARIFFS}"
+    return code(f"{PAYMENTS}: {problem}", subject, f"{remedy or code.remedy}. {confirm}")
+
+
+def unconfirmed(doubts: Iterable[Diagnostic], tariffs: TariffFile) -> list[Diagnostic]:
+    """Leave out the doubts about payments that the folder accepts. They would otherwise show in every later month."""
+    return [doubt for doubt in doubts if not tariffs.strictness.accepts(doubt)]
+
+
+def _unlike_their_orders(rows: Sequence[Payment], ledger: Ledger) -> Iterator[Diagnostic]:
     """Warn of rows that name bank orders but have another amount, as when a returned debit includes a fee."""
     for row in rows:
         if row.amount and (names := references_in(row)):
             orders = ledger.books.orders(ledger.supplier, row.customer)
             ordered = abs(sum(order.amount for order in orders if order.reference in names))
             if ordered not in (0, abs(row.amount)):
-                yield (
-                    f"{PAYMENTS}: {_text(row)} has {money(abs(row.amount), 'EUR')}, but its order has"
-                    f" {money(ordered, 'EUR')}; the customer's account gets the difference, so omit a bank's fee"
-                )
+                problem = f"{_text(row)} has {money(abs(row.amount), 'EUR')}, but its order has {money(ordered, 'EUR')}"
+                remedy = "the customer's account gets the difference, so omit a bank's fee"
+                yield payment_doubt(codes.PAYMENT_UNLIKE_ORDER, *_key(row), problem, remedy)
 
 
-def _for_other_customers(rows: Sequence[Payment], ledger: Ledger) -> Iterator[str]:
+def _for_other_customers(rows: Sequence[Payment], ledger: Ledger) -> Iterator[Diagnostic]:
     """Warn of rows that have the number and the amount of another customer's invoice."""
     books = ledger.books
     strays = [
@@ -81,10 +101,9 @@ def _for_other_customers(rows: Sequence[Payment], ledger: Ledger) -> Iterator[st
     invoices = {invoice.number: invoice for invoice in books.invoices(ledger.supplier)} if strays else {}
     for row, number in strays:
         if (invoice := invoices.get(number)) and invoice.due == row.amount:
-            yield (
-                f"{PAYMENTS}: {_text(row)} fits an invoice of {invoice.customer}, but counts for {row.customer};"
-                " if it pays that invoice, correct its customer"
-            )
+            problem = f"{_text(row)} fits an invoice of {invoice.customer}, but counts for {row.customer}"
+            remedy = "if it pays that invoice, correct its customer"
+            yield payment_doubt(codes.PAYMENT_OF_OTHER_CUSTOMER, *_key(row), problem, remedy)
 
 
 def _renamed(unlisted: Sequence[Payment], new: Sequence[Payment]) -> Iterator[tuple[Payment, Payment]]:

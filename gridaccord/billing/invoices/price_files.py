@@ -19,6 +19,7 @@ from gridaccord.billing.invoices.components import CLOCK, PriceUnit, RateSetting
 from gridaccord.inputs.series_files.column import open_download, read_column
 from gridaccord.inputs.series_files.keys import ColumnFormat
 from gridaccord.inputs.series_files.units import PER_MWH, currencies_of, likely_prices, price_unit_in
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import suggestion
 from topology.arrays import IntArray
 from topology.tables.clock import read_instants
@@ -33,7 +34,7 @@ class PriceFile(NamedTuple):
 
     spans: IntArray
     column: str
-    warnings: tuple[str, ...]
+    warnings: tuple[Diagnostic, ...]
     currencies: frozenset[str] = frozenset()
 
 
@@ -53,7 +54,8 @@ def _parsed_prices(content: bytes, source: str, keys: str, unit: PriceUnit | Non
         raise column.table.error(row, f"{column.label} {column.values[row]:g} is too large", "correct it")
     rows = column.rows_in_order()
     spans = np.column_stack((column.periods.from_s[rows], column.periods.until_s[rows], prices[rows].astype(np.int64)))
-    return PriceFile(spans, column.label, column.warnings, currencies_of(column))
+    warnings = tuple(warning.changed(affects=warning.affects and ["invoices"]) for warning in column.warnings)
+    return PriceFile(spans, column.label, warnings, currencies_of(column))
 
 
 def read_shares(path: Path, community: str, meters: Collection[str], month: Month, zone: str) -> list[HourlyShares]:

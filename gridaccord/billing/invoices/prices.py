@@ -42,6 +42,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record, has_additions
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.components import KEYS, RateSettings, Terms, vat_in, vat_rates
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.kept import by_name, merged_components, merged_vat
@@ -49,7 +50,9 @@ from gridaccord.billing.invoices.ledger import InvoiceError
 from gridaccord.billing.invoices.price_files import PriceFile, read_prices, read_shares
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.invoices.terms import Request
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import IntArray
+from topology.codes import UNUSED_KEY
 from topology.errors import GridError
 
 _USUAL_MAX_PER_KWH = {
@@ -72,7 +75,7 @@ def price_changes(
     supplies: Mapping[str, Sequence[Supply]],
     month: Month,
     reprice: bool = False,
-) -> tuple[list[Request], list[str]]:
+) -> tuple[list[Request], list[Diagnostic]]:
     """Return the transactions that the chain lacks for a period, and warnings. Raises GridAccordError."""
     try:
         check_period(books, supplier, month.name)
@@ -86,10 +89,9 @@ def price_changes(
             changes.add_shares(name, supplies)
     changes.add_series()
     if changes.files_differ:
-        changes.warnings.append(
-            f"{month.name} keeps its prices without dates, its sender and its hourly shares, although their files"
-            " differ; if they were wrong for it, give --reprice"
-        )
+        kept = "its prices without dates, its sender and its hourly shares"
+        problem = f"{month.name} keeps {kept}, although their files differ"
+        changes.warnings.append(codes.PRICES_KEPT(problem, month.name, codes.PRICES_KEPT.remedy))
     if not Rule.TARIFF_COMPONENTS.applies(books.records.view) and (
         not MONTH.fullmatch(month.name) or any(has_additions(record) for _, record in changes.records)
     ):
@@ -109,7 +111,7 @@ class _Changes:
     month: Month
     is_kept: bool
     records: list[tuple[str, Record]] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[Diagnostic] = field(default_factory=list)
     used_series: set[str] = field(default_factory=set)
     files_differ: bool = False
 
@@ -125,11 +127,15 @@ class _Changes:
         wanted = self._with_vat(wanted, kept)
         self._add(SET_PRICES, replace(wanted, tariffs=tuple(tariffs[name] for name in sorted(tariffs))), known)
         if self.tariffs.holidays and not any("holiday" in rate.days for rate in self.tariffs.rates()):
-            self.warnings.append(f"{TARIFFS}: holidays is not used; add `holiday` to the `days` of a rate")
+            remedy = "add `holiday` to the `days` of a rate"
+            self.warnings.append(UNUSED_KEY(f"{TARIFFS}: holidays is not used", "holidays", remedy))
         elif self.tariffs.holidays and not kept and not self.tariffs.holidays_of(year := int(self.month.name[:4])):
-            self.warnings.append(f"{TARIFFS}: holidays has no date in {year}; add that year's, or a code such as AT")
-        if not kept and str(today.rounding).strip("0") != "1":
-            self.warnings.append(f"{TARIFFS}: round_to also rounds each line and the VAT; round_total_to does not")
+            problem = f"{TARIFFS}: holidays has no date in {year}"
+            remedy = "add that year's, or a code such as AT"
+            self.warnings.append(codes.YEAR_WITHOUT_HOLIDAYS(problem, str(year), remedy))
+        if str(wanted.rounding).strip("0") != "1":
+            problem = f"{TARIFFS}: round_to also rounds each line and the VAT"
+            self.warnings.append(codes.COARSE_ROUNDING(problem, "round_to", "round_total_to does not"))
 
     def _with_vat(self, prices: PriceList, kept: PriceList | None) -> PriceList:
         today = vat_rates(self.tariffs.vat_percent, self.tariffs.time_zone)
@@ -154,8 +160,7 @@ class _Changes:
         wanted = Community.of(name, self.supplier, today.from_s, (kept or today).key, components)
         self.files_differ |= wanted.key != today.key
         self._add(SET_COMMUNITY, wanted, known)
-        if not kept:
-            self._check_sides(wanted)
+        self._check_sides(wanted)
         return wanted
 
     def _check_sides(self, community: Community) -> None:
@@ -166,10 +171,9 @@ class _Changes:
         most_bought = sum(max(0, rate.price) for item, rate in prices if item is Item.FROM_COMMUNITY)
         least_sold = min((rate.price for item, rate in prices if item is Item.TO_COMMUNITY), default=0)
         if least_sold > most_bought:
-            self.warnings.append(
-                f"{TARIFFS}: communities.{community.name} loses money on each kWh; buy_per_kwh is what members pay,"
-                " and sell_per_kwh is what they get"
-            )
+            problem = f"{TARIFFS}: communities.{community.name} loses money on each kWh"
+            remedy = "buy_per_kwh is what members pay, and sell_per_kwh is what they get"
+            self.warnings.append(codes.COMMUNITY_LOSES_MONEY(problem, community.name, remedy))
 
     def _add(self, kind: str, wanted: Record, known: Record | None) -> None:
         if wanted != known:
@@ -189,8 +193,7 @@ class _Changes:
             self.files_differ |= {*components} != {*today.components}
         for component in components:
             self.used_series.update(rate.series for rate in component.rates)
-            if kept is None or component not in kept.components:
-                self._check_units(place, component)
+            self._check_units(place, component, is_invoiced=kept is not None and component in kept.components)
         self._check_ends(place, settings)
         return components
 
@@ -222,11 +225,9 @@ class _Changes:
             for item, name, day in settings.ends()
             if (day + timedelta(1)).day == 1 and f"{day:%Y-%m}" in months_of(self.month.name)
         ]
-        self.warnings += [
-            f"{TARIFFS}: {place}: {name or KEYS[item]}: a price no longer applies on {day}; `until` is the first day"
-            " without it"
-            for (item, name), day in stops
-        ]
+        for (item, name), day_text in stops:
+            problem = f"{TARIFFS}: {place}: {name or KEYS[item]}: a price no longer applies on {day_text}"
+            self.warnings.append(codes.PRICE_ENDS_EARLY(problem, place, "`until` is the first day without it"))
 
     @property
     def _max_per_kwh(self) -> tuple[float, float]:
@@ -235,19 +236,22 @@ class _Changes:
         stated = self.tariffs.max_per_kwh
         return (usual, usual / 2) if stated is None else (float(stated), float(stated))
 
-    def _check_units(self, place: str, component: Component) -> None:
+    def _check_units(self, place: str, component: Component, *, is_invoiced: bool) -> None:
+        reprice = ", and give --reprice" if is_invoiced else ""
         whole_max, part_max = self._max_per_kwh
         for rate in component.rates:
             price = rate.price / MICRO
             stated = f"{TARIFFS}: {place}: {component.name or KEYS[component.item]}: {price:g} {self.tariffs.currency}"
             is_whole = component.item is Item.FROM_GRID and not (component.name or rate.series)
-            if component.item.is_energy and abs(price) > (whole_max if is_whole else part_max):
+            if not is_invoiced and component.item.is_energy and abs(price) > (whole_max if is_whole else part_max):
                 remedy = f"write {price / 100:g}, or add `max_per_kwh: {np.ceil(abs(price)):g}` if it is right"
                 raise InvoiceError(f"{stated} a kWh looks like a price in cents; {remedy}")
             if price < 0 and not (component.item.is_charge or component.name or rate.series or rate.when):
-                self.warnings.append(f"{stated} makes customers pay for their export; a credit has no minus sign")
+                problem = f"{stated} makes customers pay for their export"
+                self.warnings.append(codes.NEGATIVE_FEED_IN_PRICE(problem, place, "a credit has no minus sign"))
             if component.item is Item.DAYS and price > 5 * whole_max:
-                self.warnings.append(f"{stated} a day is unusual; if these are cents, write {price / 100:g}")
+                remedy = f"if these are cents, write {price / 100:g}{reprice}"
+                self.warnings.append(codes.HIGH_DAILY_PRICE(f"{stated} a day is unusual", place, remedy))
 
     def _months(self) -> Iterator[Month]:
         return map(self.tariffs.month, months_of(self.month.name))
@@ -278,7 +282,7 @@ class _Changes:
             remedy = f"write `{{price: {rate.file}, unit: per_mwh}}` in {TARIFFS}, or `unit: cents_per_kwh`"
             raise InvoiceError(f"{problem}; {remedy}, or add `max_per_kwh: {np.ceil(typical):g}` if it is right")
         if 0 < typical < _USUAL_MAX_PER_KWH.get(currency, 0) / KWH_PER_MWH:
-            self.warnings.append(f"{problem}; check its `unit` in {TARIFFS}")
+            self.warnings.append(codes.LOW_FILE_PRICES(problem, rate.file, f"check its `unit` in {TARIFFS}"))
         for other in (other for other in self.tariffs.rates() if other.series == rate.series):
             self._check_margin(other, typical, problem)
         return prices
@@ -287,13 +291,13 @@ class _Changes:
         """Refuse prices in another currency, and warn of prices with VAT."""
         currency = self.tariffs.currency
         column = f"{rate.file}: the column {file.column!r}"
-        codes = {code.upper() for code in file.currencies if len(code) == len(currency)}
-        if (codes and currency not in codes) or ("$" in file.column and currency in _WITHOUT_DOLLAR_SIGN):
-            raise InvoiceError(f"{column} is in {' or '.join(sorted(codes)) or '$'}, not in {currency}; convert it")
+        stated = {code.upper() for code in file.currencies if len(code) == len(currency)}
+        if (stated and currency not in stated) or ("$" in file.column and currency in _WITHOUT_DOLLAR_SIGN):
+            raise InvoiceError(f"{column} is in {' or '.join(sorted(stated)) or '$'}, not in {currency}; convert it")
         if _WITH_VAT.search(file.column) and rate.scale >= 1 and any(vat.percent for vat in self.tariffs.vat_percent):
-            self.warnings.append(
-                f"{column} seems to include VAT, which invoices add again; give prices without it, or a `scale` below 1"
-            )
+            problem = f"{column} seems to include VAT, which invoices add again"
+            remedy = "give prices without it, or a `scale` below 1"
+            self.warnings.append(codes.PRICES_INCLUDE_VAT(problem, rate.file, remedy))
 
     def _check_margin(self, rate: RateSettings, typical: float, typical_text: str) -> None:
         """Name a margin that may be in the unit of its file. A margin that includes grid fees may exceed the price."""
@@ -304,7 +308,7 @@ class _Changes:
         remedy = f"if these are cents, write {rate.plus / 100} in {TARIFFS}; otherwise add `max_per_kwh`"
         if margin > self._max_per_kwh[1] / 2:
             raise InvoiceError(f"{problem}; {remedy}")
-        self.warnings.append(f"{problem}; {remedy}")
+        self.warnings.append(codes.HIGH_PRICE_MARGIN(problem, rate.file, remedy))
 
     def add_shares(self, name: str, supplies: Mapping[str, Sequence[Supply]]) -> None:
         file = self.tariffs.communities[name].shares
@@ -332,6 +336,5 @@ class _Changes:
             ]
             if (most_ppm := np.max(sum(np.array(shares.shares_ppm) for shares in today))) < PPM - PPM // 100:
                 problem = f"the shares of the community {name} add up to {most_ppm * 100 / PPM:g} % at most"
-                self.warnings.append(
-                    f"{file}: {problem}; write 30 for 30 %, or the rest of its exports goes to the grid"
-                )
+                remedy = "write 30 for 30 %, or the rest of its exports goes to the grid"
+                self.warnings.append(codes.LOW_HOURLY_SHARES(f"{file}: {problem}", name, remedy))

@@ -55,7 +55,9 @@ from gridaccord.billing.invoices.pages import (
     checked_email,
     checked_iban,
 )
+from gridaccord.strictness import AcceptedCodes
 from gridaccord_base.settings import Strict, read_settings
+from gridaccord_base.verdicts import Strictness
 from topology.tables.text import cleaned
 
 TARIFFS = "tariffs.yaml"
@@ -163,6 +165,8 @@ class TariffFile(Strict):
     pages: PageSettings = PageSettings()
     pay_within_days: Annotated[int, Field(ge=0, le=365)] = 14
     web_address: Annotated[str, AfterValidator(_web_address)] = "http://127.0.0.1:7400"
+    strict: bool = False
+    accept: AcceptedCodes = ()
 
     @model_validator(mode="after")
     def _check_terms(self) -> Self:
@@ -176,6 +180,10 @@ class TariffFile(Strict):
             if readings.setdefault(rate.series, reading) != reading:
                 raise ValueError(f"{rate.file} is read in two ways; give it the same `unit` and other keys everywhere")
         return self
+
+    @property
+    def strictness(self) -> Strictness:
+        return Strictness(self.strict, self.accept)
 
     def rates(self) -> Iterator[RateSettings]:
         terms: list[Terms] = [*self.tariffs.values(), *self.communities.values()]

@@ -18,9 +18,11 @@ from coordinator.economy.supply.module import (
 from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Supply, months_of
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
 from coordinator.ledger.machine.state import PROPOSE
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
+from gridaccord_base.diagnostics import Diagnostic
 from topology.validation import counted
 
 Request = tuple[str, bytes]
@@ -76,19 +78,20 @@ def changed_connections(books: SupplyBooks, supplier: str, customers: Customers)
     return found
 
 
-def unlisted_contracts(books: SupplyBooks, supplier: str, customers: Customers, zone: str) -> list[str]:
+def unlisted_contracts(books: SupplyBooks, supplier: str, customers: Customers, zone: str) -> list[Diagnostic]:
     """Return a warning if the chain keeps contracts that the list lacks."""
     kept = [
-        f"{supply.customer} from {local_text(supply.from_s, zone)} until {local_text(supply.until_s, zone)}"
+        supply
         for meter, supply in books.supplies()
         if supply.supplier == supplier and supply not in customers.supplies.get(meter, ())
     ]
-    remedy = "to cancel one, list it with `until` equal to `from`"
-    return (
-        [f"{CUSTOMERS}: {counted('invoiced contracts that it lacks, and that still count', kept)}; {remedy}"]
-        if kept
-        else []
-    )
+    spans = [
+        f"{supply.customer} from {local_text(supply.from_s, zone)} until {local_text(supply.until_s, zone)}"
+        for supply in kept
+    ]
+    problem = f"{CUSTOMERS}: {counted('invoiced contracts that it lacks, and that still count', spans)}"
+    code = codes.UNLISTED_SUPPLY_CONTRACTS
+    return [code(problem, [supply.customer for supply in kept], code.remedy)] if kept else []
 
 
 async def send_connections(ledger: Ledger, connections: Sequence[Connection]) -> None:

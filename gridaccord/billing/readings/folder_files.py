@@ -13,11 +13,12 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from coordinator.economy.supply.courses import meter_of
+from gridaccord.billing import codes
 from gridaccord.billing.readings.naming import Naming, by_device, parts_by_device
 from gridaccord.billing.readings.own_meters import MeterError
 from gridaccord.inputs.meter_files.formats import FORMATS_FILE, Formats
 from gridaccord.inputs.meter_files.series import MeterFormat, MeterSeries
-from topology.validation import counted
+from gridaccord_base.diagnostics import Diagnostic
 
 _NO_METER_FILES = (".*", "~$*", "Thumbs.db", "desktop.ini", "__MACOSX", FORMATS_FILE)
 _AFTER_THE_METER = re.compile(r"[_ ]|[-.](?=\d{4}-\d\d)|$")
@@ -30,7 +31,7 @@ class Content(NamedTuple):
 
     targets: dict[str, str]
     series: dict[str, MeterSeries]
-    warnings: list[str]
+    warnings: list[Diagnostic]
 
 
 class FolderFiles:
@@ -70,7 +71,7 @@ class FolderFiles:
             of_device |= parts_by_device(used, naming, self._meters)
         except MeterError as error:
             raise MeterError(f"{path}: {error}") from None
-        return Content(targets, of_device, [f"{name}: {note}" for note in notes])
+        return Content(targets, of_device, [note.at(name) for note in notes])
 
     def targets(self, name: str, labels: Collection[str]) -> dict[str, str]:
         """Return the meter or device for each name in a file. A file's only meter may have the name of the file."""
@@ -82,22 +83,22 @@ class FolderFiles:
             return dict.fromkeys(targets, self._named_after(name))
         return targets
 
-    def remarks(self, name: str, targets: dict[str, str], *, is_accepted: bool) -> Iterator[str]:
+    def remarks(self, name: str, targets: dict[str, str], *, is_accepted: bool) -> Iterator[Diagnostic]:
         """Yield warnings about the meters in a file. Raises MeterError for another meter's file, unless accepted."""
         if unused := sorted(label or PurePosixPath(name).stem for label, target in targets.items() if not target):
-            yield f"{name}: {counted('unused meters, which no customer has', unused)}"
+            yield codes.METER_WITHOUT_CUSTOMER.counted("unused meters, which no customer has", unused).at(name)
         label, *others = targets
         if others or not label or label in self._formats.meters or (meter := self._named_after(name)) in ("", label):
             return
         problem = f"{name}: is named after the meter {meter}, but its rows state {label}"
         if label in self._meters:
-            yield f"{problem}, for which they count; rename the file, or replace it"
+            yield codes.METER_FILE_MISNAMED(f"{problem}, for which they count", name, "rename the file, or replace it")
         elif _shape(label) == _shape(meter):
             same_meter = _FORM.notation.setting("meters", f'{{"{label}": "{meter}"}}')
-            problem += f"; replace the file. If both are the same meter, {same_meter}"
+            remedy = f"replace the file. If both are the same meter, {same_meter}"
             if not is_accepted:
-                raise MeterError(problem)
-            yield problem
+                raise MeterError(f"{problem}; {remedy}")
+            yield codes.METER_FILE_MISNAMED(problem, name, remedy)
 
     def _named_after(self, name: str) -> str:
         path = PurePosixPath(name)

@@ -44,10 +44,11 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import SHEET_METERS
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.home import Home
+from gridaccord.billing import codes
 from gridaccord.billing.invoices.gaps import METERS
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile
-from gridaccord.billing.readings.combining import Combination, Source, only, span_of, values_in
+from gridaccord.billing.readings.combining import Combination, Source, Span, only, span_of, values_in
 from gridaccord.billing.readings.folder_files import FolderFiles
 from gridaccord.billing.readings.importing import (
     NO_SUBSTITUTES,
@@ -55,7 +56,6 @@ from gridaccord.billing.readings.importing import (
     Entry,
     Imported,
     LeftOut,
-    exchange_warning,
     first_interval,
     plan_portion,
     send_plans,
@@ -66,6 +66,7 @@ from gridaccord.billing.readings.planning import Choices, Plan, on_the_dot
 from gridaccord.inputs.meter_files.series import MeterSeries
 from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.node_ledger import RegionLedger
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import IntArray
 
 _BINDING = (Flaw.TOO_LATE, Flaw.TOO_EARLY, Flaw.BEYOND_CAPACITY)
@@ -75,7 +76,12 @@ _OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
 
 
 async def import_meters(
-    folder: Path, ledger: Ledger, tariffs: TariffFile, names: Collection[str], progress: Progress
+    folder: Path,
+    ledger: Ledger,
+    tariffs: TariffFile,
+    names: Collection[str],
+    progress: Progress,
+    period: Span | None = None,
 ) -> Imported:
     """Import the files that a folder of invoices has for some meters. Raises GridAccordError."""
     if not (folder / METERS).is_dir():
@@ -88,7 +94,7 @@ async def import_meters(
     until_s = max((tariffs.month(name).until_s for name in ledger.books.periods(ledger.supplier)), default=0)
     files = FolderFiles(folder / METERS, names, tariffs.time_zone)
     scratch = ledger.view if ledger.is_scratch else None
-    return await import_folder(meters, files, progress, invoiced_until_s=until_s, scratch=scratch)
+    return await import_folder(meters, files, progress, invoiced_until_s=until_s, scratch=scratch, period=period)
 
 
 async def import_folder(
@@ -98,10 +104,12 @@ async def import_folder(
     *,
     invoiced_until_s: int = FOREVER_S,
     scratch: View | None = None,
+    period: Span | None = None,
 ) -> Imported:
     """Register the devices of the files, and make their values final. Raises GridAccordError.
 
     The values of a deleted file stay if they begin before `invoiced_until_s`. With `scratch`, only that state changes.
+    With a `period`, the result has only the warnings about its files.
     """
     with tempfile.TemporaryFile() as spool:
         inventory = Inventory(files, meters.state, spool, partial(_punctual, first_interval(meters)))
@@ -115,7 +123,7 @@ async def import_folder(
                     inventory.save(meters.ledger.height, partial(_log_size, facts.view), unfinished)
 
         save({task.device: task.taken_back for task in tasks})
-        result = Imported(warnings=inventory.warnings)
+        result = Imported()
         unfinished = {}
         for portion in _portions(tasks, meters.values_at_once):
             registers = _registers(meters, inventory, portion)
@@ -124,11 +132,16 @@ async def import_folder(
             for register in registers:
                 result.left_out += register.left_out
                 result.warnings += register.warnings
+                inventory.note_outcome(register.task, register.exchanges_s, register.left_out)
                 if register.is_behind or any(values.is_error for values in register.left_out):
                     unfinished[register.device] = register.task.taken_back if register.is_behind else ()
             result.meters += len(portion)
             progress(f"{result.meters:,} of {len(tasks):,} registers match their files")
         save(unfinished)
+    with meters.ledger.meters() as (_, facts):
+        result.warnings[:0] = inventory.warnings(facts.view, period or (0, FOREVER_S))
+    if period:
+        result.left_out = list(dict.fromkeys((*result.left_out, *inventory.superseded(period))))
     return result
 
 
@@ -165,10 +178,15 @@ class _Register:
         return [*self._refused, *self._wanted.left_out]
 
     @property
-    def warnings(self) -> list[str]:
+    def warnings(self) -> list[Diagnostic]:
         if len(self._current) and not len(self._wanted.course):
-            return [f"{self.device}: no file has its values any more, so they are taken back"]
-        return [exchange_warning(self.device, at_s) for at_s in self._wanted.exchanges]
+            problem = f"{self.device}: no file has its values any more, so they are taken back"
+            return [codes.READINGS_TAKEN_BACK(problem, self.device)]
+        return []
+
+    @property
+    def exchanges_s(self) -> Collection[int]:
+        return self._wanted.exchanges
 
     def entries(self) -> Iterator[Entry]:
         """Yield the wanted values that the readings lack, in the order of time."""

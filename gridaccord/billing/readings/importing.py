@@ -11,7 +11,10 @@ from coordinator.interval.metering.sieve import Sieve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column import Column
+from coordinator.ledger.machine.meter_log import Happened, log_of
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import SHEET_METERS
+from gridaccord.billing import codes
 from gridaccord.billing.readings.own_meters import MeterError, OwnMeters, Progress, time_text
 from gridaccord.billing.readings.planning import (
     BEGINS_ANEW,
@@ -24,7 +27,11 @@ from gridaccord.billing.readings.planning import (
     Plan,
     Planner,
 )
+from gridaccord.inputs.meter_files.codes import (
+    SERIAL_NUMBER_CHANGES,
+)
 from gridaccord.inputs.meter_files.series import MeterSeries
+from gridaccord_base.diagnostics import Code, Diagnostic
 
 _QUARTER_HOUR_S = 900
 """Takes the place of the market's interval on a chain without a market."""
@@ -33,27 +40,69 @@ OVERRULED = "overruled"
 NO_SUBSTITUTES = "no_substitutes"
 NOT_AMENDED = "not_amended"
 _AGAIN = "with `gridaccord readings`, and import again"
-_ADVICE: Mapping[str, str] = {
-    DIFFERS: "the ledger has other values; give --replace to correct them",
-    RIVALS: "the two files have different values for that time; remove the wrong ones",
-    OVERRULED: "the second file came later, and corrects the first; remove the wrong values",
-    NO_SUBSTITUTES: "substitute values need protocol version 4; ask the validators to signal it",
-    NOT_AMENDED: "this correction needs protocol version 4; ask the validators to signal it",
-    UNPLACED: "interval values do not fit between the meter's readings and events; import the values in between too",
-    ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
-    SUMMED: "the meter has interval values for that time, which count instead of these registers",
-    BREAKS_OFF: (
-        "the first register differs from the meter's last one, of the same time; correct one of the two files, or"
-        " record a new meter with `gridaccord readings exchange`"
+_ADVICE: Mapping[str, tuple[Code, str, str]] = {
+    DIFFERS: (codes.CONFLICTING_READINGS, "the ledger has other values", "give --replace to correct them"),
+    RIVALS: (codes.CONFLICTING_READINGS, "the two files have different values for that time", "remove the wrong ones"),
+    OVERRULED: (
+        codes.READINGS_SUPERSEDED,
+        "the second file came later, and corrects the first",
+        "remove the wrong values",
     ),
-    Flaw.BACKWARDS: f"the register falls; if that is true, record the exchange, rollover or correction {_AGAIN}",
-    Flaw.BEYOND_CAPACITY: "the connection cannot carry that much; check the unit, the connection's limits and the log",
-    Flaw.OUT_OF_SERVICE: f"the meter is not in service; record its installation {_AGAIN}",
-    Flaw.TOO_LATE: "they are older than the chain's late_limit_s allows",
-    Flaw.TOO_EARLY: "they are in the future; check --time-zone",
-    Flaw.BAD_REGISTER: "no working meter sends such a value",
+    NO_SUBSTITUTES: (
+        codes.READINGS_NEED_AMENDMENTS,
+        "substitute values need protocol version 4",
+        "ask the validators to signal it",
+    ),
+    NOT_AMENDED: (
+        codes.READINGS_NEED_AMENDMENTS,
+        "this correction needs protocol version 4",
+        "ask the validators to signal it",
+    ),
+    UNPLACED: (
+        codes.CONFLICTING_READINGS,
+        "interval values do not fit between the meter's readings and events",
+        "import the values in between too",
+    ),
+    ESTIMATED: (
+        codes.ESTIMATES_LEFT_OUT,
+        "the file marks them as estimates",
+        "give --with-estimates to bill them as measured",
+    ),
+    SUMMED: (
+        codes.READINGS_SUPERSEDED,
+        "the meter has interval values for that time, which count instead of these registers",
+        "",
+    ),
+    BREAKS_OFF: (
+        codes.CONFLICTING_READINGS,
+        "the first register differs from the meter's last one, of the same time",
+        "correct one of the two files, or record a new meter with `gridaccord readings exchange`",
+    ),
+    Flaw.BACKWARDS: (
+        codes.FALLING_REGISTER,
+        "the register falls",
+        f"if that is true, record the exchange, rollover or correction {_AGAIN}",
+    ),
+    Flaw.BEYOND_CAPACITY: (
+        codes.IMPOSSIBLE_READINGS,
+        "the connection cannot carry that much",
+        "check the unit, the connection's limits and the log",
+    ),
+    Flaw.OUT_OF_SERVICE: (
+        codes.IMPOSSIBLE_READINGS,
+        "the meter is not in service",
+        f"record its installation {_AGAIN}",
+    ),
+    Flaw.TOO_LATE: (codes.READINGS_TOO_OLD, "they are older than the chain's late_limit_s allows", ""),
+    Flaw.TOO_EARLY: (codes.IMPOSSIBLE_READINGS, "they are in the future", "check --time-zone"),
+    Flaw.BAD_REGISTER: (codes.IMPOSSIBLE_READINGS, "no working meter sends such a value", ""),
 }
-_OTHER_TIMES = "they overlap readings with other times; enter single values with `gridaccord readings correct`"
+"""The code, the problem and the remedy for each reason to leave out a value."""
+_OTHER_TIMES = (
+    codes.CONFLICTING_READINGS,
+    "they overlap readings with other times",
+    "enter single values with `gridaccord readings correct`",
+)
 
 
 @dataclass(frozen=True)
@@ -70,11 +119,20 @@ class LeftOut:
     def is_error(self) -> bool:
         return self.code not in (ESTIMATED, SUMMED, OVERRULED, NO_SUBSTITUTES)
 
+    def touches(self, from_s: int, until_s: int) -> bool:
+        return self.last > time_text(from_s) and self.first <= time_text(until_s)
+
     def __str__(self) -> str:
+        return str(self.diagnostic)
+
+    @property
+    def diagnostic(self) -> Diagnostic:
         which = (
             f"the value at {self.first}" if self.values == 1 else f"{self.values:,} values, {self.first} to {self.last}"
         )
-        return f"{self.device}: left out {which}: {_ADVICE.get(self.code, _OTHER_TIMES)}"
+        code, problem, remedy = _ADVICE.get(self.code, _OTHER_TIMES)
+        # The names of files may follow that of the device, which has no spaces.
+        return code(f"{self.device}: left out {which}: {problem}", self.device.split()[0], remedy)
 
 
 @dataclass
@@ -86,7 +144,11 @@ class Imported:
     imported: int = 0
     unchanged: int = 0
     left_out: list[LeftOut] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[Diagnostic] = field(default_factory=list)
+
+    @property
+    def diagnostics(self) -> list[Diagnostic]:
+        return [*self.warnings, *(values.diagnostic for values in self.left_out)]
 
     def add(self, device: str, values: int, plan: Plan) -> None:
         self.meters += 1
@@ -98,9 +160,20 @@ class Imported:
             self.left_out.append(LeftOut(device, code, len(times_s), time_text(times_s[0]), time_text(times_s[-1])))
 
 
-def exchange_warning(device: str, at_s: int) -> str:
-    recorded = f"an exchange at {time_text(at_s)} was recorded; if there was none, use `gridaccord readings cancel`"
-    return f"{device}: {BEGINS_ANEW}, so {recorded}"
+def exchange_warning(device: str, at_s: int) -> Diagnostic:
+    problem = f"{device}: {BEGINS_ANEW}, so an exchange at {time_text(at_s)} is assumed"
+    return codes.EXCHANGE_ASSUMED(problem, device, codes.EXCHANGE_ASSUMED.remedy)
+
+
+def is_explained(warning: Diagnostic, view: View, spans: Mapping[str, tuple[int, int]]) -> bool:
+    """Return whether a warning is about a new serial number, and each device has an exchange within its span."""
+    return warning.code == SERIAL_NUMBER_CHANGES.name and all(
+        any(
+            event.kind is Happened.EXCHANGED and first_s <= event.at_s <= last_s
+            for event in log_of(view, device).life.events
+        )
+        for device, (first_s, last_s) in spans.items()
+    )
 
 
 class Entry(NamedTuple):
@@ -134,6 +207,18 @@ async def import_series(
     return result
 
 
+def foreseen(meters: OwnMeters, series: Mapping[str, MeterSeries], choices: Choices) -> list[Diagnostic]:
+    """Return the diagnostics of an import, as far as they show before anything is signed."""
+    result = Imported()
+    for portion in portions((Entry(*named, choices) for named in series.items()), meters.values_at_once):
+        plans = plan_portion(meters, portion)
+        # Readings that follow a planned event can be judged only once the log has that event.
+        _sift(meters, [plan for plan in plans.values() if not plan.events])
+        for entry in portion:
+            result.add(entry.device, len(entry.series.end_s), plans[entry.device])
+    return result.diagnostics
+
+
 def first_interval(own: OwnMeters) -> Interval:
     """Return the market's first interval, from which all others follow."""
     if not own.ledger.has_market:
@@ -156,18 +241,24 @@ def plan_portion(own: OwnMeters, portion: Sequence[Entry]) -> dict[str, Plan]:
 async def send_plans(own: OwnMeters, plans: Mapping[str, Plan]) -> list[Column]:
     """Send events, and send and return readings. Add those that the chain would refuse to the plans' `left_out`."""
     await own.record([(device, event) for device, plan in plans.items() for event in plan.events])
-    columns: list[Column] = []
-    with own.ledger.meters() as (stored, facts):
-        sieve = Sieve(stored, facts, int(time.time()), {})
-        for plan in plans.values():
-            passed, refused = sieve.sift(plan.readings)
-            columns += passed
-            plan.left_out |= {reading.end_s: flaw.refusal.code for reading, flaw in refused}
+    columns, sieve = _sift(own, plans.values())
     await own.deliver(columns)
     for device, column in sieve.refused_by_chain.items():
         if column.end_s in plans[device].left_out:
             await own.report_held(column)
     return columns
+
+
+def _sift(meters: OwnMeters, plans: Iterable[Plan]) -> tuple[list[Column], Sieve]:
+    """Return the readings that pass, and their sieve. Add the others to the plans' `left_out`."""
+    columns: list[Column] = []
+    with meters.ledger.meters() as (stored, facts):
+        sieve = Sieve(stored, facts, int(time.time()), {})
+        for plan in plans:
+            passed, refused = sieve.sift(plan.readings)
+            columns += passed
+            plan.left_out |= {reading.end_s: flaw.refusal.code for reading, flaw in refused}
+    return columns, sieve
 
 
 def portions(entries: Iterable[Entry], most_values: int) -> Iterator[list[Entry]]:

@@ -7,21 +7,26 @@ import json
 import pickle
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import astuple
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 import numpy as np
 
 from coordinator.economy.supply.courses import meter_of
-from coordinator.economy.supply.records import DAY_S, FOREVER_S, HOUR_S
+from coordinator.economy.supply.records import DAY_S, FOREVER_S, HOUR_S, meter_of_part
 from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.files import replace_file
+from gridaccord.billing import codes
 from gridaccord.billing.readings.combining import Source, Span
 from gridaccord.billing.readings.folder_files import FolderFiles
-from gridaccord.billing.readings.own_meters import Progress
+from gridaccord.billing.readings.importing import OVERRULED, LeftOut, exchange_warning, is_explained
+from gridaccord.billing.readings.own_meters import Progress, time_text
+from gridaccord.billing.readings.planning import SUMMED
 from gridaccord.inputs.meter_files.series import MeterSeries
+from gridaccord_base.diagnostics import Diagnostic, records, restored
 from gridaccord_base.stamps import Format
-from topology.validation import counted
 
 INVENTORY = "imported.json"
 _FORMAT = Format("imported", 2)
@@ -50,6 +55,15 @@ class KnownFile(NamedTuple):
     targets: dict[str, str]
     parts: dict[str, Part]
 
+    def spans_of(self, labels: Collection[str]) -> dict[str, Span]:
+        """Return the span of each total of the meters that have these names in the file."""
+        targets = {self.targets.get(label) for label in labels}
+        return {
+            device: part.span
+            for device, part in self.parts.items()
+            if targets & {device, meter_of(device)} and not meter_of_part(device)
+        }
+
 
 class Task(NamedTuple):
     """The work for one device: the files to apply, and the spans to forget first. Nothing changes before `from_s`."""
@@ -66,7 +80,7 @@ class Inventory:
     def __init__(
         self, files: FolderFiles, state: Path, spool: IO[bytes], adjust: Callable[[MeterSeries], MeterSeries]
     ) -> None:
-        self.warnings: list[str] = []
+        self._archived: list[Diagnostic] = []
         self._files = files
         self._path = state / INVENTORY
         self._spool = spool
@@ -81,6 +95,13 @@ class Inventory:
         self._by_digest = {file.digest: file for file in self._before.values()}
         self._today: dict[str, KnownFile] = {}
         self._format_1_digests = {digest for digest, *_ in saved.get("files", {}).values()}
+        # Later runs skip unchanged files and settled devices, but must repeat their diagnostics.
+        self._of_content = {name: list(map(restored, stored)) for name, stored in saved.get("diagnostics", {}).items()}
+        self._of_names: dict[str, list[Diagnostic]] = {}
+        self._exchanges_s: dict[str, list[int]] = saved.get("exchanges", {})
+        self._superseded = {
+            device: [LeftOut(*row) for row in rows] for device, rows in saved.get("superseded", {}).items()
+        }
 
     def scan(self, progress: Progress) -> None:
         """Read the files that are new or have changed. Raises GridAccordError."""
@@ -89,7 +110,12 @@ class Inventory:
         for name in self._files.names():
             file = self._before.get(name)
             is_same = file and is_same_setting and file.status == _status(self._files.folder / name)
-            if file and is_same and file.targets == self._files.targets(name, file.targets):
+            if (
+                file
+                and is_same
+                and name in self._of_content
+                and file.targets == self._files.targets(name, file.targets)
+            ):
                 self._today[name] = file
             else:
                 changed.append(name)
@@ -100,7 +126,30 @@ class Inventory:
         self._today = dict(sorted(self._today.items()))
         for name, file in self._today.items():
             is_accepted = not any(part.arrival for part in file.parts.values())
-            self.warnings += self._files.remarks(name, file.targets, is_accepted=is_accepted)
+            self._of_names[name] = list(self._files.remarks(name, file.targets, is_accepted=is_accepted))
+
+    def warnings(self, view: View, period: Span) -> Iterator[Diagnostic]:
+        """Yield the diagnostics about a period's files and new meters, whichever run has imported them."""
+        for name, file in self._today.items():
+            if not file.parts or any(_touches(part.span, period) for part in file.parts.values()):
+                of_file = *self._of_content[name], *self._of_names[name]
+                yield from (entry for entry in of_file if not is_explained(entry, view, file.spans_of(entry.subjects)))
+        yield from self._archived
+        for device, times_s in self._exchanges_s.items():
+            yield from (exchange_warning(device, at_s) for at_s in times_s if period[0] <= at_s < period[1])
+
+    def superseded(self, period: Span) -> list[LeftOut]:
+        return [values for of_device in self._superseded.values() for values in of_device if values.touches(*period)]
+
+    def note_outcome(self, task: Task, exchanges_s: Collection[int], left_out: Sequence[LeftOut]) -> None:
+        """Remember a task's new meters and superseded values, in the place of the earlier ones of its time."""
+        device = task.device
+        earlier_s = (at_s for at_s in self._exchanges_s.pop(device, ()) if at_s < task.from_s)
+        if times_s := sorted({*earlier_s, *exchanges_s}):
+            self._exchanges_s[device] = times_s
+        earlier = [values for values in self._superseded.pop(device, ()) if values.last <= time_text(task.from_s)]
+        if superseded := earlier + [values for values in left_out if values.code in (OVERRULED, SUMMED)]:
+            self._superseded[device] = superseded
 
     def _read(self, name: str) -> KnownFile:
         path = self._files.folder / name
@@ -108,7 +157,7 @@ class Inventory:
         content = self._files.read(name)
         with path.open("rb") as stream:
             digest = hashlib.file_digest(stream, "sha256").hexdigest()
-        self.warnings += content.warnings
+        self._of_content[name] = content.warnings
         earlier = self._before.get(name) or self._by_digest.get(digest)
         parts = {}
         for device, as_read in content.series.items():
@@ -195,7 +244,8 @@ class Inventory:
                 else:
                     archived.add(name)
         if archived:
-            self.warnings.append(counted("removed meter files, whose invoiced values still count", sorted(archived)))
+            problem = "removed meter files, whose invoiced values still count"
+            self._archived = [codes.METER_FILES_REMOVED.counted(problem, sorted(archived))]
 
     def _left_by_format_1(self, today: Mapping[str, Mapping[str, Part]]) -> Iterator[tuple[str, Sequence[Span]]]:
         """Release 0.4.0 has not noted what a file gave. If no file is gone, a direction that none has was a mistake."""
@@ -214,10 +264,19 @@ class Inventory:
             "height": height,
             "known": self._today,
             "unfinished": unfinished,
+            "diagnostics": {name: records(self._of_content[name]) for name in self._today},
+            "exchanges": self._exchanges_s,
+            "superseded": {device: list(map(astuple, rows)) for device, rows in self._superseded.items()},
             "logs": {device: size for device in _by_device(self._today) if (size := log_size(device))},
         }
         self._path.parent.mkdir(parents=True, exist_ok=True)
         replace_file(self._path, json.dumps(_FORMAT.stamped(content)).encode())
+
+
+def _touches(span: Span, period: Span) -> bool:
+    """Return whether values count for a period. A lone register at its edge does."""
+    first_s, last_s = span
+    return (first_s < period[1] and period[0] < last_s) or (first_s == last_s and first_s in period)
 
 
 def _status(file: Path) -> list[int]:

@@ -8,9 +8,13 @@ from dataclasses import dataclass, field
 from coordinator.economy.supply.records import PARTS, part_device
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from gridaccord.billing.readings.own_meters import MeterError
+from gridaccord.inputs.meter_files.codes import (
+    BLANK_METER_VALUES,
+)
 from gridaccord.inputs.meter_files.parts import completed, total_of
 from gridaccord.inputs.meter_files.series import SHARED, Direction, MeterFormat, MeterSeries
 from gridaccord.inputs.meter_files.words import without_rate
+from gridaccord_base.diagnostics import Diagnostic
 
 
 @dataclass(frozen=True)
@@ -41,7 +45,7 @@ def by_device(
     naming: Naming,
     resources: Collection[str],
     registered: Collection[str],
-    warn: Callable[[str], None] = lambda text: None,
+    warn: Callable[[Diagnostic], None] = lambda warning: None,
 ) -> dict[str, MeterSeries]:
     """Return the series by device. A meter may be named like a device, a resource, or a registered metering point.
 
@@ -78,7 +82,9 @@ def parts_by_device(series: Sequence[MeterSeries], naming: Naming, meters: Colle
     return devices
 
 
-def _added(device: str, series: Sequence[MeterSeries], naming: Naming, warn: Callable[[str], None]) -> MeterSeries:
+def _added(
+    device: str, series: Sequence[MeterSeries], naming: Naming, warn: Callable[[Diagnostic], None]
+) -> MeterSeries:
     names = " and ".join(repr(_names(one)[0]) for one in series[:4])
     parts, totals = ([one for one in series if (one.part_of is None) == is_total] for is_total in (False, True))
     meters = {(one.part_of if without_rate(one.meter) == one.part_of else one.meter, one.kind) for one in series}
@@ -90,7 +96,8 @@ def _added(device: str, series: Sequence[MeterSeries], naming: Naming, warn: Cal
         choose = naming.setting("column", "NAME to choose one")
         raise MeterError(f"{names} would all be {device}, but do not add up; give each its own device, or {choose}")
     if any(_extent(one) > _extent(added) for one in parts):
-        warn(f"{names} are added up; the times at which one of them has no value stay gaps")
+        problem = f"{names} are added up; the times at which one of them has no value stay gaps"
+        warn(BLANK_METER_VALUES(problem, device))
     return added
 
 

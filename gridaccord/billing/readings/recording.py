@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from itertools import pairwise
 
@@ -16,17 +16,24 @@ from coordinator.ledger.machine.meter_log import (
     MeterFacts,
     is_sum,
 )
+from gridaccord.billing import codes
 from gridaccord.billing.readings.naming import is_meter_name
-from gridaccord.billing.readings.own_meters import MeterError, OwnMeters, Progress, kwh_text, time_text
+from gridaccord.billing.readings.own_meters import MeterError, OwnMeters, kwh_text, time_text
 from gridaccord.billing.readings.sums import Place
 from gridaccord.ledgers.node_ledger import RegionLedger
+from gridaccord_base.diagnostics import Diagnostic
 
 _FORCE = "check the time and the register, or give --force"
 _SOON_S, _LITTLE_WH = 86_400, 100_000
 
 
 async def record_event(
-    own: OwnMeters, device: str, event: MeterEvent, *, is_forced: bool = False, note: Progress = lambda text: None
+    own: OwnMeters,
+    device: str,
+    event: MeterEvent,
+    *,
+    is_forced: bool = False,
+    note: Callable[[Diagnostic], None] = lambda diagnostic: None,
 ) -> int | None:
     """Return the height of the block with the event, or None if the log has it already. An installation registers."""
     if len(event.reason.encode(errors="replace")) > REASON_BYTES or not event.reason.isprintable():
@@ -45,7 +52,8 @@ async def record_event(
             event = replace(event, before_wh=registers_wh.get(event.at_s))
         events = _beside_sum(device, event, place, facts.life(device), is_forced) if place.touches_sum else [event]
         if events[0].reason != event.reason:
-            note(f"{device} has interval values, so the registers that you gave change no bill")
+            problem = f"{device} has interval values, so the registers that you gave change no bill"
+            note(codes.UNUSED_REGISTERS(problem, device))
         if events[0] in facts.life(device).events:
             return None
         life = facts.life(device).with_events(device, events)

@@ -13,6 +13,7 @@ from zoneinfo import ZoneInfo
 from coordinator.economy.supply.books import Receivables
 from coordinator.economy.supply.open_items import BOOKING_DAYS, OpenItems, references_in
 from coordinator.economy.supply.records import Invoice, Month
+from gridaccord.billing import codes
 from gridaccord.billing.documents.accounting import payments_table
 from gridaccord.billing.documents.content import WE_COLLECT, is_collected
 from gridaccord.billing.documents.language import Languages
@@ -20,10 +21,12 @@ from gridaccord.billing.documents.ordered import bank_orders
 from gridaccord.billing.documents.outbox import EXPECTED, JOURNAL, Batch, Order, Outbox
 from gridaccord.billing.documents.writing import file_safe, page_file, write_documents
 from gridaccord.billing.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
+from gridaccord.billing.invoices.findings import Findings
 from gridaccord.billing.invoices.ledger import RESTORED, InvoiceError, Ledger
 from gridaccord.billing.invoices.month import customers_of
 from gridaccord.billing.invoices.outdated import Requests, other_periods
 from gridaccord.billing.invoices.pages import checked_email, checked_mandate, checked_sepa_iban
+from gridaccord.billing.invoices.payments import payment_doubt, unconfirmed
 from gridaccord.billing.invoices.prices import price_changes
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.sending.bank import bank_file
@@ -38,21 +41,27 @@ from gridaccord.billing.sending.orders import (
     working_day,
 )
 from gridaccord.ledgers.verify import SLOT, money
+from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.verdicts import Strictness
 
 _LEAD_DAYS = 4
 """A direct debit must be at the bank a working day before its date, also over a weekend."""
+_INVOICE_AGAIN = "run `gridaccord invoice` with --month"
 Progress = Callable[[str], None]
 
 
 class Sender:
     """Writes the next batch of a folder. All methods raise GridAccordError, and then leave the journal as it was."""
 
-    def __init__(self, folder: Path, ledger: Ledger, settings: TariffFile, warnings: list[str]) -> None:
+    def __init__(
+        self, folder: Path, ledger: Ledger, settings: TariffFile, warnings: list[Diagnostic], strictness: Strictness
+    ) -> None:
         self.outbox = Outbox(folder)
         self._folder = folder
         self._ledger = ledger
         self._settings = settings
         self._warnings = warnings
+        self._strictness = strictness
         self._addresses = read_addresses(folder)
         self._to_repeat = defaultdict[str, set[str]](set)
         self._today = datetime.now(ZoneInfo(settings.time_zone)).date()
@@ -95,13 +104,18 @@ class Sender:
     async def write(self, since: int | None, whole_balance: bool, progress: Progress) -> Batch | None:
         """Write the next batch. Return None if nothing is new."""
         if interrupted := self.outbox.interrupted():
+            self._check_doubts(self._invoices_in(interrupted), {order.customer: order for order in interrupted.orders})
             self.outbox.save()
-            self._warnings.append("this batch is that of an interrupted run; run the command again for anything newer")
+            problem = "this batch is that of an interrupted run"
+            self._warnings.append(
+                codes.INTERRUPTED_BATCH(problem, interrupted.name, "run the command again for anything newer")
+            )
             return interrupted
         number = self._next_number(may_skip=since is not None and not whole_balance)
         invoices = self._new_invoices(since)
         orders = self._orders(number, _by_customer(invoices), whole_balance)
         if not invoices and not orders:
+            self._strictness.check(self._warnings)
             self.outbox.save()
             return None
         if since is None and (self._folder / RESTORED).exists():
@@ -133,11 +147,7 @@ class Sender:
             raise InvoiceError(f"--again: {JOURNAL} has no batch {number}; give the number in its folder's name")
         if self.outbox.interrupted():
             raise InvoiceError("--again: the last run was interrupted; first run the command without this option")
-        done = max((other.last_number for other in self.outbox.batches if other.number < number), default=0)
-        every = self._ledger.books.invoices(self._ledger.supplier)
-        replaced_since = {note.cancels for note in every if note.number > batch.last_number}
-        numbers = range(batch.first_number or done + 1, batch.last_number + 1)
-        invoices = [invoice for invoice in every if invoice.number in numbers and invoice.number not in replaced_since]
+        invoices = self._invoices_in(batch)
         waiting = self.pending_orders()
         orders = {
             order.customer: order
@@ -150,6 +160,13 @@ class Sender:
         self.outbox.replace_letters(batch, self._letter_files(batch, letters))
         return batch
 
+    def _invoices_in(self, batch: Batch) -> list[Invoice]:
+        done = max((other.last_number for other in self.outbox.batches if other.number < batch.number), default=0)
+        every = self._ledger.books.invoices(self._ledger.supplier)
+        replaced_since = {note.cancels for note in every if note.number > batch.last_number}
+        numbers = range(batch.first_number or done + 1, batch.last_number + 1)
+        return [invoice for invoice in every if invoice.number in numbers and invoice.number not in replaced_since]
+
     async def _letters(
         self, invoices: Sequence[Invoice], orders: Mapping[str, Order], progress: Progress
     ) -> dict[str, Letter]:
@@ -158,6 +175,7 @@ class Sender:
         for customer in (customer for customer, address in addresses.items() if address.email):
             self._require(customer, "an e-mail", {"email": checked_email}, ["email"])
         await self._check_up_to_date(invoices, orders, progress)
+        self._check_doubts(invoices, orders)
         languages = Languages(self._folder, self._settings.pages, self._warnings)
         for invoice in invoices:
             self._drop_page_with_wrong_request(invoice, addresses[invoice.customer], languages)
@@ -184,21 +202,41 @@ class Sender:
     ) -> None:
         """Refuse to send or to collect an invoice that the next run for its period would replace."""
         ledger = self._ledger
-        concerned = {(invoice.month, invoice.customer) for invoice in invoices}
-        concerned |= {(period, customer) for customer, order in orders.items() for period in order.parts}
-        supplies = customers_of(self._folder, ledger, self._settings).supplies
+        concerned = _customers_by_period(invoices, orders)
+        customers = customers_of(self._folder, ledger, self._settings)
+        supplies = customers.supplies
+        self._warnings += [
+            warning
+            for warning in customers.warnings
+            if warning.code == codes.RIVAL_BANK_DETAILS.name and orders.keys() & warning.subjects
+        ]
 
         def prices(period: Month) -> Requests:
             return price_changes(ledger.books, ledger.supplier, self._folder, self._settings, supplies, period)[0]
 
-        names = {name for name, _ in concerned}
         for period in await other_periods(
-            ledger, self._settings, None, ledger.last_block()[0], prices, progress, names
+            ledger, self._settings, None, ledger.last_block()[0], prices, progress, concerned
         ):
-            problem = f"{period.month} {period.problem}; run `gridaccord invoice` with --month {period.month}"
-            if any((period.month, customer) in concerned for customer in period.changes):
-                raise InvoiceError(f"{problem}, and then this command again")
-            self._warnings.append(problem)
+            code = codes.PERIOD_OUTDATED if period.changes else codes.INVOICES_UNCHECKED
+            warning = code(f"{period.month} {period.problem}", period.month, f"{_INVOICE_AGAIN} {period.month}")
+            if concerned[period.month] & period.changes.keys():
+                raise InvoiceError(f"{warning}, and then this command again")
+            self._warnings.append(warning)
+
+    def _check_doubts(self, invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> None:
+        """Add the stored doubts of the invoices, and check all. A doubt that `invoice` has accepted stays accepted."""
+        accepted: set[Diagnostic] = set()
+        for period, customers in sorted(_customers_by_period(invoices, orders).items()):
+            reviews, uncovered = Findings.of(self._folder, period).reviews_of(customers)
+            for review in reviews:
+                # Payments and bank details may have been corrected since, and this command checks them itself.
+                stored = (doubt for doubt in review.diagnostics if {*doubt.affects} - {"balances", "payments"})
+                self._warnings += [doubt.at(period) for doubt in stored]
+                accepted.update(review.accepted, (doubt.at(period) for doubt in review.accepted))
+            if uncovered and self._strictness.strict and any(invoice.month == period for invoice in invoices):
+                problem = f"the folder has no diagnostics for the invoices of {period}"
+                self._warnings.append(codes.INVOICES_UNCHECKED(problem, period, f"{_INVOICE_AGAIN} {period}"))
+        self._strictness.check(warning for warning in self._warnings if warning not in accepted)
 
     def _drop_page_with_wrong_request(self, invoice: Invoice, address: Address, languages: Languages) -> None:
         """Have a page written again if a mandate has come or gone. Its figures stay the same."""
@@ -213,7 +251,8 @@ class Sender:
             page.with_suffix(".pdf").unlink(missing_ok=True)
             page.unlink()
             change, request = ("lost its", "asks for a transfer") if announces_debit else ("a new", "announces a debit")
-            self._warnings.append(f"{invoice.customer} has {change} mandate, so invoice {invoice.number} now {request}")
+            message = f"{invoice.customer} has {change} mandate, so invoice {invoice.number} now {request}"
+            self._warnings.append(codes.MANDATE_CHANGED(message, invoice.customer))
 
     def _next_number(self, *, may_skip: bool) -> int:
         """Return the number of the next batch. Folders and payments may show batches that the journal has lost."""
@@ -244,12 +283,11 @@ class Sender:
         return [invoice for invoice in invoices if invoice.number > done and invoice.number >= (since or 0)]
 
     def _orders(self, number: int, invoices: Mapping[str, Sequence[Invoice]], whole_balance: bool) -> dict[str, Order]:
-        self._warnings += [
-            f"{PAYMENTS}: two payments of {customer} fit the order {order.reference};"
-            " if they are the same, give one the amount 0"
-            for customer, earlier in self._ordered.items()
-            for order in booked_twice(earlier, self._ledger.books.payments(self._ledger.supplier, customer))
-        ]
+        for customer, earlier in self._ordered.items():
+            for order in booked_twice(earlier, self._ledger.books.payments(self._ledger.supplier, customer)):
+                problem = f"two payments of {customer} fit the order {order.reference}"
+                doubt = payment_doubt(codes.PAYMENT_BOOKED_TWICE, customer, order.reference, problem)
+                self._warnings += unconfirmed([doubt], self._settings)
         debit_day = self._today + timedelta(max(self._settings.pay_within_days, _LEAD_DAYS))
         debit_day = max(working_day(debit_day), working_day(self._today, 1))
         transfer_day = working_day(self._today)
@@ -260,7 +298,8 @@ class Sender:
             if not account.due or not self._can_order(customer, account.due):
                 continue
             if self._settings.currency != "EUR":
-                self._warnings.append(f"no files for the bank are written: SEPA has no {self._settings.currency}")
+                problem = f"no files for the bank are written: SEPA has no {self._settings.currency}"
+                self._warnings.append(codes.CURRENCY_WITHOUT_SEPA(problem, self._settings.currency))
                 return {}
             periods = {invoice.month for invoice in invoices.get(customer, ())} | self._to_repeat.get(customer, set())
             parts = due_parts(account, account.items if whole_balance else periods)
@@ -268,10 +307,9 @@ class Sender:
             if waits_for_debit(account, amount or account.due):
                 continue
             if abs(rest := account.due - amount) >= CENT:
-                self._warnings.append(
-                    f"{customer} {'owes' if rest > 0 else 'is owed'} {money(abs(rest), 'EUR')} apart from new invoices;"
-                    f" if {PAYMENTS} is complete, settle this with --whole-balance"
-                )
+                balance = f"{customer} {'owes' if rest > 0 else 'is owed'} {money(abs(rest), 'EUR')}"
+                remedy = f"if {PAYMENTS} is complete, settle this with --whole-balance"
+                self._warnings.append(codes.OLDER_BALANCE(f"{balance} apart from new invoices", customer, remedy))
             if amount:
                 day = debit_day if amount > 0 else transfer_day
                 orders[customer] = order_for(customer, account, parts, number, len(orders) + 1, day)
@@ -288,26 +326,28 @@ class Sender:
         numbers = {document.number for document in documents}
         for invoice in (document for document in documents if document.replaces and document.replaces not in numbers):
             if invoice.month in order.parts.keys() - ordered and account.items[invoice.month].due == invoice.total:
-                self._warnings.append(
-                    f"{order.reference} has all of invoice {invoice.number}, because invoice {invoice.replaces} has no"
-                    f" payment; if it was settled, add that to {PAYMENTS}, and give --cancel {order.file}"
-                )
+                cause = f"invoice {invoice.replaces} has no payment"
+                problem = f"{order.reference} has all of invoice {invoice.number}, because {cause}"
+                remedy = f"if it was settled, add that to {PAYMENTS}, and give --cancel {order.file} if that is written"
+                self._warnings.append(codes.REPLACEMENT_ORDERED_IN_FULL(problem, order.customer, remedy))
 
     def _warn_of_pending(self, account: OpenItems) -> None:
         waiting = self._pending(account)
         for order in waiting:
             subject = f"the order {order.reference} for {order.customer} ({money(order.amount, 'EUR')})"
-            remedy = f"If the bank does not have the file yet, give --cancel {order.file}"
+            remedy = f"if the bank does not have the file yet, give --cancel {order.file}"
             if (self._today - order.day).days > BOOKING_DAYS:
-                self._warnings.append(
-                    f"{subject} was due on {order.day}, but no payment fits; put its reference into its row in"
-                    f" {PAYMENTS}, or give --cancel {order.reference} if the bank did not carry it out"
-                )
+                problem = f"{subject} was due on {order.day}, but no payment fits"
+                cancel = f"give --cancel {order.reference} if the bank did not carry it out"
+                remedy = f"put its reference into its row in {PAYMENTS}, or {cancel}"
+                self._warnings.append(codes.ORDER_OVERDUE(problem, order.reference, remedy))
             elif order.amount > 0 and not self._can_order(order.customer, order.amount):
-                self._warnings.append(f"{subject} has no mandate any more. {remedy}")
+                problem = f"{subject} has no mandate any more"
+                self._warnings.append(codes.ORDER_WITHOUT_MANDATE(problem, order.reference, remedy))
             elif order is waiting[-1] and order.amount > 0 > account.due:
                 excess = money(-account.due, "EUR")
-                self._warnings.append(f"{subject} now takes {excess} too much, which becomes a credit. {remedy}")
+                problem = f"{subject} now takes {excess} too much, which becomes a credit"
+                self._warnings.append(codes.ORDER_TOO_HIGH(problem, order.reference, remedy))
 
     def _check_order(self, customer: str, order: Order) -> None:
         self._require(customer, "the bank", {"name": str, "iban": checked_sepa_iban}, ["name", "iban", "bic"])
@@ -393,6 +433,16 @@ class Sender:
             yield file, bank_file(name, supplier, orders, self._addresses, purposes)
         if batch.orders:
             yield EXPECTED, payments_table(batch.orders)
+
+
+def _customers_by_period(invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> dict[str, set[str]]:
+    customers = defaultdict[str, set[str]](set)
+    for invoice in invoices:
+        customers[invoice.month].add(invoice.customer)
+    for customer, order in orders.items():
+        for period in order.parts:
+            customers[period].add(customer)
+    return customers
 
 
 def _by_customer(invoices: Sequence[Invoice]) -> defaultdict[str, list[Invoice]]:

@@ -6,6 +6,7 @@ carried out a pending debit, so its money is not paid back.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 from datetime import date, timedelta
 
@@ -28,9 +29,12 @@ def batch_of(reference: str) -> int:
 
 
 def booked_twice(orders: Sequence[BankOrder], payments: Sequence[Payment]) -> list[BankOrder]:
-    """Return the orders that one payment names, while another one has their amount and date."""
-    named = {reference for payment in payments for reference in references_in(payment)}
-    return [order for order in orders if order.reference in named and any(fits(order, row) for row in payments)]
+    """Return the orders that are booked and not returned, while another payment has their amount and date."""
+    booked = Counter[str]()
+    for payment in payments:
+        booked.update(dict.fromkeys(references_in(payment), payment.amount))
+    carried_out = (order for order in orders if booked[order.reference] * order.amount > 0)
+    return [order for order in carried_out if any(fits(order, row) for row in payments)]
 
 
 def working_day(day: date, days_later: int = 0) -> date:

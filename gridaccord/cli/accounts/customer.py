@@ -12,6 +12,7 @@ from typing import Annotated
 import segno
 import typer
 
+from gridaccord.billing import codes
 from gridaccord.billing.documents.erasing import erase_customer, files_of
 from gridaccord.billing.documents.links import Tokens, customer_link
 from gridaccord.billing.documents.writing import TABLE
@@ -19,7 +20,7 @@ from gridaccord.billing.invoices.customers import CUSTOMERS
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger, ledger_path, open_ledger
 from gridaccord.billing.invoices.tariffs import read_tariffs
 from gridaccord.ledgers.verify import money
-from gridaccord.terminal import echo
+from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.text import suggestion
 
 
@@ -84,10 +85,12 @@ def erase(
                 raise InvoiceError(f"{name} is still supplied; set `until` in {CUSTOMERS}, and make the last invoice")
             prices, files = ledger.books.price_list(ledger.supplier), files_of(folder, ledger, name)
             if prices and (owed := ledger.books.account(ledger.supplier, name).owed):
-                echo(f"warning: the account of {name} is open by {money(owed, prices.currency)}", err=True)
+                problem = f"the account of {name} is open by {money(owed, prices.currency)}"
+                show_diagnostics([codes.ERASING_OPEN_ACCOUNT(problem, name)])
             for file in (file for file in files if file.suffix == ".xml"):
                 remedy = f"if the bank does not have it yet, replace it with `gridaccord send --cancel {file.name}`"
-                echo(f"warning: {file.name} may also have orders of others; {remedy}", err=True)
+                problem = f"{file.name} may also have orders of others"
+                show_diagnostics([codes.ERASING_BANK_FILE(problem, file.name, remedy)])
             if yes:
                 await erase_customer(folder, ledger, name)
             parts = (

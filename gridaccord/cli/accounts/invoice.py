@@ -12,7 +12,8 @@ from rich.table import Table
 
 from gridaccord.api import invoicing
 from gridaccord.billing.documents.writing import DRAFTS, INVOICES
-from gridaccord.terminal import echo, table_console
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
+from gridaccord_base.diagnostics import Diagnostic
 
 _LINES_SHOWN = 20
 
@@ -36,6 +37,8 @@ def invoice(
     customer: Annotated[
         list[str] | None, typer.Option(metavar="ID", help="Invoice only this customer, such as one who leaves.")
     ] = None,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Turn a folder of meter files into invoices.
 
@@ -47,26 +50,37 @@ def invoice(
         if not quiet:
             echo(text, err=True)
 
-    result = invoicing.invoice(
-        folder,
-        month,
-        preview=preview,
-        estimate=estimate,
-        reprice=reprice,
-        node=node,
-        chain=chain,
-        progress=progress,
-        after_number=after_number,
-        customers=customer or (),
-    )
-    for warning in result["warnings"][:_LINES_SHOWN]:
-        echo(f"warning: {warning}", err=True)
-    if more := len(result["warnings"][_LINES_SHOWN:]):
-        echo(f"and {more:,} more warnings; --json lists all", err=True)
-    if as_json:
-        echo(json.dumps(result, indent=1))
-    else:
-        _show(result, folder)
+    diagnostics: list[Diagnostic] = []
+
+    def report(result: Mapping[str, Any]) -> None:
+        if as_json:
+            echo(json.dumps(result, indent=1))
+        else:
+            show_caution(diagnostics)
+            _show(result, folder)
+
+    try:
+        result = invoicing.invoice(
+            folder,
+            month,
+            preview=preview,
+            estimate=estimate,
+            reprice=reprice,
+            node=node,
+            chain=chain,
+            progress=progress,
+            after_number=after_number,
+            customers=customer or (),
+            strict=strict,
+            accept=accept or (),
+            on_diagnostics=diagnostics.extend,
+        )
+        report(result)
+    except invoicing.DraftsInDoubt as refusal:
+        report(refusal.result)
+        raise
+    finally:
+        show_diagnostics(diagnostics)
 
 
 def _show(result: Mapping[str, Any], folder: Path) -> None:

@@ -10,7 +10,8 @@ from typing import Annotated, Any
 import typer
 
 from gridaccord.api import sending
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic
 
 
 def send(
@@ -28,6 +29,8 @@ def send(
     again: Annotated[
         int | None, typer.Option(metavar="BATCH", min=1, help="Write this batch's e-mails again, and order nothing.")
     ] = None,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Write the e-mails and SEPA files for new invoices.
 
@@ -39,15 +42,27 @@ def send(
         if not quiet:
             echo(text, err=True)
 
-    result = sending.send(
-        folder, since=since, whole_balance=whole_balance, cancel=cancel or (), progress=progress, again=again
-    )
-    for warning in result["warnings"]:
-        echo(f"warning: {warning}", err=True)
-    if as_json:
-        echo(json.dumps(result, indent=1))
-    else:
-        _show(result)
+    diagnostics: list[Diagnostic] = []
+    try:
+        result = sending.send(
+            folder,
+            since=since,
+            whole_balance=whole_balance,
+            cancel=cancel or (),
+            progress=progress,
+            again=again,
+            strict=strict,
+            accept=accept or (),
+            on_diagnostics=diagnostics.extend,
+        )
+        if as_json:
+            echo(json.dumps(result, indent=1))
+        else:
+            show_caution(diagnostics)
+            _show(result)
+    finally:
+        # A second run cannot list them again, because its batch is another one.
+        show_diagnostics(diagnostics, in_full=True)
 
 
 def _show(result: Mapping[str, Any]) -> None:

@@ -1,5 +1,6 @@
 """Reads the files in which utilities keep meter data. Nothing here knows about ledgers or keys.
 
+codes         the diagnostics about a file
 series        the options of a reader, and its result
 words         the words with which files name their columns and rows
 parts         adds up the rates or channels of a meter

@@ -36,6 +36,7 @@ from gridaccord.inputs.meter_files.words import (
     without_rate,
     words_of,
 )
+from topology.codes import UNUSED_COLUMN
 from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Cells, Header, Table, is_notes, is_row_of_units
 from topology.tables.text import keyword
@@ -82,7 +83,8 @@ def without_sums(table: Table) -> Table:
     is_filled = np.fromiter(map(bool, table.texts), dtype=bool)[table.codes]
     if 20 * is_filled[:, half:].any(axis=1).sum() > len(table) or not is_filled[:, :half].any(axis=1).all():
         return table
-    warning = f"the last {half} columns repeat the first ones with far fewer rows, and are ignored as sums"
+    problem = f"the last {half} columns repeat the first ones with far fewer rows, and are ignored as sums"
+    warning = UNUSED_COLUMN(problem, table.names[half:])
     return replace(table, names=table.names[:half], codes=table.codes[:, :half], warnings=(*table.warnings, warning))
 
 

@@ -15,6 +15,9 @@ from xml.etree.ElementTree import Element, ParseError, iterparse
 
 import numpy as np
 
+from gridaccord.inputs.meter_files.codes import (
+    BLANK_METER_VALUES,
+)
 from gridaccord.inputs.meter_files.series import (
     Channel,
     Direction,
@@ -25,8 +28,8 @@ from gridaccord.inputs.meter_files.series import (
     Values,
     series_of,
 )
+from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
-from topology.validation import counted
 
 _WATT_HOURS = "72"
 _ELECTRICITY = ("0", "1", "2", "26")
@@ -180,8 +183,8 @@ def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, fo
             for direction, sign in _NET_SIGNS.items():
                 side = values._replace(energy_wh=np.maximum(sign * values.energy_wh, 0))
                 series.append(series_of(channel._replace(direction=direction), side, error))
-    warnings = [counted("ignored readings", skipped)] if skipped else []
-    warnings += [f"readings without a value, which stay gaps: {missing}"] if missing else []
+    warnings = [UNUSED_RECORD.counted("ignored readings", skipped)] if skipped else []
+    warnings += [BLANK_METER_VALUES(f"readings without a value, which stay gaps: {missing}")] if missing else []
     return MeterFile(tuple(series), tuple(warnings))
 
 

@@ -17,6 +17,9 @@ from datetime import datetime
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord.inputs.meter_files.codes import (
+    BLANK_METER_VALUES,
+)
 from gridaccord.inputs.meter_files.series import (
     WH_PER_UNIT,
     Channel,
@@ -27,9 +30,9 @@ from gridaccord.inputs.meter_files.series import (
     series_of,
 )
 from topology.arrays import FloatArray, IntArray
+from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
 from topology.tables.numbers import CellError
-from topology.validation import counted
 
 _DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "B": "injected"}
 _VISITED_DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "I": "injected"}
@@ -71,9 +74,11 @@ def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
             days.setdefault(Channel(meter, name, day.direction, "interval", ""), []).append(day)
         elif not suffix:
             skipped[f"{meter} {name}"] = None
-    warnings = [counted("ignored channels, which are not energy E or B", list(skipped))] if skipped else []
+    warnings = (
+        [UNUSED_RECORD.counted("ignored channels, which are not energy E or B", list(skipped))] if skipped else []
+    )
     if lines := [str(day.line) for some in days.values() for day in some if _NULL in day.qualities]:
-        warnings.append(counted("lines with missing values, which stay gaps", lines))
+        warnings.append(BLANK_METER_VALUES.counted("lines with missing values, which stay gaps", lines))
     of_meter: dict[tuple[str, Direction | None], list[_Day]] = {}
     for channel, some in days.items():
         of_meter.setdefault((channel.meter, channel.direction), []).extend(some)

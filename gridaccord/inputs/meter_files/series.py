@@ -10,6 +10,7 @@ from typing import Literal, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.tables.clock import Seconds
@@ -82,7 +83,7 @@ class MeterSeries:
 
 class MeterFile(NamedTuple):
     series: tuple[MeterSeries, ...]
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[Diagnostic, ...] = ()
 
 
 class Channel(NamedTuple):

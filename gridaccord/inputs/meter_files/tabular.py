@@ -15,6 +15,12 @@ from itertools import compress
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord.inputs.meter_files.codes import (
+    BLANK_METER_VALUES,
+    METER_INTERVAL_CHANGES,
+    QUALITY_MARKS_ESTIMATES,
+    SERIAL_NUMBER_CHANGES,
+)
 from gridaccord.inputs.meter_files.columns import (
     columns_of,
     direction_in,
@@ -57,7 +63,9 @@ from gridaccord.inputs.meter_files.words import (
     without_rate,
     words_of,
 )
+from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray
+from topology.codes import UNUSED_COLUMN
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
 from topology.tables.clock import Instants, Seconds, read_instants, rows_by_group
@@ -112,7 +120,7 @@ class _Reader:
         self._columns = columns_of(table, form)
         self._table = in_shown_date_order(in_stated_zone(table, self._columns), self._columns)
         self._ignored: list[int] = []
-        self.warnings: list[str] = []
+        self.warnings: list[Diagnostic] = []
 
     def _ask(self, problem: str, key: str, value: str, row: int | None = None) -> GridError:
         return self._table.error(row, problem, self._table.notation.setting(key, value))
@@ -194,7 +202,8 @@ class _Reader:
             texts, codes, _ = self._table.labels(place)
             serials = [texts[code] for code in np.unique(codes[rows]).tolist() if texts[code]]
             problem = f"{meter} has several values of {self._table.names[place]!r} ({', '.join(serials[:3])})"
-            warning = f"{problem}; record the meter's exchange with `gridaccord readings exchange`, if you have not yet"
+            remedy = "record the meter's exchange with `gridaccord readings exchange`"
+            warning = SERIAL_NUMBER_CHANGES(problem, meter, remedy)
             if len(serials) > 1 and warning not in self.warnings:
                 self.warnings.append(warning)
 
@@ -242,7 +251,7 @@ class _Reader:
         unused += self._registers_beside_energy(places)
         if unused and any(direction_in(table.names[place]) for place in places if place not in unused):
             others, places = tuple(one for one in others if one not in unused), sorted({*places} - {*unused})
-            self.warnings.append(counted("ignored columns", [table.names[place] for place in unused]))
+            self.warnings.append(UNUSED_COLUMN.counted("ignored columns", [table.names[place] for place in unused]))
         chosen = [table.position(self._form.column)] if self._form.column else []
         shares = self._totals_of_shares(places)
         names = [table.names[place] for place in (*chosen, *places) if place not in shares]
@@ -251,7 +260,7 @@ class _Reader:
         self._ignored = sorted(set(others) - set(places))
         if self._ignored:
             self.warnings.append(
-                counted("ignored columns without numbers", [table.names[one] for one in self._ignored])
+                UNUSED_COLUMN.counted("ignored columns without numbers", [table.names[one] for one in self._ignored])
             )
         are_rates = len({*map(without_rate, names)}) == 1
         if not names and not others:
@@ -262,7 +271,7 @@ class _Reader:
             both = "If they are the two directions, call them import and export"
             raise self._ask(problem, "column", f"NAME. {both}. If one of them names the meter, {meter}")
         if chosen and (unchosen := [table.names[place] for place in places if place not in chosen]):
-            self.warnings.append(counted("columns with numbers that `column` leaves out", unchosen))
+            self.warnings.append(UNUSED_COLUMN.counted("columns with numbers that `column` leaves out", unchosen))
         if len(set(names)) < len(names):
             raise table.error(None, "two columns have the same name", "keep one of the two")
         return chosen or places or [others[-1]], is_wide
@@ -296,7 +305,9 @@ class _Reader:
             texts, codes, _ = self._table.labels(self._columns.quality)
             numbers[np.array([keyword(text) in NO_USE for text in texts])[codes] & np.isnan(numbers)] = 0
         if lines := self._table.lines[np.isnan(numbers).any(axis=1)].tolist():
-            self.warnings.append(counted("lines with missing values, which stay gaps", list(map(str, lines))))
+            self.warnings.append(
+                BLANK_METER_VALUES.counted("lines with missing values, which stay gaps", list(map(str, lines)))
+            )
         return numbers
 
     def _groups(self) -> list[_Rows]:
@@ -453,7 +464,11 @@ class _Reader:
                 problem, "interval_s", "SECONDS if all are alike, or use the columns start and end", rows[0]
             )
         if lines := self._table.lines[rows[1:][np.diff(shown_s) != 0]].tolist():
-            self.warnings.append(counted("lines at which the intervals change their length", list(map(str, lines))))
+            self.warnings.append(
+                METER_INTERVAL_CHANGES.counted(
+                    "lines at which the intervals change their length", list(map(str, lines))
+                )
+            )
         return shown_s
 
     @cached_property
@@ -475,8 +490,9 @@ class _Reader:
                 )
                 marks = [keyword(text) not in measured for text in texts]
                 if any(marks):
-                    found_marks = counted(f"cells of {name} that mark estimates", [*compress(texts, marks)])
-                    self.warnings.append(f"{found_marks}; if not, {table.notation.setting('measured', 'TEXT,TEXT')}")
+                    problem = f"cells of {name} that mark estimates"
+                    remedy = f"if not, {table.notation.setting('measured', 'TEXT,TEXT')}"
+                    self.warnings.append(QUALITY_MARKS_ESTIMATES.counted(problem, [*compress(texts, marks)], remedy))
             elif name and is_notes(name):
                 texts, codes, _ = table.labels(place)
                 marks = ["was estimated" in text for text in texts]

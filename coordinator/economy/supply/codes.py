@@ -1,0 +1,67 @@
+"""The diagnostics about the energy on invoices. Their subjects are meters."""
+
+from gridaccord_base.diagnostics import Code, Kind
+
+REGISTER_LEAP = Code(
+    "register-leap",
+    Kind.SUSPECT_INPUT,
+    "a register rises far faster than at other times",
+    "if it is wrong, correct the files or record the meter's exchange",
+    ("invoices",),
+)
+RATE_REGISTER_GAP = Code(
+    "rate-register-gap",
+    Kind.SUSPECT_INPUT,
+    "the register of a rate lacks readings, so the clock chooses the rate",
+    "add the readings",
+    ("invoices",),
+)
+RATE_REGISTERS_UNMATCHED = Code(
+    "rate-registers-unmatched",
+    Kind.SUSPECT_INPUT,
+    "a meter's registers fit no rates of its tariff, so the clock prices their sum",
+    "give the rates their `register`",
+    ("invoices",),
+)
+RATE_REGISTERS_DIFFER = Code(
+    "rate-registers-differ",
+    Kind.SUSPECT_INPUT,
+    "the registers of the rates do not add up to the meter's total",
+    "correct the meter's files",
+    ("invoices",),
+)
+RATE_REGISTERS_ASSUMED = Code(
+    "rate-registers-assumed",
+    Kind.SUSPECT_INPUT,
+    "register 1 is taken for the day, and 2 for the night",
+    "give the rates their `register`",
+    ("invoices",),
+)
+ENERGY_SPREAD_OVER_RATES = Code(
+    "energy-spread-over-rates",
+    Kind.INEXACT_RESULT,
+    "the energy between rare readings is spread evenly over a tariff's rates",
+    "give hourly values, or a register for each rate",
+    ("invoices",),
+)
+ENERGY_SHARED_EVENLY = Code(
+    "energy-shared-evenly",
+    Kind.INEXACT_RESULT,
+    "a community shares the energy between rare readings evenly, also at night",
+    "give hourly values",
+    ("invoices",),
+)
+SHARED_ENERGY_IGNORED = Code(
+    "shared-energy-ignored",
+    Kind.SUSPECT_INPUT,
+    "a meter file states shared energy that the invoice does not use",
+    "give the contract a community with the key `by_operator`, or remove the column",
+    ("invoices",),
+)
+SHARED_ENERGY_TOO_HIGH = Code(
+    "shared-energy-too-high",
+    Kind.SUSPECT_INPUT,
+    "a meter's shared energy exceeds its import or export",
+    "correct the meter's files",
+    ("invoices",),
+)
