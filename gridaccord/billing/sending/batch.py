@@ -225,18 +225,21 @@ class Sender:
 
     def _check_doubts(self, invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> None:
         """Add the stored doubts of the invoices, and check all. A doubt that `invoice` has accepted stays accepted."""
-        accepted: set[Diagnostic] = set()
+        unaccepted = list(self._warnings)
         for period, customers in sorted(_customers_by_period(invoices, orders).items()):
             reviews, uncovered = Findings.of(self._folder, period).reviews_of(customers)
             for review in reviews:
                 # Payments and bank details may have been corrected since, and this command checks them itself.
-                stored = (doubt for doubt in review.diagnostics if {*doubt.affects} - {"balances", "payments"})
+                stored = [doubt for doubt in review.diagnostics if {*doubt.affects} - {"balances", "payments"}]
                 self._warnings += [doubt.at(period) for doubt in stored]
-                accepted.update(review.accepted, (doubt.at(period) for doubt in review.accepted))
+                accepted = set(review.accepted)
+                unaccepted = [warning for warning in unaccepted if warning not in accepted]
+                unaccepted += [doubt.at(period) for doubt in stored if doubt not in accepted]
             if uncovered and self._strictness.strict and any(invoice.month == period for invoice in invoices):
                 problem = f"the folder has no diagnostics for the invoices of {period}"
                 self._warnings.append(codes.INVOICES_UNCHECKED(problem, period, f"{_INVOICE_AGAIN} {period}"))
-        self._strictness.check(warning for warning in self._warnings if warning not in accepted)
+                unaccepted.append(self._warnings[-1])
+        self._strictness.check(dict.fromkeys(unaccepted))
 
     def _drop_page_with_wrong_request(self, invoice: Invoice, address: Address, languages: Languages) -> None:
         """Have a page written again if a mandate has come or gone. Its figures stay the same."""

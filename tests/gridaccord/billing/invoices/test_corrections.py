@@ -21,6 +21,7 @@ from gridaccord.billing.invoices.ledger import ledger_path
 from gridaccord.ledgers.run_ledgers import read_ledger
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, edit, invoice, kept_files, totals
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 slow = pytest.mark.slow
 JANUARY, FEBRUARY, MARCH = "2025-01", "2025-02", "2025-03"
@@ -71,7 +72,8 @@ def put(folder, **texts):
 def refusal(folder, month):
     pages = list(folder.glob("invoices/*/*"))
     ran = invoice(folder, month)
-    assert (ran.code, ran.err.count("\n"), list(folder.glob("invoices/*/*"))) == (1, 1, pages)
+    errors = [line for line in ran.err.splitlines() if not line.startswith(("warning: ", "note: "))]
+    assert (ran.code, len(errors), list(folder.glob("invoices/*/*"))) == (1, 1, pages)
     return ran.err
 
 
@@ -109,6 +111,7 @@ def test_swapped_files_leave_nothing_behind(pair, options):
     put(pair, M2=hourly(ROOF_IMPORT | ROOF_EXPORT), M1=hourly(STEADY))
     ran = invoice(pair, JANUARY)
     assert (owed(ran), "M1.injected: no file has its values" in ran.err) == (SHARED, not options)
+    assert options or raised("readings-taken-back", ran.err)
     assert_books_add_up(pair)
 
 
@@ -119,6 +122,7 @@ def test_a_corrected_register_names_the_earlier_month_and_a_preview_shows_its_co
     put(house, M1=registers(("2025-01-01", 1000), ("2025-02-01", 1350), ("2025-03-01", 1700)))
     ran = invoice(house, FEBRUARY)
     assert outdated(ran) == {JANUARY: {"A": -54}}
+    assert raised("period-outdated", ran.err)
     (month,) = re.findall(r"--month (\S+)", ran.err)
     before = kept_files(house)
     previewed = invoice(house, month, "--preview").json
@@ -168,7 +172,8 @@ def test_a_correction_beside_the_old_file_lasts_until_it_is_removed(house):
     put(house, M1=daily(21.6))
     invoice(house, JANUARY)
     put(house, M1_corrected=daily(12))
-    assert "in M1.csv and M1_corrected.csv" in invoice(house, JANUARY).err
+    for _ in range(2):
+        assert "in M1.csv and M1_corrected.csv" in raised("readings-superseded", invoice(house, JANUARY).err)
     (house / "meters/formats.yaml").write_text("unit: kWh")
     assert owed(invoice(house, JANUARY)) == {"A": 111.60}
     (house / "meters/M1_corrected.csv").unlink()
@@ -182,7 +187,7 @@ def test_a_removed_file_counts_only_if_it_is_invoiced(house):
     for file in house.glob("meters/*"):
         file.unlink()
     ran = invoice(house, JANUARY)
-    assert (owed(ran), "still count: 1 (M1_1.csv)" in ran.err) == ({"A": 111.60}, True)
+    assert (owed(ran), "still count: 1 (M1_1.csv)" in raised("meter-files-removed", ran.err)) == ({"A": 111.60}, True)
     assert "lacks readings for 672 hours" in refusal(house, FEBRUARY)
 
 
@@ -191,7 +196,8 @@ def test_a_customer_that_was_invoiced_by_mistake_is_cancelled(house):
     put(house, M1=daily(12, range(59)))
     invoice(house, JANUARY)
     edit(house / "customers.csv", "2025-01-01", "2025-02-01")
-    assert "(A from 2025-01-01 until 2025-02-01); to cancel one" in invoice(house, FEBRUARY).err
+    warning = raised("unlisted-supply-contracts", invoice(house, FEBRUARY).err)
+    assert "(A from 2025-01-01 until 2025-02-01); to cancel one" in warning
     edit(house / "customers.csv", "until\n", "until\nA,M1,home,,2025-01-01,2025-01-01\n")
     assert [row["customer_owes"] for row in invoice(house, JANUARY).json["credit_notes"]] == [100.80]
 
@@ -345,7 +351,7 @@ def test_a_chain_without_amendments_refuses_what_it_cannot_take_back(house, monk
     put(house, M1=daily(10))
     with monkeypatch.context() as patch:
         patch.setattr(Rule.AMENDMENTS, "applies", lambda view: False)
-        assert "this correction needs protocol version 4" in refusal(house, JANUARY)
+        assert "this correction needs protocol version 4" in raised("readings-need-amendments", refusal(house, JANUARY))
     assert owed(invoice(house, JANUARY)) == {"A": 93}
 
 
@@ -365,6 +371,7 @@ def test_an_old_ledger_uses_no_number_again(house, tmp_path):
     assert "--after-number 2" in refusal(house, MARCH), "the table for accounting still has it"
     ran = invoice(house, MARCH, "--after-number", "2")
     assert (ran.json["invoices"][0]["number"], outdated(ran)) == (3, {FEBRUARY: {}})
+    assert raised("period-skipped", ran.err)
     assert owed(invoice(house, FEBRUARY)) == {"A": 270}
     assert gridaccord("audit", ledger_path(house), "--quiet").code == 0
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from datetime import datetime, timedelta, timezone
 from itertools import permutations
 
 import pytest
+
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 
@@ -42,7 +45,7 @@ def test_files_of_interval_values_may_come_in_any_order(site, order):
 )
 def test_other_values_replace_final_ones_only_on_request(site, kind, first, revised):
     site.load_file(METER, kind, first)
-    assert "give --replace" in site.load_file(METER, kind, revised, code=1)
+    assert "give --replace" in raised("conflicting-readings", site.load_file(METER, kind, revised, code=1))
     assert site.billed_wh()[:3] == [10, 10, 10]
     site.load_file(METER, kind, revised, "--replace")
     assert site.billed_wh()[:3] == [25, 2, 10]
@@ -55,6 +58,30 @@ def test_doubtful_values_are_listed_and_all_others_imported(site):
     assert "3 imported, 0 unchanged, 3 left out" in output
     assert all(text in output for text in ("cannot carry", "the register falls", "check --time-zone"))
     assert site.billed_wh() == [10, 10, 10, 11, 100, 100]
+
+
+def test_a_strict_import_signs_nothing_while_values_are_in_doubt(site):
+    values_wh = {-10_000: 1, 0: 50, 1: 60, 2: 70, 3: 0, 9: 200}
+    height = site.chain.state.header.height
+    output = site.load_file(METER, "register", values_wh, "--strict", "--quiet", code=1)
+    assert raised("readings-too-old", output)
+    assert raised("falling-register", output)
+    assert raised("impossible-readings", output)
+    assert site.chain.state.header.height == height
+    output = site.load_file(METER, "register", {0: 50, 1: 60}, "--strict", "--quiet", "--json")
+    assert json.loads(output)["diagnostics"] == []
+
+
+def test_an_accepted_doubt_is_still_in_the_result(site):
+    file = site.folder / "values.csv"
+    file.write_text(f"end,usage Wh,quality\n{site.time(1)},7,\n{site.time(2)},5,guess\n")
+    command = "import", file, "--meter", METER, "--register", "--strict", "--quiet"
+    site.run(*command, code=1)
+    assert site.billed_wh()[0] == 100
+    output = site.run(*command, "--accept", "quality-marks-estimates")
+    assert output.startswith("CAUTION: readings")
+    assert raised("estimates-left-out", output)
+    assert site.billed_wh()[0] == 7
 
 
 def test_interval_values_fill_a_gap_between_registers(site):

@@ -10,6 +10,7 @@ import pytest
 
 from coordinator.ledger.storage.keys import create_key
 from gridaccord.billing.readings.own_meters import OwnMeters
+from tests.support.diagnostics import raised
 
 METER = "load.withdrawn"
 
@@ -37,7 +38,9 @@ def table(site, header, cells, *options, code=0):
 def test_an_exchange_leaves_interval_values_alone(site, old):
     hours(site, 1, 2)
     exchange = ("exchange", METER, "--at", site.time(2 + 1 / 3), *old, "--new", "0kWh")
-    assert ("change no bill" in site.run(*exchange)) == bool(old)
+    output = site.run(*exchange)
+    assert ("change no bill" in output) == bool(old)
+    assert not old or raised("unused-registers", output)
     assert site.billed_wh() == [2000, 2000, 1000, 1000]
     hours(site, 3, 4)
     assert "count instead of these registers" in site.load_file(METER, "register", {3: 1300, 4: 3300})

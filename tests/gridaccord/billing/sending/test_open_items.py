@@ -15,6 +15,7 @@ from tests.gridaccord.billing.invoices.support import assert_books_add_up
 from tests.gridaccord.billing.sending.support import IBAN, TARIFFS, edit, pdf_text
 from tests.gridaccord.billing.sending.test_send import texts
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 slow = pytest.mark.slow
 
@@ -160,7 +161,8 @@ def test_a_cancelled_order_expects_no_payment(house):
     assert house.send(cancel="debits-0001.xml") == [100]
     assert [file.parent.name for file in house.folder.glob("outbox/*/expected-payments.csv")] == ["batch-0002"]
     house.pay("2024-02-17", 100, "GA-0001-00001")
-    assert "names the cancelled order GA-0001-00001" in " ".join(invoice(house.folder, "2024-01")["warnings"])
+    doubt = raised("payment-of-cancelled-order", invoice(house.folder, "2024-01")["diagnostics"])
+    assert "names the cancelled order GA-0001-00001" in doubt
 
 
 @slow
@@ -182,6 +184,7 @@ def test_without_its_mandate_a_customer_is_asked_for_a_transfer(house):
     house.invoice("2024-01")
     house.set_bank()
     assert (house.send(), house.warnings) == ([], "A has lost its mandate, so invoice 1 now asks for a transfer")
+    assert raised("mandate-changed", house.sent["diagnostics"])
     pdf, page = (part.get_content() for part in house.mail().iter_attachments())
     for text in (
         house.mail().get_body().get_content(),
@@ -274,6 +277,6 @@ def test_a_fee_in_a_returned_debit_is_named(house):
     house.pay("2024-02-20", -103, "Returned GA-0001-00001")
     assert house.send() == []
     assert house.warnings.count("but its order has") == 1
-    assert "has 103.00 EUR, but its order has 100.00 EUR" in house.warnings
+    assert "has 103.00 EUR, but its order has 100.00 EUR" in raised("payment-unlike-order", house.sent["diagnostics"])
     edit(house.folder / "payments.csv", "-103", "-100")
     assert (house.send(whole_balance=True), "but its order has" in house.warnings) == ([100], False)

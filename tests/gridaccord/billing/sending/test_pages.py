@@ -16,9 +16,11 @@ import gridaccord
 from gridaccord.billing.documents.language import shipped_words
 from gridaccord.billing.invoices.customers import read_addresses
 from gridaccord.ledgers import verify
+from gridaccord_base.diagnostics import restored
 from tests.gridaccord.billing.sending.support import NAMES, edit, pdf_text
 from tests.gridaccord.web.browser import opened_browser
 from tests.gridaccord.web.test_pages import GREEN, RED
+from tests.support.diagnostics import raised
 
 EXPECTED = {
     "A": ("Rechnung 1", "1.200,00 EUR", "1. Januar 2025 7.000,000 kWh 1. Februar 2025 11.000,000 kWh", "referenz M-1"),
@@ -45,7 +47,7 @@ def printed(folder: Path, customer: str, month: str = "2025-01") -> str:
 
 def february(folder: Path, pages: str) -> list[str]:
     edit(folder / "tariffs.yaml", "tariffs:", f"pages: {pages}\ntariffs:")
-    return gridaccord.invoice(folder, "2025-02")["warnings"]
+    return list(map(restored, gridaccord.invoice(folder, "2025-02")["diagnostics"]))
 
 
 @pytest.mark.slow
@@ -142,7 +144,9 @@ def test_a_user_adds_a_language(folder: Path) -> None:
 def test_a_missing_glyph_is_named_and_a_font_mends_it(folder: Path) -> None:
     edit(folder / "customers.csv", NAMES["D"], "Shop の")
     edit(folder / "customers.csv", NAMES["B"], "בית")
-    warnings = " ".join(february(folder, "{fonts: []}"))
+    diagnostics = february(folder, "{fonts: []}")
+    assert raised("pdf-not-written", diagnostics)
+    warnings = " ".join(diagnostics)
     assert re.search("B.pdf is not written.*right to left.*D.pdf is not written: no font has 'の'", warnings)
     assert len([*folder.glob("invoices/2025-02/*.pdf")]) == 2
     edit(folder / "tariffs.yaml", "[]", f"['{matplotlib.get_data_path()}/fonts/ttf/STIXGeneral.ttf']")

@@ -17,6 +17,7 @@ from gridaccord import GridAccordError, invoice, send
 from gridaccord.billing.documents import outbox
 from tests.gridaccord.billing.sending.support import IBAN, NAMES, ODD_NAME, edit, pay, pdf_text, write_meter
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 JANUARY = {"A": 1200.0, "B": -20.0, "C": 60.0}
 
@@ -85,7 +86,7 @@ def test_payments_count_before_and_after_the_file_is_written(folder: Path) -> No
     pay(folder, "A,2025-02-03,1000,by hand")
     assert ordered(folder) == JANUARY | {"A": 200}
     pay(folder, "A,2025-02-03,1000,by hand", "C,2025-02-04,60,by hand")
-    assert "give --cancel debits-0001.xml" in " ".join(send(folder)["warnings"])
+    assert "give --cancel debits-0001.xml" in raised("order-too-high", send(folder)["diagnostics"])
     assert ordered(folder, cancel="debits-0001.xml") == {"A": 200}
     assert ordered(folder, cancel="debits-0001.xml") == {}
     assert collected(folder) == {"M-1": 200}
@@ -99,7 +100,7 @@ def test_a_returned_debit_is_collected_again_only_on_request(folder: Path) -> No
         send(folder, cancel=["GA-0001-00003"])
     result = send(folder)
     assert result["batch"] is None
-    assert "C owes 60.00 EUR apart from new invoices" in " ".join(result["warnings"])
+    assert "C owes 60.00 EUR apart from new invoices" in raised("older-balance", result["diagnostics"])
     assert ordered(folder, whole_balance=True) == {"C": 60}
 
 
@@ -108,9 +109,9 @@ def test_a_missing_and_a_double_booking_are_named(folder: Path) -> None:
     of_a, _, of_c = send(folder)["orders"]
     edit(folder / "sent.json", of_a["date"], "2025-02-15")
     pay(folder, f"C,{of_c['date']},60,{of_c['reference']}", f"C,{of_c['date']},60,entry 7")
-    warnings = " ".join(send(folder)["warnings"])
-    assert "two payments of C fit the order GA-0001-00003" in warnings
-    assert "give --cancel GA-0001-00001" in warnings
+    diagnostics = send(folder)["diagnostics"]
+    assert "two payments of C fit the order GA-0001-00003" in raised("payment-booked-twice", diagnostics)
+    assert "give --cancel GA-0001-00001" in raised("order-overdue", diagnostics)
     assert ordered(folder, cancel=["GA-0001-00001"]) == {}
     assert ordered(folder, whole_balance=True)["A"] == 1200
 
@@ -153,7 +154,9 @@ def test_an_interrupted_run_shows_no_file_and_can_be_repeated(folder: Path, last
         patch.setattr(outbox, "replace_file", failing)
         send(folder)
     assert not collected(folder)
-    assert ordered(folder) == JANUARY
+    diagnostics = []
+    assert ordered(folder, on_diagnostics=diagnostics.extend) == JANUARY
+    assert last_file != "sent.json" or raised("interrupted-batch", diagnostics)
     assert collected(folder) == {"M-1": 1200, "M-3": 60}
 
 
@@ -199,7 +202,10 @@ def test_erasure_covers_all_files_of_a_customer(folder: Path) -> None:
     send(folder)
     invoice(folder, "2025-02", preview=True)
     assert len([*folder.rglob("*-A.*")]) == 5
-    assert gridaccord("customer", "erase", folder, "A", "--yes").code == 0
+    erased = gridaccord("customer", "erase", folder, "A", "--yes")
+    assert erased.code == 0
+    assert raised("erasing-open-account", erased.err)
+    assert raised("erasing-bank-file", erased.err)
     assert ([*folder.rglob("*-A.*")], len([*folder.rglob("*-B.*")])) == ([], 5)
     stored = b"".join(file.read_bytes() for file in folder.rglob("*") if file.is_file())
     assert not [text for text in (NAMES["A"], "Zolc Laka", "a@example.org", ",M-1,") if text.encode() in stored]

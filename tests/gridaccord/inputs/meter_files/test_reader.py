@@ -10,6 +10,7 @@ import pytest
 
 from gridaccord.inputs.meter_files.reader import read_meter_file
 from gridaccord.inputs.meter_files.series import MeterFormat
+from tests.support.diagnostics import raised
 from topology.errors import GridError
 
 FILES = Path(__file__).parent / "files"
@@ -205,3 +206,9 @@ def test_a_damaged_file_gives_values_or_one_line(read):
             assert read(text[:cut] + inserted + text[cut + chance.randrange(9) :], time_zone="UTC", unit="kWh").series
         except GridError as error:
             assert "\n" not in str(error)
+
+
+def test_a_change_of_the_intervals_is_named(read):
+    minutes = [*range(0, 1440, 60), *range(1440, 2880, 15)]
+    rows = (f"2025-01-0{1 + at // 1440}T{at // 60 % 24:02}:{at % 60:02}Z,1\n" for at in minutes)
+    assert raised("meter-interval-changes", read("start,usage kWh\n" + "".join(rows)).warnings)
