@@ -106,7 +106,9 @@ def warnings_about(
         for store in added
     )
     yield from warnings_with_stores(case, added_w / MILLION)
-    yield from free_energy_warnings(case)
+    stores = (site.store for site in parameters.stores)
+    refilled = {store.name for store in stores if 0 < store.stored_wh <= store.limits_in(len(intervals) - 1).least_wh}
+    yield from free_energy_warnings(case, refilled)
     yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
     yield from feeder_warnings(case.grid, network)
     yield from loss_warnings(case.grid, case.reactive, network)

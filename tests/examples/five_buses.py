@@ -14,6 +14,7 @@ from tests.examples.support import series
 SERIES = series("five_buses/grid")
 DEMAND_MW = SERIES.filter(like="demand:").rename(columns=lambda name: name.removeprefix("demand:"))
 WIND_MW = SERIES["available:breeze"]
+_TAKEN_MW = DEMAND_MW.assign(town=DEMAND_MW.town - WIND_MW)
 
 # A line acts like the reactance x + r^2 / x. The coast's triangle acts like one line, with the harbour on it.
 _SHORT = 0.05 + 0.01**2 / 0.05
@@ -30,17 +31,30 @@ _MILL_RIDGE = pd.Series({"mill": -_TO_MILL, "lake": _TO_LAKE, "town": _TO_TOWN, 
 _LAKE_TOWN = pd.Series({"mill": _TO_MILL, "lake": -_TO_LAKE, "town": _RING - _TO_TOWN, "ridge": _TO_RIDGE}) / _RING
 
 
+def _ties(scale: float) -> list[tuple[pd.Series, float]]:
+    return [(_MILL_RIDGE, 50 * scale), (_LAKE_TOWN, 70 * scale)]
+
+
+def _relief_mw(ties: list[tuple[pd.Series, float]]) -> pd.DataFrame:
+    """Return the injection at the ridge with which each tie-line is just full."""
+    return pd.concat([(_TAKEN_MW @ share - limit_mw) / share.ridge for share, limit_mw in ties], axis=1)
+
+
 def cleared(tie_scale: float = 1) -> tuple[pd.DataFrame, pd.DataFrame]:
     """Return the MW of each unit, and the price of each bus. The tie-lines carry 50 and 70 MW, times the scale."""
-    taken_mw = DEMAND_MW.assign(town=DEMAND_MW.town - WIND_MW)
-    ties = [(_MILL_RIDGE, 50 * tie_scale), (_LAKE_TOWN, 70 * tie_scale)]
-    relief_mw = pd.concat([(taken_mw @ share - limit_mw) / share.ridge for share, limit_mw in ties], axis=1)
+    ties = _ties(tie_scale)
+    relief_mw = _relief_mw(ties)
     diesel_mw = relief_mw.max(axis=1).clip(lower=0)
-    dispatch = pd.DataFrame({"steam": taken_mw.sum(axis=1) - diesel_mw, "diesel": diesel_mw, "breeze": WIND_MW})
+    dispatch = pd.DataFrame({"steam": _TAKEN_MW.sum(axis=1) - diesel_mw, "diesel": diesel_mw, "breeze": WIND_MW})
     # While diesel runs, a bus pays more than steam's price by its share in the full line, compared with the ridge's.
     shares = pd.DataFrame([ties[fuller][0] for fuller in relief_mw.idxmax(axis=1)], index=SERIES.index)
     prices = 22 + (64 - 22) * shares.mul((diesel_mw > 0) / shares.ridge, axis=0)
     return dispatch, prices
+
+
+def room_at_ridge_mw() -> pd.Series:
+    """Return the power that steam could still send to the ridge in each hour, until a tie-line is full."""
+    return -_relief_mw(_ties(1)).max(axis=1).clip(upper=0)
 
 
 def cost_eur(dispatch: pd.DataFrame) -> float:

@@ -11,7 +11,8 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur
+from tests.docs.pages import blocks
+from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur, room_at_ridge_mw
 from tests.examples.support import EXAMPLES, by_interval, proves, series, simulated, table, text_of
 from tests.examples.surprises import surprises_in
 
@@ -47,9 +48,22 @@ def check_first_run(run: Path) -> None:
     assert f"consumer_payments {(DEMAND_MW * prices[DEMAND_MW.columns]).sum(axis=None):.0f}.0" in TEXT
 
 
-def test_the_battery_and_wider_tie_lines_replace_diesel() -> None:
-    """The battery holds 80 MWh at first, and loses a tenth in a full cycle."""
-    assert f"production costs {80 * 0.9**0.5 * 64:,.0f} EUR less" in TEXT
+def test_the_battery_saves_what_the_lines_let_it_buy_back(tmp_path: Path) -> None:
+    """The battery loses a tenth in a full cycle."""
+    bought_mwh = room_at_ridge_mw().clip(upper=40).sum()
+    saving_eur = bought_mwh * (0.9 * 64 - 22)
+    assert f"replaces {0.9 * bought_mwh:.1f} MWh" in TEXT
+    assert f"charges {bought_mwh:.1f} MWh" in TEXT
+    assert f"the battery saves {saving_eur:,.0f} EUR" in TEXT
+    (scenario,) = (block.text for block in blocks("tutorial") if block.file == "battery.yaml")
+    (tmp_path / "battery.yaml").write_text(scenario.replace("examples/", f"{EXAMPLES}/"))
+    result = ga.Study(tmp_path / "battery.yaml").simulate()
+    assert result.totals["total_cost"] == pytest.approx(cost_eur(cleared()[0]) - saving_eur, abs=0.01)
+    assert str(result.dispatch["battery-ridge"].round(1).tolist()) in TEXT
+    assert result.diagnostics == ()
+
+
+def test_wider_tie_lines_replace_diesel() -> None:
     assert f"[{cost_eur(cleared(0.5)[0]):.0f}.0, {cost_eur(cleared()[0]):.0f}.0," in TEXT
 
 

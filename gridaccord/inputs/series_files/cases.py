@@ -118,7 +118,7 @@ def with_series_files(
     for source in sources:
         means = source.curve.means(from_s, until_s)
         columns |= {key: means * share for key, share in source.shares.items()}
-        notes += source.warnings
+        notes += _warnings_within(source, *period.edges_s(timed.table))
         notes += (about_file(source.name, warning) for warning in _use_warnings(timed, source, means))
         if source.curve.is_finer(from_s, until_s):
             problem = "its values were averaged over the longer intervals of the case"
@@ -263,6 +263,16 @@ def _lasting(series: Series, durations_s: Sequence[int]) -> Series:
     if len({*series.durations_s, *durations_s}) == 1:
         return series
     return Series(series.times, {**series.columns, DURATION: np.array(durations_s) / SECONDS_PER_HOUR})
+
+
+def _warnings_within(source: _Source, from_s: int, until_s: int) -> Iterator[Diagnostic]:
+    """Yield the warnings of a source. Its filled gaps cast doubt only on a period that has one."""
+    has_filled_gap = any(start_s < until_s and end_s > from_s for start_s, end_s in source.curve.filled_s)
+    for warning in source.warnings:
+        if warning.code == codes.SERIES_GAPS_FILLED.name and not has_filled_gap:
+            yield codes.SERIES_GAPS_OUTSIDE_PERIOD(warning.message, warning.subjects)
+        else:
+            yield warning
 
 
 def _use_warnings(case: Case, source: _Source, means: FloatArray) -> Iterator[Diagnostic]:

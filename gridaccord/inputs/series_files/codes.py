@@ -43,6 +43,12 @@ SERIES_GAPS_FILLED = Code(
     "add the missing values to the file",
     MARKET,
 )
+SERIES_GAPS_OUTSIDE_PERIOD = Code(
+    "series-gaps-outside-period",
+    Kind.UNUSED_INPUT,
+    "missing values were filled, but only outside the period of the study",
+    "before you study that time, add the missing values to the file",
+)
 SERIES_PARTLY_USED = Code(
     "series-partly-used",
     Kind.UNUSED_INPUT,

@@ -32,13 +32,14 @@ class Gap(NamedTuple):
 class Curve:
     """Each value holds from its edge to the next one. `offsets_s` has the offset from UTC of the file's clock.
 
-    Values are NaN in the `gaps`.
+    Values are NaN in the `gaps`. `filled_s` has the start and the end of each gap that was filled.
     """
 
     edges_s: Seconds
     values: FloatArray
     offsets_s: Seconds
     gaps: tuple[Gap, ...] = ()
+    filled_s: tuple[tuple[int, int], ...] = ()
 
     def _places(self, times_s: Seconds) -> Seconds:
         return np.searchsorted(self.edges_s[1:-1], times_s, "right")
@@ -70,7 +71,7 @@ class Curve:
         first_s = self.edges_s[0] + -(self.edges_s[0] + self.offsets_s[0]) % step_s
         edges_s = np.arange(first_s, self.edges_s[-1] + 1, step_s)
         offsets_s = self.offsets_s[self._places(edges_s[:-1])]
-        return Curve(edges_s, self.means(edges_s[:-1], edges_s[1:]), offsets_s, self.gaps)
+        return Curve(edges_s, self.means(edges_s[:-1], edges_s[1:]), offsets_s, self.gaps, self.filled_s)
 
     def unbroken_around(self, from_s: int, until_s: int) -> Curve:
         """Return the longest part without gaps that has this time. Raises GridError for its longest gap."""
@@ -82,14 +83,16 @@ class Curve:
             raise max(gaps, key=lambda gap: gap.until_s - gap.from_s).refusal()
         start = missing[missing < first].max(initial=-1) + 1
         stop = missing[missing > last].min(initial=len(self.values))
-        return Curve(self.edges_s[start : stop + 1], self.values[start:stop], self.offsets_s[start:stop])
+        edges_s = self.edges_s[start : stop + 1]
+        return Curve(edges_s, self.values[start:stop], self.offsets_s[start:stop], filled_s=self.filled_s)
 
     def shifted(self, years: int) -> Curve:
         """Return the curve moved by whole days, so that its first day keeps its date."""
         month = datetime.fromisoformat(self.times(self.edges_s[:1])[0]).replace(day=1)
         shift_s = (month.replace(year=month.year + years) - month) // timedelta(seconds=1)
         gaps = (Gap(gap.from_s + shift_s, gap.until_s + shift_s, gap.refusal) for gap in self.gaps)
-        return replace(self, edges_s=self.edges_s + shift_s, gaps=(*gaps,))
+        filled_s = tuple((from_s + shift_s, until_s + shift_s) for from_s, until_s in self.filled_s)
+        return replace(self, edges_s=self.edges_s + shift_s, gaps=(*gaps,), filled_s=filled_s)
 
 
 def joined(earlier: Curve, later: Curve, refusal: Callable[[], GridError]) -> Curve:
@@ -100,6 +103,7 @@ def joined(earlier: Curve, later: Curve, refusal: Callable[[], GridError]) -> Cu
         np.concatenate([earlier.values, np.full(len(gap), np.nan), later.values]),
         np.concatenate([earlier.offsets_s, earlier.offsets_s[-1:][: len(gap)], later.offsets_s]),
         (*earlier.gaps, *gap, *later.gaps),
+        (*earlier.filled_s, *later.filled_s),
     )
 
 
@@ -141,7 +145,8 @@ def curve_of(column: Column, values: FloatArray, fill_h: float) -> tuple[Curve, 
         warnings.append(codes.SERIES_GAPS_FILLED(problem))
     gaps = (Gap(until_s[at], from_s[at + 1], partial(refusal, at)) for at in np.flatnonzero(is_open).tolist())
     offsets_s = stated.offsets_s[np.searchsorted(from_s, edges_s[:-1], "right") - 1]
-    return Curve(edges_s, filled, offsets_s, (*gaps,)), warnings
+    filled_s = tuple((int(until_s[at]), int(from_s[at + 1])) for at in np.flatnonzero(filled_h))
+    return Curve(edges_s, filled, offsets_s, (*gaps,), filled_s), warnings
 
 
 def _gap_error(column: Column, rows: NDArray[np.intp], described: str) -> GridError:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import replace
 
 from gridaccord.inputs.variants import codes
@@ -50,8 +50,12 @@ def with_store(case: Case, change: Change) -> Case:
     return with_columns(case, change, factors)
 
 
-def free_energy_warnings(case: Case) -> Iterator[Diagnostic]:
+def free_energy_warnings(case: Case, refilled: Container[str] = ()) -> Iterator[Diagnostic]:
+    """Yield a warning for each store with free energy. The `refilled` resources must end as they began."""
+    kept = {row.id for row in case.stores if row.resource in refilled}
     for store_id in case.free_energy_stores:
+        if store_id in kept:
+            continue
         problem = f"`changes` alter the first energy of store {store_id}, which is free and so counts in a saving"
         yield codes.FREE_INITIAL_ENERGY(problem, [store_id], f"to leave it out, {codes.FREE_INITIAL_ENERGY.remedy}")
 

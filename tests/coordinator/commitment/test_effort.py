@@ -21,6 +21,7 @@ from gridaccord.scenario.market_stages import DayPlanner
 from tests.benchmarks.test_commitment import random_instance
 from tests.coordinator.commitment.test_stage import EUR, MW, RULES, days, in_order, sessions
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 
 @pytest.fixture
@@ -64,11 +65,12 @@ def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, 
 def test_a_plan_that_misses_its_gap_says_so(lumpy, stage):
     warning = "misses that of 0.1%; raise `plan_nodes`"
     with pytest.warns(StudyWarning) as caught:
-        ga.Study(lumpy[0], plan_gap=0.001, plan_nodes=0, **{stage: True}).simulate()
+        result = ga.Study(lumpy[0], plan_gap=0.001, plan_nodes=0, **{stage: True}).simulate()
     assert any(warning in str(entry.message) for entry in caught)
     shown = gridaccord("couple", lumpy[0], f"--{stage}".replace("_", "-"), "--plan-gap=0.001", "--plan-nodes=0")
     assert warning in " ".join((shown.out + shown.err).split())
     assert "after 0 of at most 0 nodes" in shown.err
+    assert warning in raised("plan-gap", result.diagnostics)
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.laws.figures import assert_same, simulated
 from tests.gridaccord.laws.markets import drawn_market, market_of
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 SEEDS = range(4)
@@ -200,3 +201,4 @@ def test_a_warning_says_what_a_store_gains_by_redispatch(demand_mw, commitment):
     (warning,) = caught
     gain = float(re.search(GAIN, str(warning.message))[1].replace(",", ""))
     assert result.totals["store_profits"] - gain == pytest.approx(PLANNED_PROFIT, abs=0.1)
+    assert raised("store-redispatch-gain", result.diagnostics).subjects == ("battery-b",)

@@ -10,6 +10,7 @@ from gridaccord.api.studies import StudyWarning
 from tests.gridaccord.simulation.stages import curved
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.studies.clearing.test_exact_optimum import random_case
+from tests.support.diagnostics import raised
 from topology.grid import UnitRules
 
 INFLEXIBLE = {"devices": {"flexible_share": 0}}
@@ -41,12 +42,14 @@ def test_segments_keep_equal_steps():
     with pytest.warns(StudyWarning, match="limited number of steps"):
         result = ga.Study(curved(), day_ahead=True, segments=1, **INFLEXIBLE).simulate()
     assert result.day_ahead_prices["south"].iloc[1] == pytest.approx(30 + 0.1 * 200)
+    assert "unit-coal" in raised("quadratic-cost-steps", result.diagnostics).subjects
 
 
 @pytest.mark.slow
 def test_commitment_alone_says_that_its_steps_are_wide():
     with pytest.warns(StudyWarning, match="prices in ten steps.*coal"):
-        ga.Study(curved(), commitment=True).simulate()
+        result = ga.Study(curved(), commitment=True).simulate()
+    assert "coal" in raised("coarse-plan-steps", result.diagnostics).subjects
 
 
 @pytest.mark.slow

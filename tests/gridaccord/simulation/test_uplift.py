@@ -11,6 +11,7 @@ from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.runs.runner.support import events, of_kind
 from tests.gridaccord.simulation.stages import random_days, series, two_areas
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 OIL = {"oil": ("south", 0, 200, 300)}
@@ -177,6 +178,7 @@ def test_the_operator_of_a_region_without_consumers_pays():
         result = ga.Study(gas(bus="north"), commitment=True).simulate()
     assert result.profits["it"].sum() == pytest.approx(0, abs=0.01)
     assert result.totals["operator_surplus"] == pytest.approx(-4000)
+    assert raised("operator-pays-uplift", result.diagnostics).subjects == ("north",)
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
 from gridaccord.runs.runner.run_market import stored_case
 from gridaccord.simulation import cycles
 from gridaccord.studies.study_folder.folder import StudyFolder
+from tests.support.diagnostics import raised
 from tests.topology.pypsa.support import optimum
 from topology.csv_folder import write_csv_folder
 from topology.pypsa.reading import pypsa_library
@@ -187,18 +188,34 @@ def test_the_benefit_and_the_use_of_a_line_count_all_its_circuits():
 
 
 @pytest.mark.parametrize(
-    ("change", "doubt"),
+    ("change", "doubt", "code"),
     [
-        ({"add": "unit", "id": "new", "like": "sun", "max_mw": 40}, "40 MW mean a nominal size of 50 MW"),
-        ({"change": "line", "id": "double", "rating_mw": 70}, "70 MW mean a nominal size of 100 MW"),
-        ({"change": "unit", "id": "unbuilt", "max_mw": 40}, "40 MW are now available at all times"),
-        ({"add": "link", "id": "new", "like": "planned", "max_mw": 40}, "carries power in one direction"),
-        ({"add": "link", "id": "new", "like": "planned", "max_mw": 40, "min_mw": -40}, None),
-        ({"change": "unit", "id": "cheap", "max_mw": 40}, None),
-        ({"add": "unit", "id": "new", "like": "sun"}, None),
+        (
+            {"add": "unit", "id": "new", "like": "sun", "max_mw": 40},
+            "40 MW mean a nominal size of 50 MW",
+            "size-not-nominal",
+        ),
+        (
+            {"change": "line", "id": "double", "rating_mw": 70},
+            "70 MW mean a nominal size of 100 MW",
+            "size-not-nominal",
+        ),
+        (
+            {"change": "unit", "id": "unbuilt", "max_mw": 40},
+            "40 MW are now available at all times",
+            "resized-unit-without-profile",
+        ),
+        (
+            {"add": "link", "id": "new", "like": "planned", "max_mw": 40},
+            "carries power in one direction",
+            "resized-link-one-way",
+        ),
+        ({"add": "link", "id": "new", "like": "planned", "max_mw": 40, "min_mw": -40}, None, None),
+        ({"change": "unit", "id": "cheap", "max_mw": 40}, None, None),
+        ({"add": "unit", "id": "new", "like": "sun"}, None, None),
     ],
 )
-def test_a_size_that_means_something_else_than_in_pypsa_gets_a_warning(change, doubt):
+def test_a_size_that_means_something_else_than_in_pypsa_gets_a_warning(change, doubt, code):
     network = with_double_line(town())
     network.lines["s_max_pu"] = 0.7
     for name, size_mw in (("sun", 10), ("unbuilt", 0)):
@@ -206,6 +223,8 @@ def test_a_size_that_means_something_else_than_in_pypsa_gets_a_warning(change, d
     network.add("Link", "planned", bus0="town", bus1="coast", p_nom=0, p_min_pu=-1)
     warnings = ga.Study(network, changes=[change]).case.warnings
     assert [doubt in text for text in warnings if text.startswith("changes[0]: ")] == ([True] if doubt else [])
+    if code:
+        assert raised(code, warnings).subjects == (change["id"],)
 
 
 def test_a_file_rates_all_circuits_of_a_line(tmp_path):

@@ -11,6 +11,7 @@ from gridaccord.simulation.setting import Setting
 from tests.gridaccord.simulation.stages import series
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in.days.properties import SAME_PRICE, SLACK_MW
+from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 
 MIDNIGHT = "2030-01-07T00:00Z"
@@ -315,7 +316,9 @@ def test_doubtful_devices_are_named():
     del tables["stores"]
     battery = ga.Battery(name="b", bus="x", power_mw=1, energy_mwh=1, connection_mw=1, solar_mw=[6] * 24)
     with pytest.warns(UserWarning, match="batteries") as caught:
-        ga.Study(tables, stores=[battery]).simulate()
+        result = ga.Study(tables, stores=[battery]).simulate()
+    assert raised("ambiguous-device-list", result.diagnostics).subjects == ("battery-b",)
+    assert raised("solar-beyond-connection", result.diagnostics).subjects == ("battery-b",)
     text = " ".join(str(warning.message) for warning in caught)
     assert "batteries[0]: the 24 values of `solar_mw` repeat every 6 hours" in text
     assert "25 MWh of `solar_mw` are lost" in text

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from tests.gridaccord.laws.markets import hourly, market_of, rows
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 TWO_REGIONS = {"n": "N", "s": "S"}
@@ -99,6 +100,7 @@ def test_a_derated_tie_line_leaves_a_deficit_that_is_named_with_its_payers(tmp_p
     for result in (study, run):
         assert "owners cover" in warning(result, "a deficit of 798,400 (N, S)")
     assert "they have paid 399,200.00 in N, 399,200.00 in S" in warning(run, "deficit")
+    assert raised("operator-deficit", study.diagnostics).subjects == ("N", "S")
 
 
 def test_uplift_beyond_the_energy_bill_gets_a_warning(tmp_path):
@@ -108,6 +110,7 @@ def test_uplift_beyond_the_energy_bill_gets_a_warning(tmp_path):
     assert sums(study.side_payments) == {"plant": 20_000, "oil": 0, "load-n": -20_000, "load-s": 0}
     for result in (study, run):
         assert "losses of plant; their energy costs 60.00 in N" in warning(result, "pay 20,000 of uplift")
+    assert raised("high-uplift", study.diagnostics).subjects == ("N",)
 
 
 def test_each_carrier_pays_the_uplift_of_its_own_units(tmp_path):
@@ -138,6 +141,7 @@ def test_a_failed_unit_is_paid_for_reserve_only_until_it_fails():
     result = simulated(with_reserve(24, **{"unit_in_service:turbine": [1] + [0] * 23}))
     assert sums(result.reserve_payments) == {"turbine": 80 * 15, "load-a": -80 * 15, "base": 0, "oil": 0}
     assert "(turbine) in 23 intervals" in warning(result, "up to 80 MW of reserve cannot be delivered")
+    assert raised("undelivered-reserve", result.diagnostics).subjects == ("turbine",)
 
 
 def test_a_derated_unit_is_paid_for_the_reserve_that_it_still_has(tmp_path):

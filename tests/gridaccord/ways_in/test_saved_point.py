@@ -7,6 +7,7 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.support import gridaccord, hour
 from tests.gridaccord.ways_in.test_known_figures import rows
+from tests.support.diagnostics import codes_of, raised
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Grid, Ratings, Resource, SeriesRow
 
@@ -61,6 +62,8 @@ def test_a_file_without_costs_keeps_its_dispatch(tmp_path):
     assert dispatch(result) == pytest.approx([120, 50, 30])
     assert (result["by_region"][0]["demand_mw"], result["saved"]["redispatch"]) == (200, [])
     assert any("keeps its saved dispatch" in text for text in result["warnings"])
+    assert raised("saved-dispatch-kept", result["diagnostics"])
+    assert {"case-without-costs", "unit-without-cost"}.isdisjoint(codes_of(result["diagnostics"]))
 
 
 @pytest.mark.slow
@@ -109,6 +112,7 @@ def test_without_a_slack_units_share_the_losses_and_may_stay_beyond_their_limits
     result = gridaccord("clear", triangle(tmp_path, resources=units), "--json").json
     assert dispatch(result) == pytest.approx([81, 119])
     assert any("beyond their limits" in text and "small" in text for text in result["warnings"])
+    assert raised("saved-power-beyond-limits", result["diagnostics"]).subjects == ("small",)
 
 
 def test_a_link_balances_an_island_without_units(tmp_path):

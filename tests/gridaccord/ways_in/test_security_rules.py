@@ -11,6 +11,7 @@ from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in.markets import random_market
+from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 from topology.dc import UNLIMITED_W
 
@@ -183,6 +184,7 @@ def test_a_tower_with_a_tie_line_and_an_inner_line_is_solved_centrally_or_refuse
     assert coupled.regions.to_numpy() == pytest.approx(direct.regions.to_numpy(), abs=1e-3, nan_ok=True)
     with pytest.raises(ga.GridAccordError, match="outage tower: its branches must lie in one region"):
         prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
+    assert raised("solved-centrally", direct.diagnostics).subjects == ("tower",)
 
 
 @pytest.mark.sample(2)

@@ -18,6 +18,7 @@ from gridaccord.cli.consortium.grid_file import TapEntry
 from gridaccord.runs.runner.driver import Driver
 from tests.gridaccord.runs.runner.support import METERS
 from tests.gridaccord.support import gridaccord, rows
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 MEMORY = Path(__file__).parent / "taps" / "tap_memory"
@@ -68,7 +69,7 @@ def test_a_fallback_to_a_reserve_is_said(tmp_path):
     (case / "series.csv").write_text(f"{header}\n{noon}\n")
     study = ga.Study(case, voltage=True, organizations=["alpha"], devices={"meters": 30})
     with pytest.warns(StudyWarning, match="keep a reserve to their limits, and may curtail"):
-        study.simulate()
+        assert raised("feeder-reserve", study.simulate().diagnostics)
     run = ga.run(study.scenario, tmp_path / "run", in_process=True)
     assert "keep a reserve to their limits" in str(run.warnings)
 

@@ -8,6 +8,7 @@ import pytest
 from gridaccord import RunListener
 from tests.gridaccord.laws.markets import Market, hourly, market_of, rows
 from tests.gridaccord.ways_in.test_payers import TWO_REGIONS, unit
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
@@ -33,8 +34,9 @@ def with_losses(local_cost, north_mw):
 
 def test_offers_that_differ_by_less_than_the_marginal_losses_get_a_warning(tmp_path):
     """The true optimum imports 50 MW, but a linear market takes all or nothing."""
-    _, (text,) = in_both_ways(with_losses(52.5, 10), tmp_path)
+    study, (text,) = in_both_ways(with_losses(52.5, 10), tmp_path)
     assert text.startswith("the loss part of prices is inexact")
+    assert raised("inexact-loss-price", study.diagnostics)
 
 
 def test_a_region_without_consumers_names_the_surplus_in_its_rent(tmp_path):
@@ -44,6 +46,7 @@ def test_a_region_without_consumers_names_the_surplus_in_its_rent(tmp_path):
     assert rent == pytest.approx(263, 0.06)
     assert text.startswith(f"congestion_rent includes {rent:.2f}".rstrip("0"))
     assert "(near bus n)" in text
+    assert raised("loss-surplus-in-rent", study.diagnostics).subjects == ("n",)
 
 
 @pytest.mark.parametrize(
@@ -78,6 +81,7 @@ def test_losses_at_negative_prices_name_their_deficit(tmp_path):
     study, (text,) = in_both_ways(market, tmp_path)
     assert study.totals["operator_deficit"] == pytest.approx(222, rel=0.06)
     assert text.startswith(f"congestion_rent lacks {study.totals['operator_deficit']:.2f}".rstrip("0"))
+    assert raised("loss-deficit-in-rent", study.diagnostics)
 
 
 def lane(folder, demand_mvar, lowest_pu):
@@ -108,15 +112,17 @@ def test_a_unit_that_gets_the_price_of_its_neighbours_reactive_power_gets_a_warn
     assert [text[:9] for text in texts] == ["units get"] * demand_mvar
     for text in texts:
         assert float(text.split()[2]) == pytest.approx(study.payments["plant"].item() - 0.1 * 150, abs=0.05)
+        assert raised("reactive-power-in-price", study.diagnostics).subjects == ("end",)
 
 
 @pytest.mark.parametrize("demand_mvar", [0, 1])
 def test_a_feeder_that_loses_more_than_the_market_buys_gets_a_warning(tmp_path, demand_mvar):
     """The lane loses 0.02 * (1.9**2 + 1) / 0.938**2 = 0.105 MW, and the market buys 0.02 * 1.94**2 = 0.075 MW."""
-    _, texts = in_both_ways(lane(tmp_path, demand_mvar, 0.9).with_keys(losses=True), tmp_path)
+    study, texts = in_both_ways(lane(tmp_path, demand_mvar, 0.9).with_keys(losses=True), tmp_path)
     assert [text[:12] for text in texts] == ["feeders lose"] * demand_mvar
     for text in texts:
         assert float(text.split()[2]) == pytest.approx(0.030, abs=0.001)
+        assert raised("unbought-feeder-losses", study.diagnostics)
 
 
 @pytest.mark.parametrize(("base_kv", "losses", "count"), [(20, True, 1), (0, True, 1), (220, True, 0), (20, False, 0)])
@@ -165,6 +171,8 @@ def test_a_store_that_loses_a_part_of_its_gain_to_uplift_gets_a_warning(tmp_path
     assert [text.partition(",")[0] for text in texts] == [f"stores pay {start_cost // 25} of uplift"] * is_warned
     shares = {"base": 0, "plant": start_cost, "load-a": -start_cost * 24 / 25, "storage-lake": -start_cost / 25}
     assert study.side_payments.sum().to_dict() == pytest.approx(shares, abs=0.01)
+    if is_warned:
+        assert raised("store-uplift", study.diagnostics).subjects == ("storage-lake",)
 
 
 def test_a_run_warns_of_a_gas_contract_at_the_mean_price_of_electricity(tmp_path):

@@ -12,6 +12,7 @@ from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in.test_security_rules import HVDC, LINES, TOWER, written
 from tests.gridaccord.ways_in.test_taps import MEMORY
+from tests.support.diagnostics import raised
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 
@@ -168,6 +169,9 @@ def test_a_unit_without_room_for_its_share_is_named(tmp_path, gas_mw, is_short):
     case = written(tmp_path / "city", CITY | {"units": CITY["units"].replace("400", str(gas_mw))})
     warnings = [text for text in cleared(case, "unit-coal")["warnings"] if text.startswith("units without room")]
     assert [text.endswith("1 (gas)") for text in warnings] == [True] * is_short
+    if is_short:
+        result = ga.Study(case, security=["unit-coal"]).simulate()
+        assert raised("pickup-without-headroom", result.diagnostics).subjects == ("gas",)
 
 
 def test_remaining_overloads_name_their_unit_once(tmp_path):

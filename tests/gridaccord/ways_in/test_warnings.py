@@ -27,6 +27,7 @@ from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
+from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 
 MW = 10**6
@@ -82,9 +83,12 @@ def test_strategies_are_named():
 def test_a_slow_unit_sheds_demand_and_then_breaks_its_ramp():
     rules = {"coal": {"ramp_up_mw_per_h": 10, "ramp_down_mw_per_h": 10, "must_run": True}}
     frames = two_areas({"coal": UNITS["coal"]}, {"demand:south": [50] * 3}, {"demand:south": [50, 80, 20]}, rules=rules)
-    _, texts = simulated(frames, day_ahead=True)
+    result, texts = simulated(frames, day_ahead=True)
     assert causes(texts, f"20 MWh of demand are shed (load-south) at {NINE}") == ["the ramps of coal"]
     assert causes(texts, f"ramps, by up to 30 MW (coal) at {TEN}") == ["too little demand within the ramps of coal"]
+    assert raised("shed-demand", result.diagnostics).subjects == ("load-south",)
+    assert raised("ramp-exceeded", result.diagnostics).subjects == ("coal",)
+    assert raised("price-at-cap", result.diagnostics).subjects == ("north", "south")
 
 
 def test_a_day_ahead_price_at_the_cap_is_named_although_real_time_is_calm():
@@ -93,9 +97,11 @@ def test_a_day_ahead_price_at_the_cap_is_named_although_real_time_is_calm():
 
 
 def test_a_kept_minimum_is_broken_at_the_floor():
-    _, texts = simulated(two_areas({"coal": ("north", 60, 100, 20)}, {"demand:south": [80, 40]}), minimums="kept")
+    result, texts = simulated(two_areas({"coal": ("north", 60, 100, 20)}, {"demand:south": [80, 40]}), minimums="kept")
     wanted = ["too little demand for the minimum power of coal"]
     assert causes(texts, f"by up to 20 MW (coal) at {NINE}") == causes(texts, "floor, with down to -10,000") == wanted
+    assert raised("below-minimum-power", result.diagnostics).subjects == ("coal",)
+    assert raised("price-at-floor", result.diagnostics).subjects == ("north", "south")
 
 
 @pytest.mark.parametrize(
@@ -119,6 +125,8 @@ def test_offers_that_ignore_registered_limits_are_found_across_days(powers_mw, b
         cleared = ClearedInterval(hour, interval, None, None, book, book, book.fixed_w, np.zeros(1), (), np.zeros(0))
         monitor.check(cleared, has_shed=False)
     assert [(notice.kind, notice.last_s // 3600) for notice in monitor.log.notices()] == broken
+    if "minimum_time" in dict(broken):
+        assert raised("minimum-time-cut", monitor.warnings).subjects == ("coal",)
 
 
 @pytest.mark.parametrize(
@@ -167,6 +175,7 @@ def test_a_car_that_leaves_short_blames_the_line_of_the_hours_before(plans_ahead
     assert result.totals[["missing_mwh", "shed_mwh"]].tolist() == pytest.approx([6, 0], abs=1e-4)
     (cause,) = causes(texts, f"stores lack 6 MWh (vehicle-bus) at {TEN}")
     assert cause.startswith("the limit of line north-south")
+    assert raised("store-shortfall", result.diagnostics).subjects == ("vehicle-bus",)
 
 
 @pytest.fixture

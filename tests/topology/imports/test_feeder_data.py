@@ -10,6 +10,7 @@ import gridaccord as ga
 from coordinator.node.setup.interval_genesis import cut_grid
 from coordinator.node.setup.interval_settings import IntervalSettings
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 from tests.topology.imports.flows import ac_voltages_pu
 from tests.topology.imports.test_account import frame, pandapower, saved
 from tests.topology.imports.test_pandapower import column
@@ -197,10 +198,12 @@ def test_files_may_name_an_inverter_that_is_out_of_service(tmp_path):
 def test_a_network_without_costs_curtails_only_for_a_limit(tmp_path):
     saved(tmp_path / "series.csv", "time,available:sgen_0\n2030-01-01T00:00Z,70\n")
     path = pandapower(tmp_path, sgen=one_row(bus=1, p_mw=80, min_p_mw=0, max_p_mw=80, controllable=True))
-    assert ga.Study(path, voltage=True).simulate().dispatch["sgen_0"].tolist() == [70]
+    result = ga.Study(path, voltage=True).simulate()
+    assert result.dispatch["sgen_0"].tolist() == [70]
+    assert raised("free-inverters", result.diagnostics).subjects == ("sgen_0",)
     assert gridaccord("clear", path, "--voltage", "--check", "--json").json["objective"] == pytest.approx(-10)
     with pytest.warns(UserWarning, match="curtailed without need"):
-        ga.Study(path).simulate()
+        assert raised("tied-inverters", ga.Study(path).simulate().diagnostics).subjects == ("sgen_0",)
 
 
 def test_the_warning_about_automatic_taps_survives_convert(tmp_path):

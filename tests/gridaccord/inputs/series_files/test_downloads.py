@@ -8,6 +8,7 @@ from gridaccord.inputs.series_files.cases import with_series_files
 from gridaccord.inputs.series_files.forecast import read_forecast_w
 from gridaccord.inputs.series_files.keys import PowerFormat, SeriesFile
 from tests.gridaccord.inputs.series_files.exports import EIA, ENTSOE_BY_TYPE, NINJA, PVGIS, SMARD_HEADER, entsoe, plain
+from tests.support.diagnostics import raised
 from topology.errors import GridError
 from topology.grid import Bus, Case, Grid
 
@@ -103,20 +104,39 @@ def test_a_doubtful_file_is_refused(tmp_path, text, keys, message):
 
 
 @pytest.mark.parametrize(
-    ("text", "keys", "powers_mw", "warning"),
+    ("text", "keys", "powers_mw", "warning", "code"),
     [
-        (plain(IN_MW, "01:00,1 02:00,- 04:00,7"), {"fill_h": 2}, [1, 3, 5, 7], "gaps of 2 h in all were filled"),
-        (plain(IN_MW, "01:00, 02:00,3 03:00,-"), {}, [3], "before or after: 2"),
-        (plain(IN_MW, "00:30,9 01:00,1 01:30,3"), {"minutes": 60}, [2], "whole steps of 60 minutes"),
-        (plain(IN_MW, "08:00,1 16:00,2") + "\n2025-06-14 00:00,3", {}, [1, 2, 3], "stamp: start or end"),
-        (NINJA, {"unit": "MW"}, [30.125, 36], "states another unit"),
-        (NINJA, {"time_zone": "Europe/Berlin"}, [0.030125, 0.036], "states the zone UTC"),
+        (
+            plain(IN_MW, "01:00,1 02:00,- 04:00,7"),
+            {"fill_h": 2},
+            [1, 3, 5, 7],
+            "gaps of 2 h in all were filled",
+            "series-gaps-filled",
+        ),
+        (plain(IN_MW, "01:00, 02:00,3 03:00,-"), {}, [3], "before or after: 2", "series-partly-used"),
+        (
+            plain(IN_MW, "00:30,9 01:00,1 01:30,3"),
+            {"minutes": 60},
+            [2],
+            "whole steps of 60 minutes",
+            "series-partly-used",
+        ),
+        (
+            plain(IN_MW, "08:00,1 16:00,2") + "\n2025-06-14 00:00,3",
+            {},
+            [1, 2, 3],
+            "stamp: start or end",
+            "series-stamps-like-ends",
+        ),
+        (NINJA, {"unit": "MW"}, [30.125, 36], "states another unit", "series-in-other-unit"),
+        (NINJA, {"time_zone": "Europe/Berlin"}, [0.030125, 0.036], "states the zone UTC", "series-in-other-zone"),
     ],
 )
-def test_an_assumption_gets_a_warning(tmp_path, text, keys, powers_mw, warning):
+def test_an_assumption_gets_a_warning(tmp_path, text, keys, powers_mw, warning, code):
     case = read(tmp_path, text, **keys)
     assert case.table.columns["demand", "b"] == pytest.approx(powers_mw)
     assert [warning in line for line in case.warnings] == [True]
+    assert warning in raised(code, case.diagnostics)
 
 
 @pytest.mark.parametrize(("hours", "loads_mw"), [([1, 2, 3], [5, "-", 7]), ([1, 5], [5, 7])])

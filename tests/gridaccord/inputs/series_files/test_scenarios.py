@@ -11,6 +11,7 @@ from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 from tests.gridaccord.inputs.series_files.exports import NINJA, PVGIS, entsoe, plain
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import codes_of, raised
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow
 
@@ -57,6 +58,8 @@ def test_the_finest_file_sets_the_intervals():
     unused, tiny = study.case.warnings
     assert "only 1 of its 3 hours" in unused
     assert "add a `scale`" in tiny
+    assert raised("series-partly-used", [unused]).subjects == ("sun.csv",)
+    assert raised("series-far-below-capacity", [tiny]).subjects == ("sun.csv",)
 
 
 def test_a_case_with_other_series_keeps_its_intervals():
@@ -65,6 +68,8 @@ def test_a_case_with_other_series_keeps_its_intervals():
     assert [(row.id, row.value_mw) for row in case.series] == [("a", 11), ("b", 30)]
     for words, warning in zip(("1 of the 2 intervals", "averaged", "demand:b"), case.warnings, strict=True):
         assert words in warning
+    assert raised("series-averaged", case.diagnostics).subjects == ("halves.csv",)
+    assert raised("series-replaced", case.diagnostics).subjects == ("demand:b",)
 
 
 def test_a_price_becomes_a_cost_per_mwh():
@@ -121,13 +126,14 @@ def test_an_earlier_export_of_prices_has_a_heading_without_cells():
 @pytest.mark.parametrize("name", ["Day-ahead Price (PLN/MWh)", "Day-ahead Price [Currency/MWh]"])
 def test_another_currency_is_named_unless_it_is_converted(name):
     export = prices(f'"MTU (CET/CEST)","{name}","Currency"', "PLN")
-    assert "prices are in PLN, but were taken as EUR" in read(export, element="marginal_cost", id="gas").warnings[0]
+    case = read(export, element="marginal_cost", id="gas")
+    assert "prices are in PLN, but were taken as EUR" in raised("series-in-other-currency", case.diagnostics)
     assert not read(export, element="marginal_cost", id="gas", scale=0.23).warnings
 
 
 def test_a_series_above_the_size_of_its_unit_is_named():
     (warning,) = read(plain("UTC,MW", "11:00,80 12:00,40 13:00,55"), element="available", id="pv").warnings
-    assert "it reaches 80 MW, but pv has 50, so 35 MWh are cut off" in warning
+    assert "it reaches 80 MW, but pv has 50, so 35 MWh are cut off" in raised("series-above-capacity", [warning])
 
 
 def test_a_series_may_come_from_a_file_for_each_year():
@@ -208,6 +214,14 @@ def test_only_the_period_of_the_study_needs_values(hours):
             ga.Study(CASE, series=[entry], **keys)
 
 
+def test_a_filled_gap_casts_doubt_only_on_a_period_that_has_it():
+    series = [autumn(hours="05 06 08 09") | {"fill_h": 1, "shift_years": 1, "minutes": 60}]
+    assert codes_of(ga.Study(CASE, series=series, hours=3).case.diagnostics) == ["series-gaps-filled"]
+    for keys in ({"hours": 2}, {"start": "2026-10-26T08:00+01:00"}):
+        (note,) = ga.Study(CASE, series=series, **keys).case.diagnostics
+        assert raised("series-gaps-outside-period", [note]).subjects == ("autumn.csv",)
+
+
 def test_an_ambiguous_hour_is_filled_on_request_and_spoils_no_other_year():
     study = ga.Study(CASE, series=[autumn() | {"fill_h": 2}])
     assert study.case.table.columns["demand", "b"] == pytest.approx([1, 2, 8 / 3, 10 / 3, 4, 5, 6])
@@ -215,6 +229,7 @@ def test_an_ambiguous_hour_is_filled_on_request_and_spoils_no_other_year():
     entry = autumn(hours="01 02 02 03")
     Path("autumn.csv").write_text(Path("autumn.csv").read_text() + "\n2026-10-25 02:00,9")
     assert ga.Study(CASE, series=[entry]).case.table.columns["demand", "b"].tolist() == [1, 2, 3, 4]
+    assert raised("series-ambiguous-hour", study.case.diagnostics).subjects == ("autumn.csv",)
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ import gridaccord as ga
 from gridaccord.runs.results.checks.verification import verify
 from gridaccord.runs.results.overview import production_totals
 from tests.gridaccord.simulation.support import TIMES, frames
+from tests.support.diagnostics import raised
 from topology.grid import Commitment, CostRow, Ratings, UnitRules
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
@@ -96,6 +97,7 @@ def test_a_parallel_line_does_not_evade_an_interface():
     assert cost(CIRCUIT | ENDS, source=source) == 100 * 10 + 30 * 40
     warnings = ga.Study(source, changes=[CIRCUIT | {"to_bus": "c"}]).case.warnings
     assert any("new counts in no interface" in warning for warning in warnings)
+    assert raised("line-outside-interfaces", warnings).subjects == ("new",)
 
 
 def test_costs_rules_and_ratings_keep_their_proportions():

@@ -4,6 +4,7 @@ import pytest
 
 import gridaccord as ga
 from tests.gridaccord.studies.test_pypsa_habits import town
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 LARGER = {"change": "store", "id": "cells", "max_mwh": 600}
@@ -22,17 +23,19 @@ def town_with_battery():
 
 
 @pytest.mark.parametrize(
-    ("change", "doubt"),
+    ("change", "doubt", "code"),
     [
-        (LARGER, "give a higher `charge_mw` and `discharge_mw`"),
-        (LARGER | {"max_mwh": 100}, None),
-        (COPY, "lacks the converters at bus battery"),
-        (COPY | {"charge_efficiency": 0.9}, None),
+        (LARGER, "give a higher `charge_mw` and `discharge_mw`", "resized-store-keeps-power"),
+        (LARGER | {"max_mwh": 100}, None, None),
+        (COPY, "lacks the converters at bus battery", "store-without-converters"),
+        (COPY | {"charge_efficiency": 0.9}, None, None),
     ],
 )
-def test_a_store_that_differs_from_pypsas_gets_a_warning(change, doubt):
+def test_a_store_that_differs_from_pypsas_gets_a_warning(change, doubt, code):
     warnings = ga.Study(town_with_battery(), changes=[change]).case.warnings
     assert [doubt in text for text in warnings if f"store {change['id']}" in text] == ([True] if doubt else [])
+    if code:
+        assert raised(code, warnings).subjects == (change["id"],)
 
 
 def test_a_stated_power_gets_no_warning():

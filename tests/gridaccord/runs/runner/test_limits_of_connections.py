@@ -9,6 +9,7 @@ import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
 from tests.gridaccord.operation.test_openadr import SECRET, serving, write_clients
 from tests.gridaccord.support import hour
+from tests.support.diagnostics import raised
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.grid import ControllableLink, SeriesRow
 
@@ -30,7 +31,9 @@ def test_the_limits_cut_the_schedule_only_if_the_loads_may_vanish():
 
 def test_a_floor_that_is_not_safe_gets_a_warning():
     with pytest.warns(StudyWarning, match=r"below its floor, which is not safe: \d \(load-far\+roof-far"):
-        assert lane(rules={"import_floor_kw": 30}).simulate().import_limits.iloc[0, 0] < 0.03
+        result = lane(rules={"import_floor_kw": 30}).simulate()
+    assert raised("connection-below-floor", result.diagnostics)
+    assert result.import_limits.iloc[0, 0] < 0.03
 
 
 def test_a_feeder_with_a_link_is_refused():

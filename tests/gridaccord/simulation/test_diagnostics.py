@@ -1,0 +1,157 @@
+"""Results and environments keep their diagnostics, and a remedy removes the diagnostic that gives it."""
+
+from threading import Lock
+
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from coordinator.commitment import stage
+from gridaccord.figures.estimates import stored_value_warnings
+from gridaccord_base.verdicts import StrictError
+from tests.gridaccord.simulation.stages import FIRST, series, two_areas
+from tests.support.diagnostics import codes_of, raised
+
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+
+UNITS = {"coal": ("north", 0, 100, 20), "gas": ("south", 0, 50, 50)}
+DEMAND = {"demand:south": [120, 60]}
+LAKE = pd.DataFrame({"bus": "south", "max_mwh": 20, "initial_mwh": 10, "charge_mw": 20, "discharge_mw": 20}, ["lake"])
+DEVICE = {"name": "a", "bus": "south", "power_mw": 10}
+CAR = DEVICE | {"energy_mwh": 20, "used_mwh": 1}
+CHP = DEVICE | {"fuel_per_mwh": 30, "tank_mwh": 5, "drawn_mw": 1}
+BATTERY = DEVICE | {"energy_mwh": 20}
+SPIN = {"commitment/reserves": pd.DataFrame({"required_mw": 5}, ["spin"])}
+
+
+def study(tables=None, **keys):
+    return ga.Study(two_areas(**{"units": UNITS, "forecast": DEMAND} | (tables or {})), **keys)
+
+
+@pytest.mark.parametrize(
+    ("code", "subject", "tables", "keys", "remedy"),
+    [
+        ("default-flexible-demand", "flexible_share", {}, {"devices": {"flexible_share": 0.05}}, {"devices": {}}),
+        ("payments-not-at-lmp", "pay-as-bid", {}, {"pricing": "pay-as-bid"}, {"pricing": "nodal"}),
+        ("unused-zonal-input", "min_margin", {}, {"min_margin": 0.5}, {"pricing": "flow-based"}),
+        ("unused-actual-values", "actual.csv", {"actual": DEMAND}, {}, {"day_ahead": True}),
+        ("unbought-reserves", "spin", SPIN, {}, {"day_ahead": True}),
+        ("idle-stores", "lake", {"stores": LAKE}, {"idle_stores": True}, {"idle_stores": False}),
+        ("stores-in-one-interval", "lake", {"stores": LAKE}, {"idle_stores": True, "intervals": 1}, {"intervals": 2}),
+        ("other-region-count", "regions", {}, {"regions": "3"}, {"regions": "2"}),
+        ("overload", "north-south", {"rating_mw": 20}, {"violation_price": 100}, {"violation_price": None}),
+        (
+            "raised-value-of-lost-load",
+            "value_of_lost_load",
+            {"units": {"oil": ("south", 0, 200, 20_000)}},
+            {},
+            {"cap_offers": True},
+        ),
+        (
+            "vehicle-hours-in-utc",
+            "vehicle-a",
+            {"series": series(DEMAND, first="2025-04-07T18:00+02:00")},
+            {"vehicles": [CAR]},
+            {"vehicles": [CAR | {"local_time": False}]},
+        ),
+        ("chp-efficiency-too-high", "chp-a", {}, {"chp_plants": [CHP | {"heat_efficiency": 1}]}, {"chp_plants": [CHP]}),
+        (
+            "stored-value-estimate",
+            "stored_value",
+            {},
+            {"batteries": [BATTERY]},
+            {"batteries": [BATTERY | {"min_final": 0.5}]},
+        ),
+    ],
+)
+def test_a_diagnostic_goes_with_its_cause(code, subject, tables, keys, remedy):
+    result = study(tables, **keys).simulate()
+    diagnostic = raised(code, result.diagnostics)
+    assert diagnostic.subjects == (subject,)
+    assert (diagnostic in result.notes, diagnostic in result.warnings) == (diagnostic.is_note, not diagnostic.is_note)
+    assert {*map(type, (*result.warnings, *result.notes))} == {str}
+    assert code not in codes_of(study(tables, **keys | remedy).simulate().diagnostics)
+
+
+def test_stores_that_end_as_they_began_or_fuller_on_request_have_exact_costs():
+    assert study({"stores": LAKE.assign(cyclic=True)}).simulate().diagnostics == ()
+    assert study(batteries=[BATTERY | {"min_final": 0.8}]).simulate().diagnostics == ()
+
+
+@pytest.mark.parametrize("suffix", ["", "_eur"])
+@pytest.mark.parametrize(("value", "count"), [(-6, 1), (6, 1), (4, 0), (None, 0), (float("nan"), 0)])
+def test_only_a_notable_stored_value_casts_doubt(suffix, value, count):
+    assert len(stored_value_warnings({f"stored_value{suffix}": value, f"net_cost{suffix}": -1000})) == count
+
+
+def test_a_reservoir_that_must_end_as_it_began_has_no_free_energy():
+    tables = {"stores": LAKE.assign(charge_mw=0, inflow_mw=2)}
+    changes = [{"change": "store", "id": "lake", "max_mwh": 40}]
+    assert raised("free-initial-energy", study(tables, changes=changes).simulate().diagnostics).subjects == ("lake",)
+    tables["forecast"] = DEMAND | {"min_mwh:lake": [0, 10]}
+    assert study(tables, changes=changes).simulate().diagnostics == ()
+
+
+def test_a_plan_without_enough_power_names_its_day():
+    result = study({"forecast": {"demand:south": [170, 60]}}, commitment=True).simulate()
+    assert raised("plan-shortfall", result.diagnostics).subjects == (FIRST,)
+
+
+def test_a_series_that_stops_a_unit_at_midnight_breaks_its_minimum_time():
+    values = series({"demand:south": [60] * 3, "available:coal": [100, 100, 0]}, 720, "2025-04-07T00:00Z")
+    units = {"coal": ("north", 10, 100, 20), "gas": ("south", 0, 100, 50)}
+    tables = {"units": units, "series": values, "rules": {"coal": {"min_up_h": 48, "on_before": False}}}
+    result = study(tables, commitment=True, look_ahead_h=0).simulate()
+    assert raised("series-break-unit-rules", result.diagnostics).subjects == ("unit-coal",)
+
+
+def test_a_plan_whose_rehearsals_run_out_says_so(monkeypatch):
+    monkeypatch.setattr(stage, "MOST_REHEARSALS", 2)
+    tables = two_areas(UNITS | {"coal": ("north", 10, 100, 20)}, DEMAND, rules={"coal": {"ramp_down_mw_per_h": 5}})
+    tables["branches"]["resistance_pu"] = 0.05
+    result = ga.Study(tables, commitment=True, losses=True).simulate()
+    assert raised("plan-not-settled", result.diagnostics).subjects == (FIRST,)
+
+
+class Locked(ga.Strategy):
+    def __init__(self):
+        self.lock = Lock()
+
+    def offer(self, unit):
+        return unit.cost
+
+
+def test_plans_cannot_preview_a_strategy_with_a_lock():
+    result = study(commitment=True).simulate({"coal": Locked})
+    assert raised("uncopyable-strategy", result.diagnostics).subjects == ("coal",)
+
+
+class FailsLater(ga.Strategy):
+    def offer(self, unit):
+        assert not unit.past
+        return []
+
+
+def test_the_result_of_an_error_has_the_diagnostics_so_far():
+    with pytest.raises(ga.GridAccordError) as caught:
+        study().simulate({"gas": FailsLater})
+    assert codes_of(caught.value.result.diagnostics) == ["shed-demand", "price-at-cap"]
+
+
+def test_a_strict_environment_fails_as_soon_as_it_has_a_doubt():
+    pytest.importorskip("pettingzoo")
+    with pytest.raises(StrictError, match="unbought-reserves"):
+        study(SPIN, strict=True).environment()
+    accepting = study(SPIN, strict=True, accept=["unbought-reserves"]).environment()
+    accepting.reset()
+    accepting.step({})
+    assert codes_of(accepting.diagnostics) == ["unbought-reserves"]
+
+    environment = study(commitment=True, strict=True).environment(["gas"], strategies={"coal": Locked})
+    with pytest.raises(StrictError):
+        environment.reset(options={"start": 1})
+    assert raised("episode-inside-day", environment.diagnostics) in environment.warnings
+    environment.reset()
+    with pytest.raises(StrictError, match="uncopyable-strategy"):
+        environment.step({})
+    assert environment.agents == []
