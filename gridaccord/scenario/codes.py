@@ -74,12 +74,6 @@ RAISED_VALUE_OF_LOST_LOAD = Code(
     "some costs exceed the usual price cap, so the value of lost load is higher too",
     "set `value_of_lost_load`, or `cap_offers`",
 )
-OTHER_REGION_COUNT = Code(
-    "other-region-count",
-    Kind.EVENT,
-    "the grid is divided into another number of regions than was asked for",
-    "give each bus an area, and use these as regions",
-)
 SOLVED_CENTRALLY = Code(
     "solved-centrally",
     Kind.EVENT,

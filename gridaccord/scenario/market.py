@@ -171,7 +171,6 @@ def _market(
         case = secured
         network = market_network(case.grid)
         region_of_site |= {terminal.id: region_of_site[terminal.bus] for terminal in case.grid.terminals}
-    region_count = len(set(region_of_site.values()))
     central = outages_across_regions(network, [region_of_site[bus] for bus in network.bus_ids])
     check_feeders(network, [region_of_site[bus] for bus in network.bus_ids])
     regions = list(dict.fromkeys(region_of_site.values()))
@@ -207,7 +206,7 @@ def _market(
             raise ConfigurationError(f"{count} stores have the name {name}; rename all but one")
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
-    notes = tuple(warnings_about(scenario, case, network, parameters, region_count, intervals))
+    notes = tuple(warnings_about(scenario, case, network, parameters, intervals))
     if central:
         problem = "outages that a coupling cannot carry, so the grid is solved centrally"
         notes += (codes.SOLVED_CENTRALLY.counted(problem, central),)

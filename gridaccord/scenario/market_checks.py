@@ -90,12 +90,7 @@ def checked_rules(scenario: Scenario, case: Case, on_chains: bool) -> MarketRule
 
 
 def warnings_about(
-    scenario: Scenario,
-    case: Case,
-    network: DcNetwork,
-    parameters: FleetParameters,
-    regions: int,
-    intervals: Sequence[MarketInterval],
+    scenario: Scenario, case: Case, network: DcNetwork, parameters: FleetParameters, intervals: Sequence[MarketInterval]
 ) -> Iterator[Diagnostic]:
     """Yield the warnings about the case, and about what its market leaves out."""
     rules = parameters.rules
@@ -136,9 +131,6 @@ def warnings_about(
         lost = rules.value_of_lost_load_micro_per_mwh // MICRO
         problem = f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"
         yield codes.RAISED_VALUE_OF_LOST_LOAD(problem, ["value_of_lost_load"])
-    if scenario.regions.isdecimal() and int(scenario.regions) != regions:
-        problem = f"automatic regions: asked for {scenario.regions}, but the grid is divided into {regions}"
-        yield codes.OTHER_REGION_COUNT(problem, ["regions"])
 
 
 def check_devices_fit(scenario: Scenario, case: Case, stores: Sequence[Store]) -> None:

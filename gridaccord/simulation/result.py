@@ -297,7 +297,8 @@ def _whole_result(simulation: Simulation, history: Recorder) -> StudyResult:
     """Return the result with its diagnostics. A part of a study has none, because some depend on all parts."""
     result = history.result()
     estimates = stored_value_warnings({str(name): total for name, total in result.totals.items()})
-    return replace(result, diagnostics=(*simulation.diagnostics, *estimates))
+    assumptions = history.ac_check.check.assumptions if history.ac_check else {}
+    return replace(result, diagnostics=tuple(dict.fromkeys((*simulation.diagnostics, *estimates, *assumptions))))
 
 
 def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[str, float]) -> StudyResult:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from copy import copy, deepcopy
 from datetime import UTC, datetime
 from functools import cached_property
+from math import isclose
 from typing import Any
 
 import numpy as np
@@ -64,6 +65,7 @@ from gridaccord.simulation.transfers import loss_refunds_per_h
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
+from topology.budgets import without_kept_budgets
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.terminals import without_terminals
@@ -166,6 +168,8 @@ class Simulation:
         self._other_totals_before: Mapping[str, float] = {}
         self._stored_values_before: Mapping[str, float] = {}
         self._connections = Connections(setting)
+        self._energy_mwh = np.zeros(len(setting.resources))
+        self._cleared_h = 0.0
         self._without_headroom: frozenset[str] = frozenset()
         self.tap_positions: Mapping[str, float] = {}
         """Where the last interval has left the tap changers that are not at their saved positions."""
@@ -284,6 +288,8 @@ class Simulation:
             self.tap_positions = {}
         if number != self.number:
             self.number = number
+            self._energy_mwh[:] = 0.0
+            self._cleared_h = 0.0
             for store in self._bidders.stores.values():
                 store.go_to(number)
 
@@ -421,6 +427,8 @@ class Simulation:
             loss_refund=refund,
         )
         self._watch(self.number - 1, network.venue.network, outcome, due)
+        self._energy_mwh += power_mw * hours
+        self._cleared_h += hours
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
 
@@ -577,8 +585,15 @@ class Simulation:
 
     @property
     def warnings(self) -> tuple[Diagnostic, ...]:
-        """The warnings of the setting, and the `interval_warnings`."""
-        return (*self.setting.warnings, *self.interval_warnings)
+        """The warnings of the setting, and the `interval_warnings`. A budget that the whole case keeps has none."""
+        setting = self.setting
+        case = setting.market.case
+        warnings = setting.warnings
+        if case.budgets and all(isclose(budget.hours, self._cleared_h) for budget in case.budgets):
+            of_resource_mwh = dict(zip(setting.tables.names, self._energy_mwh.tolist(), strict=True))
+            of_unit_mwh = {unit: of_resource_mwh.get(name, 0.0) for unit, name in case.grid.resource_names.items()}
+            warnings = without_kept_budgets(warnings, case, of_unit_mwh)
+        return (*warnings, *self.interval_warnings)
 
     @property
     def interval_warnings(self) -> tuple[Diagnostic, ...]:

@@ -14,6 +14,7 @@ from tests.examples.support import EXAMPLES, proves, simulated, text_of
 pytestmark = pytest.mark.slow
 
 WALK = ["guides/flexibility"]
+ANNOUNCED = {"stored.value": "The sweep warns that these costs are estimates"}
 WEEK = yaml.safe_load((EXAMPLES / "flexibility/week.yaml").read_text(encoding="utf-8"))
 
 
@@ -30,7 +31,8 @@ def test_vehicles_that_wait_charge_in_the_cheapest_hours(walked: Path) -> None:
     depots = []
     for row, plans_ahead in zip(swept.itertuples(), (False, True), strict=True):
         vehicles = [WEEK["vehicles"][0] | {"plans_ahead": plans_ahead}]
-        result = simulated("flexibility/week.yaml", intervals=24, vehicles=vehicles)
+        announced = {"stored_value": "the cost of a single day is an estimate"}
+        result = simulated("flexibility/week.yaml", announced, intervals=24, vehicles=vehicles)
         devices_mw = result.dispatch[result.stored.columns].sum(axis=1)
         fuel_eur = 30 * result.dispatch["chp-hospital"].sum() / 0.4
         assert row.production_cost == pytest.approx(cost_eur(load_mw - devices_mw) + fuel_eur, abs=0.5)

@@ -22,6 +22,8 @@ from gridaccord.scenario.scenario import ForecastErrors, Scenario
 from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray, IntArray
+from topology.codes import AVAILABLE_FAR_TOO_HIGH, DEMAND_ABOVE_CAPACITY, DEMAND_FAR_TOO_LOW
+from topology.csv_folder.layout import SERIES
 from topology.errors import GridError
 from topology.grid import Case
 from topology.plausibility import check_plausibility
@@ -167,14 +169,21 @@ def _actual_series(scenario: Scenario, case: Case) -> tuple[Series, list[Diagnos
         doubts = check_plausibility(replace(case, series=series, warnings=()), source).diagnostics
     except GridError as error:
         raise GridError(source, name, error.problem.replace("series.csv", name), error.remedy) from None
+    of_wrong_units = {DEMAND_FAR_TOO_LOW.name, AVAILABLE_FAR_TOO_HIGH.name}
+    # A smaller shortage in real time may be just what the study is about.
+    peak_mw = np.max(np.sum([*series.of_element("demand").values()], axis=0))
+    if peak_mw > 2 * sum(max(unit.max_mw, 0) for unit in case.grid.resources if unit.in_service):
+        of_wrong_units.add(DEMAND_ABOVE_CAPACITY.name)
     return series, [
         *map(restored, warnings),
-        *(
-            one.changed(message=one.message.replace(" in series.csv", "")).at(name)
-            for one in doubts
-            if "kW" in one or "GW" in one
-        ),
+        *(_about(name, doubt) for doubt in doubts if doubt.code in of_wrong_units),
     ]
+
+
+def _about(file: str, doubt: Diagnostic) -> Diagnostic:
+    """Return a doubt about series that names this file, and not that of the forecast."""
+    subjects = [file if subject == SERIES else subject for subject in doubt.subjects]
+    return doubt.changed(message=doubt.message.replace(SERIES, "this file"), subjects=subjects).at(file)
 
 
 def _length_s(scenario: Scenario, actual: Series, plan_s: int) -> int:

@@ -290,8 +290,8 @@ def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[Diagnostic]:
     def line(affected: Sequence[PlannedDay], problem: Diagnostic) -> Diagnostic:
         others = len(affected) - 1
         more = f" (and in {others} more day{'s' * (others > 1)})" if others else ""
-        starts = [day.intervals[0].time or "the start" for day in affected]
-        message = f"in the day from {starts[0]}, {problem.message}{more}"
+        starts = [day.intervals[0].time.replace(" ", "T", 1) for day in affected if day.intervals[0].time]
+        message = f"in the day from {affected[0].intervals[0].time or 'the start'}, {problem.message}{more}"
         return problem.changed(message=message, subjects=problem.subjects or starts)
 
     if short := [day for day in planned if day.misses]:

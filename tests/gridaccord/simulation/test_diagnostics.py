@@ -8,7 +8,7 @@ import pytest
 import gridaccord as ga
 from coordinator.commitment import stage
 from gridaccord.figures.estimates import stored_value_warnings
-from gridaccord_base.verdicts import StrictError
+from gridaccord_base.verdicts import StrictError, doubts
 from tests.gridaccord.simulation.stages import FIRST, series, two_areas
 from tests.support.diagnostics import codes_of, raised
 
@@ -38,7 +38,6 @@ def study(tables=None, **keys):
         ("unbought-reserves", "spin", SPIN, {}, {"day_ahead": True}),
         ("idle-stores", "lake", {"stores": LAKE}, {"idle_stores": True}, {"idle_stores": False}),
         ("stores-in-one-interval", "lake", {"stores": LAKE}, {"idle_stores": True, "intervals": 1}, {"intervals": 2}),
-        ("other-region-count", "regions", {}, {"regions": "3"}, {"regions": "2"}),
         ("overload", "north-south", {"rating_mw": 20}, {"violation_price": 100}, {"violation_price": None}),
         (
             "raised-value-of-lost-load",
@@ -105,12 +104,56 @@ def test_a_series_that_stops_a_unit_at_midnight_breaks_its_minimum_time():
     assert raised("series-break-unit-rules", result.diagnostics).subjects == ("unit-coal",)
 
 
+@pytest.mark.slow
 def test_a_plan_whose_rehearsals_run_out_says_so(monkeypatch):
     monkeypatch.setattr(stage, "MOST_REHEARSALS", 2)
     tables = two_areas(UNITS | {"coal": ("north", 10, 100, 20)}, DEMAND, rules={"coal": {"ramp_down_mw_per_h": 5}})
     tables["branches"]["resistance_pu"] = 0.05
     result = ga.Study(tables, commitment=True, losses=True).simulate()
     assert raised("plan-not-settled", result.diagnostics).subjects == (FIRST,)
+
+
+def test_a_repaired_unit_that_cannot_ramp_to_its_must_take_power_prevents_a_new_plan():
+    tables = {
+        "units": {"coal": ("north", 10, 100, 20), "gas": ("south", 0, 100, 50)},
+        "forecast": {"demand:south": 60, "must_take:coal": [10, 10, 10, 55]},
+        "actual": {"unit_in_service:coal": [1, 0, 1, 1]},
+        "rules": {"coal": {"ramp_up_mw_per_h": 5}},
+    }
+    assert "unit-coal" in raised("recommitment-failed", study(tables, day_ahead=True).simulate().diagnostics)
+
+
+@pytest.mark.parametrize(
+    ("actual", "codes"),
+    [
+        ({"demand:south": [160, 60]}, []),
+        ({"demand:south": [1600, 60]}, ["demand-above-capacity"]),
+        ({"available:gas": [50_000, 50]}, ["available-far-too-high"]),
+    ],
+)
+def test_actual_values_are_suspect_only_if_their_unit_seems_wrong(actual, codes):
+    suspect = doubts(study({"actual": actual}, day_ahead=True).simulate().diagnostics)
+    assert codes_of(suspect) == codes
+    assert all(text.startswith("actual.csv: ") and "series.csv" not in text for text in suspect)
+
+
+def test_a_result_has_the_assumptions_of_its_ac_check():
+    result = study().simulate(ac=True)
+    assert raised("reactive-data-guessed", result.diagnostics) in result.ac.guesses
+    assert [*result.diagnostics] == result.ac.assumptions
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("limit_t", "intervals", "count"), [(121, 2, 0), (119, 2, 1), (119, 1, 1)])
+def test_an_ignored_co2_limit_casts_no_doubt_if_the_whole_dispatch_keeps_it(limit_t, intervals, count):
+    network = pytest.importorskip("pypsa").Network()
+    network.set_snapshots(pd.date_range("2030-01-01", periods=2, freq="h"))
+    network.add("Carrier", "coal", co2_emissions=1)
+    network.add("Bus", "town")
+    network.add("Load", "town", bus="town", p_set=[50, 70])
+    network.add("Generator", "coal", bus="town", carrier="coal", p_nom=100, marginal_cost=20)
+    network.add("GlobalConstraint", "co2", carrier_attribute="co2_emissions", sense="<=", constant=limit_t)
+    assert len(doubts(ga.Study(network, intervals=intervals).simulate().diagnostics)) == count
 
 
 class Locked(ga.Strategy):
@@ -138,6 +181,7 @@ def test_the_result_of_an_error_has_the_diagnostics_so_far():
     assert codes_of(caught.value.result.diagnostics) == ["shed-demand", "price-at-cap"]
 
 
+@pytest.mark.slow
 def test_a_strict_environment_fails_as_soon_as_it_has_a_doubt():
     pytest.importorskip("pettingzoo")
     with pytest.raises(StrictError, match="unbought-reserves"):
