@@ -16,6 +16,7 @@ from coordinator.economy.contracts import id_of
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Contracts, Terms
 from coordinator.interval.chain.region.sites import sites_section
+from coordinator.interval.statements.sites import Share, Site
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
@@ -26,6 +27,7 @@ from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
 from tests.coordinator.economy.test_contracts import TARIFF
 from tests.coordinator.ledger.support import MILLION, TIME_MS
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 from topology.dc import build_dc_network
 from topology.grid import Bus, Grid
 
@@ -105,6 +107,7 @@ def test_a_sale_names_the_contracts_that_keep_the_meter(
     assert not any(region.agree(replace(TARIFF, resources=("load", "unit"))))
     shown = proposed(region, monkeypatch, "connect", "home", resource, "--bus", "1", "--owner", owner)
     assert shown.count("warning") == shown.count("tariff of bob will still count the energy of unit") == count
+    assert not count or raised("contract-outlasts-sale", shown)
 
 
 @pytest.mark.parametrize(("meter_owner", "count"), [("bob", 1), ("carol", 0)])
@@ -117,6 +120,7 @@ def test_a_sale_warns_unless_the_meter_is_the_operators(monkeypatch, meter_owner
     assert chain.block(("register_device", content), signer=meter_owner) == [""]
     shown = proposed(region, monkeypatch, "connect", "home", "load", "--bus", "1", "--owner", "alice")
     assert shown.count("warning") == shown.count("of bob no longer count for load") == count
+    assert not count or raised("sale-without-meter", shown)
 
 
 @pytest.mark.parametrize(
@@ -130,6 +134,7 @@ def test_a_gas_meter_at_the_mean_price_of_electricity_gets_a_warning(
     terms.write_text(CliRunner().invoke(contract.commands, ["new", template]).output.replace("load-101", "load"))
     shown = proposed(Region(sites=sites_section(build_dc_network(grid))), monkeypatch, "propose", "home", str(terms))
     assert shown.count("warning") == shown.count("load trades gas, but `mean_price`") == count
+    assert not count or raised("contract-price-of-other-carrier", shown)
 
 
 @pytest.mark.parametrize(("payee", "chains", "count"), [("alice", "AB", 0), ("dora", "AB", 1), ("alice", "A", 1)])
@@ -144,6 +149,7 @@ def test_a_proposal_warns_of_a_party_that_its_home_region_may_not_know(monkeypat
     )
     shown = proposed(Region(), monkeypatch, "propose", "home", str(tmp_path / "terms.yaml"))
     assert shown.count("warning") == shown.count(f"{payee} is not known as a participant of B") == count
+    assert not count or raised("contract-party-unknown", shown)
 
 
 @pytest.mark.slow
@@ -164,3 +170,41 @@ def test_a_trial_plots_each_payment(small_run: Path, tmp_path: Path, template: s
     bars = [one.text for one in ElementTree.parse(plot).findall(".//{*}rect/{*}title")]
     decimals = 2 if template == "forward" else 6  # The right pays less than 1 EUR.
     assert bars == [f"{time}: {amount:,.{decimals}f}" for time, amount in tried["payments"].items()]
+
+
+def test_a_price_without_its_unit_stops_a_strict_trial_and_a_strict_proposal(monkeypatch, tmp_path):
+    terms = yaml.safe_load(CliRunner().invoke(contract.commands, ["new", "tariff"]).output)
+    terms["contracts"][0] |= {"resources": ["load"], "formula": "withdrawn_wh * 40 / 1000000", "values": {}}
+    file = tmp_path / "terms.yaml"
+    file.write_text(yaml.safe_dump(terms))
+    region = Region()
+    strict = ("propose", "home", str(file), "--strict")
+    shown = proposed(region, monkeypatch, *strict, "--accept", "contract-price-without-unit:tariff")
+    assert raised("contract-price-without-unit", shown)
+    monkeypatch.setattr(contract, "_propose", lambda *given: pytest.fail("the contract was proposed"))
+    assert "strict: contract tariff" in gridaccord("contract", *strict).err
+
+    region.clear(hour(1))
+    monkeypatch.setattr(contract, "region_files", lambda run: [SimpleNamespace(view=lambda: region.chain.state.view)])
+    trial = ("contract", "try", file, "--run", "run")
+    assert gridaccord(*trial).out.startswith("CAUTION: payments may be wrong")
+    (tried,) = json.loads(gridaccord(*trial, "--json").out)
+    assert raised("contract-price-without-unit", tried["diagnostics"]).subjects == ("tariff",)
+    refused = gridaccord(*trial, "--strict")
+    assert (refused.code, refused.out) == (1, "")
+
+
+def test_each_doubt_about_terms_has_its_code():
+    terms = yaml.safe_load(CliRunner().invoke(contract.commands, ["new", "tariff"]).output)
+    terms["contracts"][0] |= {
+        "formula": "billed + hour",
+        "values": {},
+        "covers_percent": 0,
+        "begins": "2030-01-01T00:00+01:00",
+    }
+    (tariff,) = ContractFile.model_validate(terms).contracts
+    diagnostics = tariff.warnings(lambda _: Site(converts=(Share("heat", 1),)), "carol")
+    assert raised("contract-on-converter", diagnostics).subjects == ("tariff",)
+    assert "`hour`" in raised("contract-without-zone", diagnostics)
+    assert "carol" in raised("contract-without-owner", diagnostics).remedy
+    assert raised("overlapping-contracts", tariff.overlap_warnings([tariff.model_copy(update={"name": "other"})]))

@@ -18,6 +18,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from tests.gridaccord.support import JANUARY, ROOT, Ran, gridaccord
+from tests.support.diagnostics import raised
 from topology.case_files import read_case
 from topology.dc import build_dc_network
 from topology.grid import Branch, Bus, Ratings
@@ -104,7 +105,11 @@ def test_an_outage_that_cuts_a_bus_off_is_accepted_with_a_warning(consortium: Pa
     outages = "branches: [{id: 1, in_service: false}, {id: 2, in_service: false}]"
     ran = check(consortium, f"from: 2030-01-01T03:00:00+01:00\n{outages}")
     assert (ran.code, ran.out.splitlines()[0]) == (0, "work: from 2030-01-01T02:00:00Z")
-    assert "warning: from 2030-01-01T02:00:00Z, no line leads to harbour" in ran.err
+    assert "warning: from 2030-01-01T02:00:00Z, no line leads to harbour" in raised("change-makes-island", ran.err)
+
+
+def test_a_new_rating_of_a_tie_line_also_depends_on_the_other_end(consortium: Path) -> None:
+    assert raised("tie-rating-of-both-ends", check(consortium, "branches: [{id: 4, rating_a_mw: 500}]").err)
 
 
 @pytest.mark.slow

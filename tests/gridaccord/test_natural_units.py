@@ -13,6 +13,7 @@ from gridaccord.cli.consortium.contents import encode_change, encode_content
 from gridaccord.scenario.scenario import Market
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 ACCOUNT = {"owner": "alpha", "asset": "CHF"}
 MARKET = {"opens": "2030-01-01T00:00Z", "asset": "CHF"}
@@ -137,3 +138,9 @@ def test_a_doubtful_amount_is_refused_with_the_exit_code_of_earlier_releases(com
     ran = gridaccord(*command.split(), "home", "--from", "a", "--to", "b:c", "--asset", "EUR", f"--amount={amount}")
     assert ran.code == code
     assert "no amount of EUR" in ran.err
+
+
+def test_a_strict_payment_needs_the_currency_of_its_amount(tmp_path):
+    ran = gridaccord("pay", tmp_path, "--from", "a", "--to", "b:c", "--asset", "EUR", "--amount", "5", "--strict")
+    assert (ran.code, "strict: --amount 5" in ran.err) == (1, True)
+    assert "write 5EUR" in raised("amount-without-currency", ran.err)

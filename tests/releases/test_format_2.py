@@ -13,6 +13,7 @@ from coordinator.format2.predecessor import POSITIONS
 from coordinator.ledger.storage.store import Store
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import contents, equip, read_json
+from tests.support.diagnostics import raised
 
 LEDGER = "run/consortium/alpha/chains/north/ledger.sqlite"
 TIME = "2024-03-01T09:00Z"
@@ -97,7 +98,9 @@ def test_commands_for_nodes_point_to_migrate(format_2):
 @pytest.mark.slow
 def test_migration_keeps_all_money_and_leaves_the_original(format_2):
     before = contents("consortium")
-    chains = gridaccord("migrate", "consortium", "-o", "new", "--json").json["chains"]
+    migrated = gridaccord("migrate", "consortium", "-o", "new", "--json").json
+    chains = migrated["chains"]
+    assert raised("pending-at-migration", migrated["diagnostics"]).subjects == ("465/0",)
     assert contents("consortium") == before
     assert chains["north"]["notes"] == ["payment 465/0 was still open, and is now cancelled"]
     books = {name: read_json(f"new/delta/chains/{name}/genesis.json")["modules"]["predecessor"] for name in chains}

@@ -14,8 +14,10 @@ from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import terms_folder
 from coordinator.node.setup.modules import MODULES
+from gridaccord.billing.invoices.ledger import ELSEWHERE
 from tests.coordinator.node.setup.three_regions import OWNERS, Founding
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 LEDGER = "chains/x/ledger.sqlite"
 
@@ -71,7 +73,9 @@ def test_a_founding_member_gets_back_its_secrets_its_authority_and_later_terms(t
 def test_mistakes_and_damage_change_nothing(tmp_path):
     home, backup, other, new = node(tmp_path / "x"), tmp_path / "backup", tmp_path / "other", tmp_path / "new"
     gridaccord("backup", home, "-o", backup)
-    assert "never vote" in gridaccord("backup", node(tmp_path / "y", "abc"), "-o", other).err
+    of_three = gridaccord("backup", node(tmp_path / "y", "abc"), "-o", other, "--json")
+    assert "never vote" in of_three.err
+    assert raised("restore-needs-recovery", of_three.json["diagnostics"]).subjects == ("x",)
     assert "never vote" in gridaccord("restore", other, tmp_path / "small").err
     before = set(tmp_path.iterdir())
     refused("exists already", "backup", home, "-o", backup)
@@ -90,3 +94,14 @@ def test_mistakes_and_damage_change_nothing(tmp_path):
     manifest.write_text(manifest.read_text().replace("member.yaml", "../member.yaml"))
     refused("is damaged", "restore", other, new)
     assert set(tmp_path.iterdir()) == before
+
+
+def test_a_backup_of_invoices_names_the_node_that_has_their_ledger(tmp_path):
+    home = node(tmp_path / "nodes", "a")
+    folder = tmp_path / "invoices"
+    folder.mkdir()
+    (folder / "tariffs.yaml").touch()
+    (folder / ELSEWHERE).write_text(json.dumps({"node": str(home), "chain": "x"}))
+    assert str(home) in raised(
+        "ledger-not-in-backup", gridaccord("backup", folder, "-o", tmp_path / "copy", "--quiet").err
+    )

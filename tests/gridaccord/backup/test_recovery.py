@@ -33,6 +33,7 @@ from tests.gridaccord.backup.test_folders import node, refused
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import MEMBERS, RELEASE_0_4, equip, unpack
 from tests.releases.test_continuing import assert_same, resume, tables
+from tests.support.diagnostics import raised
 from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
@@ -201,7 +202,7 @@ def test_mistakes_and_unused_files_are_named(tmp_path, monkeypatch):
     refused("choose from: b, c, d", "recover", home, members.shared, "--without", "a")
     members.turns("b")
     (members.shared / "notes.json").write_text("{}")
-    assert "notes.json: is no report" in gridaccord("recover", home, members.shared).err
+    assert "notes.json: is no report" in raised("unused-file", gridaccord("recover", home, members.shared).err)
     later_s = datetime.now(UTC).timestamp() + report_files.VALID_DAYS * 86_400 + 1
     monkeypatch.setattr(report_files.time, "time", lambda: later_s)
     assert "x.b.json: is over 3 days old" in gridaccord("recover", home, members.shared).err

@@ -33,6 +33,7 @@ from tests.coordinator.node.setup.three_regions import (
     write_yaml,
 )
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 LATER = {"opens": "2030-01-02T00:00:00+00:00"}
 REGIONS = tuple(ALL_SEATS)
@@ -176,8 +177,9 @@ def test_new_terms_change_no_balance_and_say_what_they_leave_unused(grown):
     write_region(grown.folder, "north", grid, accounts=rich, resources=[{"name": "battery", "bus": "north-in"}])
     assert grown.prepare("alpha").code == 0
     warnings = grown.amend("alpha", "--dry-run").err
-    assert "chain north: new terms do not change its accounts" in warnings
+    assert "chain north: new terms do not change its accounts" in raised("setting-not-amended", warnings)
     assert "resources that still need `gridaccord contract connect`: 1 (battery)" in warnings
+    assert raised("resource-not-connected", warnings)
     genesis = Home(grown.folder / "alpha").genesis("north")
     write_files(grown, "alpha")
     assert Home(grown.folder / "alpha").genesis("north") == genesis
@@ -214,3 +216,13 @@ def test_a_region_keeps_its_secret_also_if_another_member_prepares_it(grown):
     (grown.folder / "alpha/founding/north.secret").write_bytes(bytes(32))
     assert grown.prepare("alpha").code == 0
     assert "region.secret: the chain has run" in refusal(grown.amend("alpha"))
+
+
+@pytest.mark.slow
+def test_terms_that_begin_in_the_past_and_leave_out_a_validator_say_so(grown):
+    content = terms(REGIONS, opens="2029-12-31T00:00:00+00:00")
+    content["chains"][0]["validators"].remove("delta")
+    write_yaml(grown.terms, content)
+    diagnostics = grown.prepare_all().amend("alpha", "--dry-run", "--json").json["diagnostics"]
+    assert raised("validator-not-in-terms", diagnostics).subjects == ("delta-validator",)
+    assert raised("terms-begin-late", diagnostics)

@@ -34,6 +34,8 @@ from tests.coordinator.node.setup.three_regions import (
     write_yaml,
 )
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
+from tests.topology.imports.test_feeder_data import with_fixed_battery
 from topology.region_files import encode_region, read_interconnection, read_region
 
 
@@ -409,3 +411,33 @@ def test_a_region_may_use_the_whole_grid_and_is_told_what_is_left_out(founding):
     write_region(founding.folder, "north", whole_grid())
     assert "units and loads in other regions, which are left out: 4" in founding.prepare("alpha").err
     assert founding.fingerprint("alpha") == founding.fingerprint("beta")
+
+
+def test_a_strict_member_signs_no_part_with_a_doubt(founding):
+    store = {"id": "pond", "bus": "north-in", "max_mwh": 9, "charge_mw": 1, "discharge_mw": 1}
+    write_region(founding.folder, "north", own_grid(whole_grid(), "north") | {"stores": [store]}, accounts=[])
+    kept = founding.folder / "alpha" / exchange.OWN_PART
+    before = kept.read_bytes()
+    refused = founding.prepare("alpha", "--strict")
+    assert raised("unlisted-store", refused.err)
+    assert (refused.code, kept.read_bytes(), founding.parts[0].read_bytes()) == (1, before, before)
+    assert founding.prepare("alpha", "--strict", "--accept", "unlisted-store:storage-pond").code == 0
+    assert kept.read_bytes() != before
+    assert raised("too-few-validators", founding.assemble("alpha").json["diagnostics"]).subjects == ("north",)
+
+
+def test_a_strict_init_creates_nothing_and_the_file_has_no_such_key(tmp_path):
+    assets = [{"name": "EUR", "issuer": "alpha"}]
+    region = {"name": "1", "role": "region", "limits": {"EUR": 1}, "assets": assets}
+    content = {
+        "name": "village",
+        "organizations": [{"name": "alpha", "address": "127.0.0.1:1"}],
+        "chains": [{"name": "hub", "role": "hub", "assets": assets}, region],
+        "intervals": {"grid": str(with_fixed_battery(tmp_path)), "opens": "2030-01-01T00:00Z", "voltage": True},
+    }
+    output = ("-o", tmp_path / "new/homes")
+    refused = gridaccord("init", write_yaml(tmp_path / "one.yaml", content), *output, "--strict")
+    assert "storage_0" in raised("unsplit-load", refused.err)
+    assert (refused.code, (tmp_path / "new").exists()) == (1, False)
+    with_key = write_yaml(tmp_path / "one.yaml", content | {"strict": True})
+    assert "one.yaml: strict" in refusal(gridaccord("init", with_key, *output))

@@ -6,6 +6,7 @@ from pydantic import ValidationError
 from coordinator.node.setup.founding.terms import Consortium, shared_terms
 from coordinator.node.setup.interval_settings import IntervalSettings
 from tests.docs.pages import PAGES
+from tests.support.diagnostics import raised
 
 KEYS = ("gate_closure_s", "opening_s", "step_s", "absent_s", "billing_delay_s")
 
@@ -54,3 +55,4 @@ def test_members_are_warned_if_schedules_would_come_late(keys, is_late):
     chains = [{"name": "hub", "validators": [*"abcd"]}]
     terms = shared_terms(Consortium(name="x", chains=chains, intervals=market(**keys)))
     assert ["add `timing: auto`" in warning for warning in terms.warnings] == [True] * is_late
+    assert not is_late or raised("late-gate-closure", terms.warnings)

@@ -174,9 +174,10 @@ class Founding:
         for region in self.regions:
             write_region(folder, region, own_grid(self.grid, region))
 
-    def prepare(self, name):
+    def prepare(self, name, *options):
         regions = [self.folder / f"{region}.yaml" for region in self.regions if ALL_OWNERS[region] == name]
-        return gridaccord("prepare", self.folder / name, self.terms, *regions, "-o", self.folder / f"{name}.part")
+        part = self.folder / f"{name}.part"
+        return gridaccord("prepare", self.folder / name, self.terms, *regions, "-o", part, *options)
 
     def prepare_all(self):
         for name in self.members:

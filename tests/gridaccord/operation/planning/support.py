@@ -160,9 +160,12 @@ class Pilot:
 
         return self._together((region, lambda region=region: main(region)) for region in regions)
 
+    def call(self, organization, coroutine):
+        return self._together([(organization, lambda: coroutine)])[0]
+
     def send(self, region, kind, record):
         calls = NodeCalls(self.programs.home(region), region)
-        (reply,) = self._together([(region, lambda: calls.send(kind, record.encode()))])
+        reply = self.call(region, calls.send(kind, record.encode()))
         assert not reply.code, reply.detail
 
     def clear(self, hour, **curves_by_region):

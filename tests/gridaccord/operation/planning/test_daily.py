@@ -8,6 +8,7 @@ import gridaccord as ga
 from benchmarks.week.consortium import Program
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.node.api.alerts import Kind
+from gridaccord.operation.gateway.day_planning import DayPlanning
 from gridaccord.operation.gateway.plan import plan as described
 from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
@@ -25,6 +26,7 @@ from tests.gridaccord.operation.planning.support import (
     weather,
     write,
 )
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 CALM = series([1, 1.1, 1.2, 1.3] * 4)
@@ -118,7 +120,15 @@ def test_a_late_first_start_plans_the_rest_of_the_day_and_then_the_next(tmp_path
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
 
 
-def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned(tmp_path):
+def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned(tmp_path, monkeypatch):
+    diagnostics = []
+    report = DayPlanning._report
+
+    def collect(planning, start, result, log):
+        diagnostics.extend(result.diagnostics)
+        report(planning, start, result, log)
+
+    monkeypatch.setattr(DayPlanning, "_report", collect)
     with pilot(tmp_path, series([1] * 4, first=4), first_hour=1.5) as live:
         for region in REGIONS:
             live.start_gateway(region, lead_s=3 * 3600)
@@ -129,6 +139,7 @@ def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned
         live.skip_to(3.9)
         live.run(asyncio.sleep(3))
         assert "the series do not cover" in live.alerts(Kind.MISSED_PLAN)
+        assert "the series do not cover" in raised("day-not-planned", diagnostics)
         live.skip_to(4)
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
 
@@ -161,9 +172,10 @@ def test_an_ended_forecast_raises_an_alert_until_a_new_one_is_planned(tmp_path):
             live.start_gateway(region)
         assert "do not cover 4 hours" in live.until(live.alerts)
         assert ": give series in equal steps" in live.alerts()
-        first, warning = described(read_settings(tmp_path / "town.yaml", GatewaySettings), tmp_path)
+        diagnostics = []
+        (first,) = described(read_settings(tmp_path / "town.yaml", GatewaySettings), tmp_path, warn=diagnostics.append)
         assert first.startswith("plan: plans the day from 2030-03-30T03:00:00+00:00 at")
-        assert "do not cover 4 hours" in warning
+        assert "do not cover 4 hours" in raised("forecast-not-ready", diagnostics)
         write(tmp_path / "case", series([1.25] * 8, first=4))
         live.skip_to(3.1)
         assert sold_mw(live.planned("town", 4), "load-square") == [-1.25] * 4

@@ -27,6 +27,7 @@ from tests.gridaccord.operation.planning.support import (
     sold_mw,
     write,
 )
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 PEAKS_MW = [1.79, 1, 1, 1.79]
@@ -51,7 +52,7 @@ def test_a_full_battery_in_a_new_forecast_saves_the_starts(tmp_path):
         _, town = live.plan(hours(4, 4), is_priced=False)
     assert town.cost.cost == pytest.approx((sum(PEAKS_MW) - 0.6) * 50, abs=0.005)
     assert not any(town.planned.plan.units[0].on)
-    assert any("begins with 0.600 MWh, by `initial_mwh`" in line for line in town.warnings)
+    assert "begins with 0.600 MWh, by `initial_mwh`" in raised("store-level-differs", town.diagnostics)
     checks = DayAheadChecks(read_run(live.programs.home("upland")), is_finished=False)
     checks.run()
     assert checks.commitments.checked
@@ -102,7 +103,7 @@ def test_the_plan_has_the_announced_changes_of_both_regions_and_is_verified(tmp_
         live.send("upland", GRID_CHANGE, GridChange("bypass", at(0)))
     assert sold_mw(upland.planned, "unit-hydro")[1:] == pytest.approx([0, 0.3, 0.4], abs=1e-4)
     assert prices(town.planned, "estate")[2:] == [200, 200]
-    assert any("come or go" in line and "fair" in line for line in town.warnings)
+    assert raised("temporary-bus", town.diagnostics).subjects == ("fair",)
     checks = PositionChecks(read_run(live.programs.home("upland")))
     checks.run()
     assert not checks.positions.failures
@@ -119,7 +120,8 @@ def test_a_town_that_knows_only_its_load_buys_at_the_recent_price_or_not_at_all(
         (town,) = live.plan(hours(1, 3), ["town"], "own")
     assert prices(town.planned) == [50] * 3
     assert sold_mw(town.planned, "load-square") == [-0.8, -1.2, -1]
-    assert any("has no reserve" in line for line in town.warnings)
+    assert raised("plan-without-reserve", town.diagnostics)
+    assert raised("positions-not-paid", town.diagnostics).subjects == ("upland",)
 
 
 def test_a_town_by_itself_starts_its_engine_when_the_neighbour_will_run_short(tmp_path):
@@ -134,7 +136,7 @@ def test_planning_again_names_the_trade_that_the_hub_still_settles(tmp_path):
 
     def left_behind(*arguments, **options):
         results = live.plan(*arguments, **options)
-        return [line for result in results for line in result.warnings if "still settles" in line]
+        return [line for result in results for line in result.diagnostics if "still settles" in line]
 
     with pilot(tmp_path, series([0.7] * 4) | {"stores.csv": STORES.format(0)}) as live:
         assert not left_behind(hours(0, 2))
@@ -147,6 +149,7 @@ def test_planning_again_names_the_trade_that_the_hub_still_settles(tmp_path):
         (town,) = left_behind(hours(0, 2), ["town"], again=True, alone=True)
         assert "2.800 MWh that it has bought" in town
         assert town.endswith("together with upland")
+        assert raised("earlier-trade-still-due", [town]).subjects == ("upland",)
 
 
 def test_an_owner_that_plans_again_learns_that_the_plan_stays(tmp_path):
@@ -155,6 +158,7 @@ def test_an_owner_that_plans_again_learns_that_the_plan_stays(tmp_path):
         live.plan(hours(0, 2))
         (second,) = live.plan(hours(0, 2), ["town"], organization="upland", again=True)
     assert ["keeps its plan" in " ".join(result.warnings) for result in (first, second)] == [False, True]
+    assert raised("registered-after-plan", second.diagnostics)
 
 
 def test_a_reservoir_keeps_its_water_beyond_a_short_forecast(tmp_path):
@@ -179,6 +183,7 @@ def test_stores_that_expect_no_trade_get_a_warning(tmp_path):
         _, whole = live.plan(hours(8, 4), is_priced=False)
     warning = "as if the region did not trade: 1 (storage-bat)"
     assert [warning in " ".join(result.warnings) for result in (partial, alone, whole)] == [True, False, False]
+    assert raised("forecast-lacks-regions", partial.diagnostics).subjects == ("storage-bat",)
 
 
 def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeypatch):
@@ -190,8 +195,8 @@ def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeyp
         _, town = live.plan(hours(4, 4), is_priced=False)
     assert not town.left_out
     assert town.planned.assets.stores[0].initial_wh < 100
-    assert "grid of genesis" in " ".join(town.warnings)
-    assert "stores begin at their planned levels" in " ".join(town.warnings)
+    assert "grid of genesis" in raised("plan-on-genesis-grid", town.diagnostics)
+    assert "stores begin at their planned levels" in raised("plan-from-planned-levels", town.diagnostics)
 
 
 def test_a_battery_keeps_its_energy_for_the_hour_in_which_the_voltage_limits_the_import(tmp_path):

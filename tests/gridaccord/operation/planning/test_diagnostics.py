@@ -1,0 +1,99 @@
+"""Plans and changes of the grid name their doubts, and a strict plan stops before it signs."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from coordinator.day_ahead.books import DayAhead
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import CONNECTION, GRID_CHANGE
+from coordinator.interval.chain.region_records import NamedResource, Resource
+from coordinator.interval.chain.terms import TERMS, MarketTerms
+from coordinator.interval.statements.grids import BranchChange, GridChange
+from coordinator.ledger.machine.agreements import Agreement
+from coordinator.ledger.machine.state import PROPOSE, SIGNAL, Change
+from coordinator.node.network.client import Client
+from coordinator.node.setup.home import Home
+from gridaccord.cli.consortium.serve import carry_out
+from gridaccord.operation.planning.states import Reports
+from tests.gridaccord.operation.planning.support import HOUR_S, M, at, hours, pilot, series, write
+from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import codes_of, raised
+
+pytestmark = pytest.mark.slow
+FREE_ENGINE = {"cost_polynomials.csv": "unit,c0,c1\nhydro,0,50\nsun,0,0\n"}
+
+
+async def signal(home, change):
+    async with Client(home.settings.listen, home.credentials("gateway")) as client:
+        await carry_out(client, home, "hub", SIGNAL, change.encode())
+
+
+def test_a_strict_plan_registers_nothing_until_its_doubts_are_accepted(tmp_path, monkeypatch):
+    with pilot(tmp_path, series([0.65] * 2) | FREE_ENGINE) as live:
+        monkeypatch.setattr("gridaccord.cli.plan.asyncio", SimpleNamespace(run=lambda main: live.call("town", main)))
+        day = ("--from", "2030-03-30T00:00+01:00", "--hours", "2", "--alone", "--quiet")
+        command = ("plan", live.programs.home("town"), tmp_path / "case", *day, "--strict")
+        refused = gridaccord(*command, "--accept", "unit-without-cost")
+        assert (refused.code, refused.out) == (1, "")
+        assert "storage-bat" in raised("forecast-ends-with-day", refused.err)
+        with live.view("town", "town") as view:
+            assert not DayAhead.of(view).models(hours(0, 2), HOUR_S).singles()
+        accepted = (*command, "--accept", "unit-without-cost,forecast-ends-with-day")
+        planned = gridaccord(*accepted).out
+        assert planned.startswith("CAUTION: costs")
+        assert "engine" in raised("unit-without-cost", planned)
+        assert raised("plan-set-before", gridaccord(*accepted, "--json").json["diagnostics"])
+        without_store = gridaccord(*accepted, "--again", "--without", "storage-bat", "--json").json
+        assert codes_of(without_store["diagnostics"]) == ["unit-without-cost"]
+        write(tmp_path / "case", series([0.65] * 2, first=2))
+        (next_day,) = live.plan(hours(2, 2), ["town"], is_priced=False, alone=True)
+        assert raised("state-from-chain", next_day.diagnostics).subjects == ("unit-engine",)
+
+
+def test_a_strict_check_of_a_gateway_fails_on_its_forecast(tmp_path):
+    with pilot(tmp_path, series([0.65] * 2)):
+        rated = "time,demand:square,rating:vale\n2030-03-30T00:00+01:00,1,5\n2030-03-30T01:00+01:00,1,5\n"
+        settings = "{home: nodes/town, chain: town, plan: {forecast: case, day_s: 7200, lead_s: 3600}}"
+        write(tmp_path, {"case/series.csv": rated, "town.yaml": settings})
+        command = ("gateway", tmp_path / "town.yaml")
+        checks = [gridaccord(*command, "--check", *options) for options in ((), ("--strict",))]
+        assert [check.code for check in checks] == [0, 1]
+        assert "rating:vale" in raised("plan-ignores-grid-series", checks[1].out)
+        assert "add --check" in gridaccord(*command, "--strict").err
+
+
+def test_a_plan_names_what_changes_during_its_day(tmp_path):
+    stall = NamedResource("stall", Resource("fair", "town", "load", -M, 0))
+    with pilot(tmp_path, series([0.65] * 2)) as live:
+        live.send("town", GRID_CHANGE, GridChange("fair", at(0), at(1), buses=("fair",)))
+        live.send("town", PROPOSE, Agreement(("town",), at(1) * 1000, CONNECTION, stall.encode()))
+        live.send("town", GRID_CHANGE, GridChange("slip", at(0), branches=(BranchChange("none", in_service=False),)))
+        with live.view("hub") as view:
+            market = HubIntervals.of(view).parameters
+        terms = MarketTerms(at(1), bytes(32), market.topology, market.regions)
+        live.call("upland", signal(Home(live.programs.home("upland")), Change(TERMS, terms.encode())))
+        reports = Reports(available_w={"unit-engine": 3 * M // 2, "storage-bat": 0})
+        (town,) = live.plan(hours(0, 2), ["town"], alone=True, reports=reports)
+        shown = gridaccord("grid", "show", live.programs.home("town"), "--json").json
+    assert raised("plan-lacks-temporary-resources", town.diagnostics).subjects == ("fair",)
+    assert raised("plan-across-new-terms", town.diagnostics)
+    assert raised("unit-planned-with-outage", town.diagnostics).subjects == ("unit-engine",)
+    assert raised("resource-not-planned", town.diagnostics).subjects == ("storage-bat",)
+    for diagnostics in (town.diagnostics, shown["diagnostics"]):
+        assert "slip" in raised("grid-change-skipped", diagnostics)
+
+
+def test_a_withdrawal_names_the_stranded_resource_and_the_gate_that_closed_meanwhile(tmp_path, monkeypatch):
+    def submit_after_the_gate(*_):
+        live.clear(0)
+        live.send("town", GRID_CHANGE, GridChange("fair", at(0)))
+
+    stall = NamedResource("stall", Resource("fair", "town", "load", -M, 0))
+    monkeypatch.setattr("gridaccord.cli.consortium.grid.with_client", submit_after_the_gate)
+    with pilot(tmp_path, series([0.65] * 2)) as live:
+        live.send("town", GRID_CHANGE, GridChange("fair", at(0), buses=("fair",)))
+        live.send("town", PROPOSE, Agreement(("town",), at(1) * 1000, CONNECTION, stall.encode()))
+        shown = gridaccord("grid", "withdraw", live.programs.home("town"), "fair").err
+    assert "stall has no bus fair" in raised("change-removes-bus", shown)
+    assert "before 2030-03-30T00:00:00Z" in raised("change-begins-late", shown)
