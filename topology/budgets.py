@@ -29,7 +29,8 @@ def without_kept_budgets(
     if not case.budgets:
         return tuple(diagnostics)
     weights_h = np.array(case.table.weights_h if case.series else [1.0])
-    available_mw = case.table.of_element("available")
+    # Actual values may exceed their forecasts.
+    available_mw = {} if case.actual else case.table.of_element("available")
     must_take_mw = case.table.of_element("must_take")
     ranges_mwh = {}
     for unit in case.grid.resources:

@@ -456,7 +456,7 @@ OUTAGE_WITHOUT_PICKUP = Code(
 INJECTION_OUTAGE_NOT_SECURED = Code(
     "injection-outage-not-secured",
     Kind.INEXACT_RESULT,
-    "a market of several regions or on chains does not secure outages of units or links",
+    "a market on chains does not secure outages of units or links",
     "study these outages with `clear`",
     _SECURE,
 )

@@ -7,11 +7,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
 from tests.gridaccord.support import JANUARY, ROOT, pglib
 from tests.topology.pypsa.support import WITHOUT_ADVICE
 from tests.topology.pypsa.test_reading import NETWORKS, saved
 from topology import case_archive as module
+from topology import codes
 from topology.case_archive import case_archive, read_case_archive
 from topology.case_files import read_case
 from topology.grid import Case, UnitStore
@@ -19,12 +21,15 @@ from topology.series import Actual, Series, SeriesRow
 
 IMPORTS = Path(__file__).with_name("imports")
 TIME = "2030-01-01T00:00+05:30"
+WARNING = codes.UNUSED_COLUMN("a warning", ["colour"], "a remedy")
 
 
 def exactly(value):
     """Return a value with all its types and fields, also those that `==` ignores."""
     if isinstance(value, Actual):
         return value.name, exactly(value.content)
+    if isinstance(value, Diagnostic):
+        return value.record()
     if is_dataclass(value):
         return type(value), [exactly(getattr(value, field.name)) for field in fields(value)]
     if isinstance(value, np.ndarray):
@@ -45,13 +50,23 @@ def restored(case, folder, with_actual=True):
 
 @pytest.fixture
 def case():
-    actual = Actual("actual.csv", lambda: (Series((TIME,), {("demand", "2"): np.array([np.nan])}), ["a warning"]))
+    actual = Actual("actual.csv", lambda: (Series((TIME,), {("demand", "2"): np.array([np.nan])}), [WARNING]))
     stores = (UnitStore("hill", "2", 10, 1, float("inf")),)
-    return Case(read_case(pglib("5_pjm")).grid, (), (SeriesRow(TIME, "demand", "2", 0.1),), (), stores, actual=actual)
+    return Case(
+        read_case(pglib("5_pjm")).grid, (), (SeriesRow(TIME, "demand", "2", 0.1),), (WARNING,), stores, actual=actual
+    )
 
 
 def test_rows_subclasses_and_actual_values_come_back(case, tmp_path):
     assert exactly(restored(case, tmp_path)) == exactly(case)
+
+
+def test_the_plain_warnings_of_format_1_come_back_unclassified(case, tmp_path, monkeypatch):
+    with monkeypatch.context() as earlier:
+        earlier.setattr(module, "_FORMAT", replace(module._FORMAT, number=1))
+        (tmp_path / "case.npz").write_bytes(case_archive(replace(case, warnings=("old",)), with_actual=True))
+    (warning,) = read_case_archive(tmp_path / "case.npz").warnings
+    assert (warning, warning.code) == ("old", "unclassified")
 
 
 def test_unused_actual_values_are_not_read_and_keep_their_name(case, tmp_path):

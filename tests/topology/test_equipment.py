@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.diagnostics import raised
 from tests.topology.imports.flows import ac_voltages_pu
 from tests.topology.imports.test_account import frame, pandapower, saved
 from topology.ac.newton import NoSolutionError
@@ -89,4 +90,5 @@ def test_a_misplaced_table_is_named(tmp_path, name):
     (tmp_path / "ac").mkdir()
     saved(tmp_path / name, TAPS)
     (warning,) = voltage_warnings(case_with(tmp_path).operated_with((), False, True))
-    assert warning.endswith(f"1 ({name})")
+    assert warning.message.endswith(f"1 ({name})")
+    assert raised("reactive-file-misplaced", [warning]).subjects == (name,)

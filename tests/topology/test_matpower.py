@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.diagnostics import raised
 from topology.errors import GridError
 from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings, Resource
 from topology.matpower import read_matpower
@@ -318,6 +319,7 @@ def test_a_dc_line_out_of_service_stays_out(read: Read) -> None:
     case = read(replaced("\t101\t203\t1\t0", "\t101\t203\t0\t0"))
     assert not case.grid.links[0].in_service
     assert "DC lines out of service: 1 (dc1)" in case.warnings
+    assert raised("out-of-service", case.diagnostics).subjects == ("4",)
 
 
 def test_at_most_five_ids_are_listed(read: Read) -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.diagnostics import raised
 from topology.errors import GridError
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow
 from topology.plausibility import check_plausibility
@@ -35,6 +36,7 @@ def test_a_rounding_error_in_published_costs_is_repaired_with_a_warning() -> Non
     case = check_plausibility(with_points(*PUBLISHED), "case.m")
     (cost,) = case.costs
     assert cost.points == (PUBLISHED[0], PUBLISHED[2], PUBLISHED[3])
+    assert raised("cost-curve-repaired", case.diagnostics).subjects == ("gen74",)
     assert case.warnings == (
         "costs repaired, because a rounding error made them non-convex: 1 (unit gen74 by 0.000046 per hour)",
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.coordinator.commitment.markets import RESERVE, series, written
+from tests.support.diagnostics import raised
 from tests.support.matpower_cases import matpower_file
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
@@ -55,4 +56,5 @@ def test_matpower_may_give_costs_only_for_the_units_in_a_zone(tmp_path):
     assert found.reserve_offers == (ReserveOffer("gen2", up_price=2), ReserveOffer("gen3", up_price=3))
     case = read_case(matpower_file(tmp_path, "case9", **fields | {"reserves__cost": 2}))
     assert not case.commitment.reserves
+    assert raised("reserves-unreadable", case.diagnostics)
     assert any("reserves are ignored" in one and "cost: has 1 values; give 3 or 2" in one for one in case.warnings)

@@ -203,6 +203,9 @@ class _Conversion:
         self._draft.account.add(
             Use.AC_ONLY, "tap changers", "automatic control", changers.index[changers["regulating"]]
         )
+        shifters = self._network.get_phase_tap_changers(attributes=["low_tap", "high_tap"])
+        for name in shifters.index[shifters["low_tap"] < shifters["high_tap"]]:
+            self._draft.note("phase shifters that keep their saved tap", name, codes.PHASE_SHIFTER_FIXED)
         for row, (tail, head) in self._connected("2_windings_transformers", "bus1_id", "bus2_id"):
             self._add_winding(row, "", tail, head, self._ratings(row, {"ONE": tail, "TWO": head}))
         for row in rows(self._network, "3_windings_transformers"):

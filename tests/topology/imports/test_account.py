@@ -11,6 +11,7 @@ import pypowsybl
 import pytest
 
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 from tests.topology.imports.raw_files import raw
 from tests.topology.imports.test_rts_gmlc import WHOLE, written
 from tests.topology.pypsa.support import WITHOUT_ADVICE, network_at
@@ -272,3 +273,10 @@ def test_cgmes_has_emergency_ratings_and_boundary_points(tmp_path):
     assert next(one.ratings for one in case.grid.branches if one.id == line) == Ratings(100, 110, 120)
     grid.save(tmp_path / "a.zip", "CGMES")
     assert ("EquivalentInjection", "", Use.USED, 4) in [entry[:4] for entry in read_case(tmp_path / "a.zip").account]
+
+
+def test_a_phase_shifter_of_cgmes_casts_doubt(tmp_path):
+    grid = pypowsybl.network.create_four_substations_node_breaker_network()
+    assert raised("phase-shifter-fixed", case_of(grid, buses_of(grid), Draft(tmp_path)).diagnostics).subjects == (
+        "TWT",
+    )

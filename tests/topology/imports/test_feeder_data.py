@@ -148,7 +148,7 @@ def test_an_overfull_battery_stays_a_unit_with_a_warning(tmp_path):
     storage = one_row(bus=1, p_mw=0, min_p_mw=-4, max_p_mw=4, max_e_mwh=8, soc_percent=150, controllable=True)
     case = read_case(pandapower(tmp_path, storage=storage, profiles=PROFILES))
     assert "storage_0" in case.grid.resource_names
-    assert "no valid stores: 1 (storage_0" in str(case.warnings)
+    assert "no valid stores: 1 (storage_0" in raised("battery-without-energy-limit", case.diagnostics)
 
 
 def with_fixed_battery(folder):
@@ -178,7 +178,7 @@ def test_a_series_for_the_whole_bus_keeps_its_battery(tmp_path):
     saved(tmp_path / "series.csv", "time,demand:1\n2030-01-01T00:00Z,3\n")
     case = with_parts_apart(read_case(with_fixed_battery(tmp_path)))
     assert [row[1:] for row in case.series] == [("demand", "1", 3)]
-    assert "give their share in ac/part_series.csv" in case.warnings[-1]
+    assert "give their share in ac/part_series.csv" in raised("demand-parts-merged", case.diagnostics)
     (tmp_path / "ac").mkdir()
     saved(tmp_path / "ac" / "part_series.csv", "time,demand:storage_0\n2030-01-01T00:00Z,-2\n")
     power_mw = ga.Study(tmp_path / "net.json", voltage=True).simulate().dispatch.iloc[0]
@@ -211,6 +211,7 @@ def test_the_warning_about_automatic_taps_survives_convert(tmp_path):
     case = read_case(pandapower(tmp_path, trafo=one_row(hv_bus=0, lv_bus=1, autoTap=1, **windings)))
     for form in (case, converted(case, tmp_path)):
         assert [*voltage_warnings(form.operated_with((), False, True))] == ["ignored columns in trafo: 1 (autoTap)"]
+        assert raised("voltage-data-not-applied", voltage_warnings(form.operated_with((), False, True)))
 
 
 def test_only_a_controllable_inverter_offers_its_range(tmp_path):
@@ -350,3 +351,27 @@ def test_a_run_names_a_battery_like_a_unit_and_counts_it_as_a_store(tmp_path, ch
     assert rows.profit_eur_per_h["unit-storage_0"].sum() == pytest.approx(4 * 50, abs=0.1)
     cost_eur = ga.read_tables(tmp_path / "out")["intervals"].to_pandas().production_cost_eur_per_h.sum()
     assert cost_eur == pytest.approx(50 * rows.power_mw["unit-ext_grid_0"].clip(lower=0).sum())
+
+
+BATTERY = {"storage": one_row(bus=1, p_mw=0, max_e_mwh=8, controllable=True)}
+
+
+@pytest.mark.parametrize(
+    ("code", "subject", "tables"),
+    [
+        ("shunt-steps-ignored", "shunt_0", NAMED["step_dependency_table"]),
+        ("battery-in-one-interval", "storage_0", BATTERY),
+        (
+            "store-rules-ignored",
+            "storage_0",
+            BATTERY | {"profiles": PROFILES, "poly_cost": one_row(element=0, et="storage", cp1_eur_per_mw=5)},
+        ),
+        (
+            "nameplate-rating-ignored",
+            "line_0",
+            {"line": one_row(from_bus=0, to_bus=1, length_km=1, r_ohm_per_km=0, x_ohm_per_km=1, max_i_ka=1)},
+        ),
+    ],
+)
+def test_ignored_data_that_changes_a_figure_has_its_code(tmp_path, code, subject, tables):
+    assert raised(code, read_case(pandapower(tmp_path, **tables)).diagnostics).subjects == (subject,)

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 from tests.topology.imports.flows import flows_mw
 from tests.topology.imports.raw_files import line, raw
 from topology.case_files import read_case
@@ -47,7 +48,7 @@ def test_each_version_gives_the_same_case(read, version, titles):
 def test_version_34_with_the_fields_of_35(read):
     case = read(raw().replace(", 35,", ", 34,"))
     assert case.grid == read(raw()).grid
-    assert "has the fields of version 35" in case.warnings[0]
+    assert "has the fields of version 35" in raised("format-convention", case.diagnostics)
 
 
 def test_another_base(read):
@@ -192,3 +193,18 @@ def test_a_stored_run_keeps_the_case_that_its_release_read(read):
 
 def test_a_swing_unit_without_a_range_holds_its_voltage(read):
     assert read(raw({"GENERATOR": "1,'1',100,-16,0,0,1.06"})).reactive.units == {"B1-G1": UnitData(1.06)}
+
+
+@pytest.mark.parametrize(
+    ("code", "subject", "changes"),
+    [
+        ("case-without-costs", "grid.raw", {}),
+        ("ignored-active-power", "B9-L1", {"LOAD": "9,'1',1,1,1,100"}),
+        ("unit-at-load-bus", "B3-G1", {"GENERATOR": "1,'1',120\n3,'1',50,7"}),
+        ("machine-losses-ignored", "B3-M1", {"INDUCTION MACHINE": "3,'1',1,1,1,1,1,1,1,1,10,0,1,5"}),
+        ("phase-shifter-fixed", "T-1-3-T", {"TRANSFORMER": transformer(control=3)}),
+        ("correction-table-missing", "7", {"TRANSFORMER": transformer(table=7)}),
+    ],
+)
+def test_a_doubtful_record_has_its_code(read, code, subject, changes):
+    assert raised(code, read(raw(changes), allow_unread=True).diagnostics).subjects == (subject,)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.diagnostics import raised
 from tests.topology.imports.flows import flows_mw
 from topology.case_files import case_files, read_case
 from topology.errors import GridError
@@ -80,6 +81,7 @@ def test_rules_reserves_and_emissions(tmp_path):
     reserves = ReserveRow("Spin", areas=("1",)), ReserveRow("down", is_down=True)
     offers = ReserveOffer("coal", down_mw=10), ReserveOffer("wind", down_mw=0)
     assert case.commitment == Commitment(rules, series, reserves, offers)
+    assert raised("reserve-series-incomplete", case.diagnostics).subjects == ("Flex", "Lower")
     coal = case.grid.resources[0]
     assert (coal.ramp_mw_per_h, coal.saved_mw, coal.co2_t_per_mwh) == (120, 90, pytest.approx(0.907185))
     assert read_case(tmp_path, as_before=True).commitment == Commitment()
@@ -95,3 +97,11 @@ def test_real_time_series_count_if_there_are_no_others(tmp_path):
     day = "Year,Month,Day,Period,wind\n" + "".join(f"2020,1,1,{period},{period % 7}\n" for period in range(1, 289))
     series = read_case(written(tmp_path, WHOLE | {"timeseries_pointers": pointers, "../Series/day": day})).table
     assert ({*series.durations_s}, series.columns["available", "wind"][:3].tolist()) == ({300}, [1, 2, 3])
+
+
+def test_a_reservoir_and_a_missing_real_time_file_cast_doubt(tmp_path):
+    pointers = WHOLE["timeseries_pointers"].replace("PMax MW", "Natural_Inflow")
+    pointers += "REAL_TIME,Generator,wind,PMax MW,50,../Series/day.csv\n"
+    case = read_case(written(tmp_path, WHOLE | {"timeseries_pointers": pointers}))
+    assert raised("reservoir-ignored", case.diagnostics).subjects == ("wind",)
+    assert raised("actual-file-missing", case.actual.content[1]).subjects == ("absent.csv",)

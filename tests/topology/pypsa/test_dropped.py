@@ -1,0 +1,77 @@
+"""Each rule of a network that the market leaves out casts doubt, unless it holds anyway."""
+
+from dataclasses import replace
+
+import pytest
+
+from gridaccord_base.verdicts import doubts
+from tests.support.diagnostics import codes_of, raised
+from tests.topology.pypsa.support import WITHOUT_ADVICE
+from tests.topology.pypsa.test_reading import saved
+from tests.topology.test_case_archive import restored
+from topology.budgets import without_kept_budgets
+from topology.case_files import read_case
+from topology.grid import Resource
+from topology.plausibility import warnings_with_commitment, warnings_with_stores
+
+pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
+GENERATORS = """name,bus,p_nom,marginal_cost,ramp_limit_up,e_sum_max,maintainable,p_nom_extendable,carrier
+coal,north,200,20,0.5,100,True,False,
+gas,south,200,70,1,inf,False,True,
+shed,south,200,9000,,inf,False,False,load
+"""
+LIMITED = {
+    "carriers": "name,co2_emissions\ncoal,0.4\n",
+    "generators": "name,bus,p_nom,marginal_cost,carrier,efficiency,e_sum_min\n"
+    "coal,north,200,20,coal,0.5,-inf\ngas,south,200,70,,1,10\n",
+    "global_constraints": "name,type,carrier_attribute,sense,constant\n"
+    "tight,primary_energy,co2_emissions,<=,100\nloose,primary_energy,co2_emissions,<=,330\n"
+    "fuel,operational_limit,coal,<=,150\n",
+}
+
+
+def test_each_rule_of_each_element_has_its_code(tmp_path):
+    files = {
+        "generators": GENERATORS,
+        "links": "name,bus0,bus1,p_nom,p_min_pu,efficiency,committable,ramp_limit_up\ndc,north,south,9,-1,0.9,True,1\n",
+        "carriers": "name,co2_emissions\noil,0.3\n",
+        "storage_units": "name,bus,p_nom,marginal_cost,carrier,efficiency_store\n"
+        "tank,south,5,3,oil,1\ngaining,south,5,0,,2\nunbuilt,south,0,0,,1\n",
+    }
+    diagnostics = read_case(saved(tmp_path, **files)).diagnostics
+    assert raised("commitment-ignored", diagnostics).subjects == ("coal",), "the ramp of gas cannot bind"
+    committed = warnings_with_commitment(diagnostics, is_committed=True)
+    assert "commitment-ignored" not in codes_of(committed)
+    assert raised("energy-limit-ignored", committed).subjects == ("coal",)
+    assert raised("maintenance-ignored", committed).subjects == ("coal",)
+    assert raised("network-not-expanded", committed).subjects == ("gas",)
+    assert raised("shedding-generator", committed).subjects == ("shed",)
+    assert raised("commitment-unsupported", committed).subjects == ("dc",)
+    assert raised("ramp-limit-unsupported", committed).subjects == ("dc",)
+    assert raised("link-gains-energy", committed).subjects == ("dc",)
+    assert raised("store-rules-ignored", committed).subjects == ("tank",)
+    assert raised("emissions-left-out", committed).subjects == ("tank",)
+    assert raised("invalid-store-left-out", committed).subjects == ("gaining",)
+    assert raised("unused-record", committed).subjects == ("unbuilt",)
+
+
+def test_a_budget_casts_doubt_only_if_it_may_be_broken(tmp_path):
+    """Coal emits 0.8 t per MWh, and so at most 320 t in the two hours."""
+
+    def in_doubt(case, **energy_mwh):
+        return [doubt.subjects[0] for doubt in without_kept_budgets(warnings_with_stores(case, 0), case, energy_mwh)]
+
+    case = restored(read_case(saved(tmp_path, **LIMITED)), tmp_path)
+    assert "emissions" in raised("global-constraint-ignored", case.diagnostics).affects
+    assert in_doubt(case) == in_doubt(case, coal=180, gas=0) == ["tight", "fuel", "gas"]
+    assert in_doubt(case, coal=126, gas=54) == ["tight"]
+    assert in_doubt(case, coal=124, gas=56) == []
+    units = (*case.grid.resources, Resource("oil", "south", 0, 10, co2_t_per_mwh=1))
+    assert "loose" in in_doubt(replace(case, grid=replace(case.grid, resources=units)))
+    assert "loose" in in_doubt(replace(case, series=())), "another period says nothing about the budget"
+
+
+def test_a_plan_keeps_the_budgets(tmp_path):
+    diagnostics = read_case(saved(tmp_path, **LIMITED), plan=True).diagnostics
+    assert raised("pypsa-results-used", diagnostics).subjects == ("coal",)
+    assert doubts(diagnostics) == []

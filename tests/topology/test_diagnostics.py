@@ -1,0 +1,206 @@
+"""Small folders raise the codes of their causes, with the elements as subjects."""
+
+from dataclasses import replace
+
+import pytest
+
+from gridaccord_base.verdicts import doubts
+from tests.gridaccord.support import JANUARY, ROOT
+from tests.support.diagnostics import codes_of, raised
+from tests.topology.pypsa.support import WITHOUT_ADVICE
+from topology.ac.feeders import feeder_warnings, loss_warnings, market_network
+from topology.case_files import read_case
+from topology.grid import CostRow, Monitoring, outage_list
+from topology.plausibility import (
+    check_plausibility,
+    convention_warnings,
+    outage_warnings,
+    voltage_warnings,
+    warnings_with_commitment,
+)
+from topology.pypsa.writing import write_pypsa
+from topology.terminals import with_terminals
+
+LINES = "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw"
+UNITS = "id,bus,min_mw,max_mw"
+FILES = {
+    "system": "key,value\nbase_mva,100",
+    "buses": "id,demand_mw\na,0\nb,50",
+    "branches": f"{LINES}\nab,a,b,0.01,0.1,100",
+    "units": f"{UNITS}\ngas,a,0,300",
+    "cost_polynomials": "unit,c0,c1\ngas,0,50",
+}
+TWO_UNITS = {"units": f"{FILES['units']}\ndiesel,b,0,10"}
+HELD = {"ac/units": "id,voltage_pu\ngas,1"}
+DAY = "2030-01-01T"
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(files):
+        for name, text in (FILES | files).items():
+            (tmp_path / name).parent.mkdir(exist_ok=True)
+            (tmp_path / f"{name}.csv").write_text(f"{text}\n", encoding="cp1252")
+        return read_case(tmp_path)
+
+    return read
+
+
+def of_market(case, security="", losses=False, voltage=False, from_kv=None, on_chains=False):
+    case = case.operated_with(outage_list(security) if security else (), losses, voltage, Monitoring(from_kv=from_kv))
+    grid = case.grid if on_chains else with_terminals(case.grid)
+    network = market_network(grid)
+    return [
+        *case.diagnostics,
+        *convention_warnings(grid),
+        *outage_warnings(grid, network),
+        *feeder_warnings(grid, network),
+        *loss_warnings(grid, case.reactive, network),
+        *voltage_warnings(case),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("code", "subject", "files"),
+    [
+        ("unused-file", "old.csv", {"old": "id"}),
+        ("unused-column", "colour", {"buses": "id,colour\na,red\nb,"}),
+        ("unused-record", "buses.csv", {"buses": f"{FILES['buses']}\ntotal,50"}),
+        ("unit-without-cost", "diesel", TWO_UNITS),
+        ("encoding-assumed", "buses.csv", {"buses": "id,name\na,Süd\nb,"}),
+        ("names-look-alike", "far  west", {"buses": "id,area\na,far west\nb,far  west"}),
+        ("case-times-without-offset", "series.csv", {"series": f"time,b\n{DAY}00:00,9"}),
+        ("case-times-like-ends", "series.csv", {"series": "time,b\n2030-01-01 24:00+00:00,9"}),
+        (
+            "case-series-like-energy",
+            "series.csv",
+            {"series": f"time,notes,b\n{DAY}00:00Z,{DAY}00:15Z,9\n{DAY}00:15Z,{DAY}00:30Z,9"},
+        ),
+        ("case-series-preamble", "series.csv", {"series": f"# Units: time in UTC\ntime,b\n{DAY}00:00Z,9"}),
+        (
+            "unequal-time-steps",
+            f"{DAY}05:00Z",
+            {"series": f"time,b\n{DAY}00:00Z,9\n{DAY}01:00Z,9\n{DAY}05:00Z,9"},
+        ),
+        ("demand-above-capacity", f"{DAY}00:00Z", {"series": f"time,b\n{DAY}00:00Z,400"}),
+        ("demand-far-too-low", "series.csv", {"series": f"time,b\n{DAY}00:00Z,0.05"}),
+        ("available-far-too-high", "gas", {"series": f"time,available:gas\n{DAY}00:00Z,200000"}),
+        ("island-without-supply", "c", {"buses": f"{FILES['buses']}\nc,5"}),
+        ("zero-rating", "ab", {"branches": f"{LINES}\nab,a,b,0,0.1,0"}),
+        ("without-limit", "ab", {"branches": f"{LINES}\nab,a,b,0,0.1,"}),
+        ("zero-reactance", "ab", {"branches": f"{LINES}\nab,a,b,0,0,100"}),
+        ("outage-rate-unusable", "unit gas", {"units": f"{UNITS},outage_rate\ngas,a,0,300,4"}),
+        ("reactive-data-unreadable", "units.csv", {"ac/units": "id,voltage_pu\ncoal,1"}),
+    ],
+)
+def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
+    diagnostics = read(files).diagnostics
+    assert raised(code, diagnostics).subjects == (subject,)
+    assert len(diagnostics) == 1
+
+
+@pytest.mark.parametrize(
+    ("code", "subjects", "options", "files"),
+    [
+        ("phase-shift-ignored", "ab", {}, {"branches": f"{LINES},shift_deg\nab,a,b,0,0.1,100,5"}),
+        ("outage-splits-grid", "ab", {"security": "n-1"}, {}),
+        ("n-1-only-branches", "gas", {"security": "n-1"}, {}),
+        ("no-emergency-rating", "ab", {"security": "n-1"}, {}),
+        ("monitored-without-base-kv", "ab", {"security": "n-1", "from_kv": 100}, {}),
+        ("named-outage-splits-grid", "ab", {"security": "ab"}, {}),
+        (
+            "named-outage-splits-grid",
+            "tower",
+            {"security": "n-1"},
+            {
+                "branches": f"{FILES['branches']}\nba,b,a,0,0.1,100",
+                "contingencies": "id,kind,element\ntower,branch,ab\ntower,branch,ba",
+            },
+        ),
+        ("outage-without-pickup", "unit-gas", {"security": "units"}, {}),
+        ("pickup-shares-assumed", "gas diesel", {"security": "units"}, TWO_UNITS),
+        (
+            "injection-outage-not-secured",
+            "trip",
+            {"security": "n-1", "on_chains": True},
+            {"contingencies": "id,kind,element\ntrip,unit,gas"},
+        ),
+        ("negative-resistance", "ab", {"losses": True}, {"branches": f"{LINES}\nab,a,b,-0.01,0.1,100"}),
+        ("losses-without-resistance", "ab", {"losses": True}, {"branches": f"{LINES}\nab,a,b,0,0.1,100"}),
+        ("distribution-losses-too-low", "a b", {"losses": True}, {"buses": "id,base_kv\na,20\nb,20"}),
+        ("reactive-data-guessed", "b", {"voltage": True}, HELD),
+        ("buses-outside-feeders", "c", {"voltage": True}, HELD | {"buses": f"{FILES['buses']}\nc,0"}),
+        (
+            "reactive-demand-fixed",
+            "b",
+            {"voltage": True},
+            HELD | {"buses": "id,demand_mw\na,0\nb,0.01", "ac/buses": "id,demand_mvar\nb,5"},
+        ),
+        (
+            "feeder-head-limits-ignored",
+            "a",
+            {"voltage": True},
+            {"ac/units": "id,voltage_pu,min_mvar,max_mvar\ngas,1,-20,20"},
+        ),
+        (
+            "reactive-range-too-large",
+            "diesel",
+            {"voltage": True},
+            HELD | TWO_UNITS | {"ac/ranges": "id,min_mvar,max_mvar\ndiesel,-500,500"},
+        ),
+        (
+            "controller-not-used",
+            "diesel",
+            {},
+            TWO_UNITS | {"ac/curves": "id,voltage_pu,power_mvar\ndiesel,1,0\ndiesel,1.1,-1"},
+        ),
+        ("voltage-data-unmodelled", "", {"voltage": True}, HELD | {"ac/unmodelled": "id,name\n1,a compensator"}),
+    ],
+)
+def test_a_market_names_what_it_leaves_out(read, code, subjects, options, files):
+    assert raised(code, of_market(read(files), **options)).subjects == tuple(subjects.split())
+
+
+@pytest.mark.parametrize("path", [JANUARY, ROOT / "examples/five_buses/grid"])
+def test_the_first_examples_leave_no_doubt(path):
+    assert doubts(of_market(read_case(path), "n-1", losses=True)) == []
+
+
+def test_a_changed_case_loses_the_doubt_that_the_change_removes(read):
+    case = read(TWO_UNITS)
+    priced = replace(case, costs=(*case.costs, CostRow("diesel", (0, 90))))
+    assert check_plausibility(priced, "changes").diagnostics == ()
+
+
+def test_a_faulty_reserve_casts_doubt_only_with_commitment(read):
+    diagnostics = read({"commitment/reserves": "id\nspin"}).diagnostics
+    assert raised("reserve-without-requirement", warnings_with_commitment(diagnostics, is_committed=True))
+    assert codes_of(warnings_with_commitment(diagnostics, is_committed=False)) == ["unused-record"]
+
+
+def test_a_missing_rating_is_an_assumption_of_the_ac_check(read):
+    case = read({"branches": f"{LINES}\nab,a,b,0.01,0.1,"})
+    assert raised("ac-assumption", case.reactive.assumptions(case.grid)).subjects == ("ab",)
+
+
+@pytest.mark.slow
+@WITHOUT_ADVICE
+def test_an_export_names_what_it_loses(read, tmp_path):
+    files = {
+        "buses": "id,carrier\na,electricity\nb,electricity\n=heat,heat",
+        "branches": f"{LINES},reverse_rating_a_mw,outage_rate,repair_h\nab,a,b,0,0.1,100,50,0.01,10",
+        "stores": "id,bus,max_mwh,charge_mw,discharge_mw,min_mwh,initial_mwh\nhill,a,10,1,1,2,2",
+        "converters": "id,from_bus,max_mw,to_bus,efficiency,co2_t_per_mwh\nboiler,a,5,=heat,0.9,0.2",
+        "interfaces": "id,branch,max_mw\nwest,ab,80",
+        "commitment/units": "id,min_up_h\ngas,2",
+        "commitment/reserves": "id,required_mw\nspin,5",
+    }
+    lost = write_pypsa(read(files), tmp_path / "network")
+    assert raised("not-exported", lost).subjects == ("ab",)
+    assert raised("name-like-formula", lost).subjects == ("=heat",)
+    assert raised("export-with-lower-limit", lost).subjects == ("ab",)
+    assert raised("export-without-min-energy", lost).subjects == ("hill",)
+    assert raised("export-without-commitment", lost).subjects == ("gas",)
+    assert raised("export-without-reserves", lost).subjects == ("spin",)
+    assert raised("export-without-interfaces", lost).subjects == ("west",)
+    assert raised("export-without-emissions", lost).subjects == ("boiler",)
