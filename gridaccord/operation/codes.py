@@ -115,8 +115,8 @@ REGISTERED_AFTER_PLAN = Code(
 PLAN_SET_BEFORE = Code(
     "plan-set-before",
     Kind.EVENT,
-    "the day has its plan already, and the chain does not keep the diagnostics of a plan",
-    "see the output of the first command or the gateway's log, or replace the plan with --again",
+    "another organization or an earlier release has made the day's plan, so its diagnostics are unknown here",
+    "ask the region's operator, or replace the plan with --again",
     is_note=True,
 )
 DAY_NOT_PLANNED = Code(

@@ -6,6 +6,7 @@ course     what a region's chain knows of the time before a day
 states     the levels of stores and the states of units as a day begins
 trade      the trade that a region expects if others miss the plan
 day        the calculations for one day
+kept_diagnostics  keeps the diagnostics of the latest plans
 planner    registers an owner's resources, and plans the day with the other regions
 timetable  the days that a gateway plans, and when
 daily      plans each day by the clock

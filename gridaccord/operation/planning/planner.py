@@ -41,6 +41,7 @@ from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Begin, DayInPlanning, Request, Result, Views
+from gridaccord.operation.planning.kept_diagnostics import KeptDiagnostics
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
@@ -75,6 +76,7 @@ class Planner:
         self.home = home
         self.region = planned_region(home, region)
         self.say = say
+        self._kept = KeptDiagnostics(home.chain_folder(self.region))
         self.calls = calls or NodeCalls(home.path, self.region)
         self.hub = NodeCalls(home.path, chains_with(home, board.NAME)[0])
 
@@ -110,7 +112,9 @@ class Planner:
                 await self.finish(existing)
             elif existing.priced is None:
                 raise ConfigurationError("the day has its plan already; add --again, and ask the operator to do so too")
-            message = "the diagnostics of this plan were shown when it was made, and are not checked again"
+            if (diagnostics := self._kept.of(existing)) is not None:
+                return Result(planned=existing, diagnostics=diagnostics)
+            message = "this node's folder does not have the diagnostics of this plan"
             return Result(planned=existing, diagnostics=(codes.PLAN_SET_BEFORE(message, [self.region]),))
         course = await Course.read(self.calls, region, on_chain, request.day)
         known = await asyncio.to_thread(self._knowledge, views, request.day.start_s)
@@ -134,6 +138,9 @@ class Planner:
         try:
             outcome = await self._talk(request, rounds, begin)
             planned = day.plan_of(outcome)
+            day.warnings += self._sales_left_behind(HubIntervals.of(views.hub), on_chain, planned)
+            result = day.result_of(outcome, planned)
+            self._kept.keep(planned, result.diagnostics)
             await set_plan(self.calls, planned)
             await sign_result(self.hub, planned)
         except CallFailed:
@@ -142,8 +149,7 @@ class Planner:
             await rounds.leave()
             raise
         await rounds.leave()
-        day.warnings += self._sales_left_behind(HubIntervals.of(views.hub), on_chain, planned)
-        return day.result_of(outcome, planned)
+        return result
 
     def _sales_left_behind(self, hub: HubIntervals, before: DayAhead, planned: DayPlan) -> Iterator[Diagnostic]:
         """Warn of the region's signed trade that a new plan has dropped, but that the hub still settles."""

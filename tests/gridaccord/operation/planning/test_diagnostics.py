@@ -43,6 +43,8 @@ def test_a_strict_plan_registers_nothing_until_its_doubts_are_accepted(tmp_path,
         planned = gridaccord(*accepted).out
         assert planned.startswith("CAUTION: costs")
         assert "engine" in raised("unit-without-cost", planned)
+        assert raised("unit-without-cost", gridaccord(*accepted, "--json").json["diagnostics"])
+        next(tmp_path.rglob("plan-diagnostics.json")).unlink()
         assert raised("plan-set-before", gridaccord(*accepted, "--json").json["diagnostics"])
         without_store = gridaccord(*accepted, "--again", "--without", "storage-bat", "--json").json
         assert codes_of(without_store["diagnostics"]) == ["unit-without-cost"]
