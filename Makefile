@@ -42,7 +42,7 @@ ifneq ($(WITH),)
 endif
 
 run: $(RUNS)
-	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml
+	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml --strict
 
 # ALL=1 adds the slow tests. Of large families of seeds, it runs a sample that the commit's hash draws, unless SEEDS=all.
 # SKIPPED=1 leaves out the tests that have passed the last time.

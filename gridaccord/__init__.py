@@ -38,6 +38,8 @@ __all__ = [
     "Case",
     "Client",
     "Column",
+    "Diagnostic",
+    "DiagnosticWarning",
     "Ed25519Signer",
     "FlowBased",
     "GridAccordError",
@@ -53,8 +55,11 @@ __all__ = [
     "Settlement",
     "Store",
     "Strategy",
+    "StrictError",
     "Study",
     "StudyResult",
+    "StudyWarning",
+    "SweepWarning",
     "Unit",
     "Zonal",
     "connected",
@@ -81,6 +86,8 @@ _HOMES = {
     "Case": "topology.grid",
     "Client": "coordinator.node.network.client",
     "Column": "coordinator.ledger.formats.column",
+    "Diagnostic": "gridaccord_base.diagnostics",
+    "DiagnosticWarning": "gridaccord_base.verdicts",
     "Ed25519Signer": "coordinator.consensus.signing",
     "FlowBased": "gridaccord.simulation.pricing",
     "Holder": "coordinator.ledger.formats.envelope",
@@ -95,8 +102,11 @@ _HOMES = {
     "Settlement": "gridaccord.simulation.pricing",
     "Store": "gridaccord.scenario.stores",
     "Strategy": "actors.fleet.strategies",
+    "StrictError": "gridaccord_base.verdicts",
     "Study": "gridaccord.api.studies",
     "StudyResult": "gridaccord.simulation.result",
+    "StudyWarning": "gridaccord.api.studies",
+    "SweepWarning": "gridaccord.studies.sweep.sweeping",
     "Unit": "actors.fleet.strategies",
     "Zonal": "gridaccord.simulation.pricing",
     "connected": "actors.cluster.connection",
@@ -143,7 +153,7 @@ if TYPE_CHECKING:
     from gridaccord.api.invoicing import invoice
     from gridaccord.api.running import RunListener, RunResult, run
     from gridaccord.api.sending import send
-    from gridaccord.api.studies import Study, example
+    from gridaccord.api.studies import Study, StudyWarning, example
     from gridaccord.api.sweeping import sweep
     from gridaccord.scenario.scenario import Scenario
     from gridaccord.scenario.stores import Battery, Store
@@ -153,6 +163,9 @@ if TYPE_CHECKING:
     from gridaccord.studies.benefit.result import Benefit
     from gridaccord.studies.study_folder.folder import read_study
     from gridaccord.studies.sweep.combinations import make_sweep
+    from gridaccord.studies.sweep.sweeping import SweepWarning
+    from gridaccord_base.diagnostics import Diagnostic
+    from gridaccord_base.verdicts import DiagnosticWarning, StrictError
     from topology.grid import Case
 else:
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -17,9 +18,13 @@ _LINES_OF_CODE = 5
 
 
 class StrictError(GridAccordError):
-    """A strict result has a suspect input or is inexact. `diagnostics` has those that were not accepted."""
+    """A strict result has a suspect input or is inexact. `diagnostics` has those that were not accepted.
 
-    def __init__(self, diagnostics: Sequence[Diagnostic]) -> None:
+    If the doubt has appeared only at the end, `result` has the finished result.
+    """
+
+    def __init__(self, diagnostics: Sequence[Diagnostic], result: object = None) -> None:
+        self.result = result
         self.diagnostics = tuple(diagnostics)
         first = diagnostics[0]
         more = f" (and {len(diagnostics) - 1:,} more)" if diagnostics[1:] else ""
@@ -27,6 +32,21 @@ class StrictError(GridAccordError):
         super().__init__(
             f"strict: {first.message}; {first.remedy}{more}. To go on anyway, give --accept or `accept`: {codes}"
         )
+
+
+class DiagnosticWarning(UserWarning):
+    """The base class of the warnings that GridAccord issues in Python. `diagnostic` has the code and the kind."""
+
+    diagnostic: Diagnostic
+
+    @classmethod
+    def issue(cls, source: str, diagnostics: Iterable[Diagnostic], stacklevel: int) -> None:
+        """Warn of each diagnostic that is no note. `stacklevel` counts from the caller, as in `warnings.warn`."""
+        for diagnostic in diagnostics:
+            if not diagnostic.is_note:
+                warning = cls(f"{source}: {_with_code(diagnostic) if diagnostic.kind.casts_doubt else diagnostic}")
+                warning.diagnostic = diagnostic
+                warnings.warn(warning, stacklevel=stacklevel + 1)
 
 
 @dataclass(frozen=True)
@@ -45,10 +65,10 @@ class Strictness:
             return []
         return [diagnostic for diagnostic in doubts(diagnostics) if not self.accepts(diagnostic)]
 
-    def check(self, diagnostics: Iterable[Diagnostic]) -> None:
+    def check(self, diagnostics: Iterable[Diagnostic], result: object = None) -> None:
         """Raise StrictError if any of the diagnostics is refused."""
         if refused := self.refused(diagnostics):
-            raise StrictError(refused)
+            raise StrictError(refused, result)
 
 
 def doubts(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
@@ -93,9 +113,13 @@ def _chosen(diagnostics: Sequence[Diagnostic], kind: Kind) -> list[Diagnostic]:
 
 
 def _line(diagnostic: Diagnostic) -> str:
+    return f"{'note' if diagnostic.is_note else _label(diagnostic.kind)}: {_with_code(diagnostic)}"
+
+
+def _with_code(diagnostic: Diagnostic) -> str:
     kind = diagnostic.kind
     text = f"{diagnostic.message}; {diagnostic.remedy}" if kind.casts_doubt else diagnostic
-    return f"{'note' if diagnostic.is_note else _label(kind)}: {text} [{kind.words}: {diagnostic.code}]"
+    return f"{text} [{kind.words}: {diagnostic.code}]"
 
 
 def _label(kind: Kind) -> str:

@@ -54,7 +54,14 @@ def _case_of_frames(frames: Mapping[str, object]) -> Case:
             _ = case.actual and case.actual.series  # Reads them while the folder exists.
         except GridError as error:
             raise ConfigurationError(str(error).replace(folder, _FRAMES)) from None
-    return replace(case, warnings=tuple(warning.replace(folder, _FRAMES) for warning in case.warnings))
+    renamed = (
+        warning.changed(
+            message=warning.message.replace(folder, _FRAMES),
+            subjects=[subject.replace(folder, _FRAMES) for subject in warning.subjects],
+        )
+        for warning in case.diagnostics
+    )
+    return replace(case, warnings=tuple(renamed))
 
 
 def _as_csv(name: str, frame: object) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import sys
-import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
@@ -33,14 +32,19 @@ from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule
 from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Owner, Simulation, named_strategies, units_of
+from gridaccord.studies import codes
 from gridaccord.studies.adequacy.inputs import WeatherSource
 from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.parts.inputs import Inputs, SentScenario
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+)
 from gridaccord_base.errors import ConfigurationError, GridAccordError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.text import suggestion
+from gridaccord_base.verdicts import DiagnosticWarning, diagnostic_lines
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL
 from topology.grid import Case
@@ -53,7 +57,7 @@ if TYPE_CHECKING:
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 
 
-class StudyWarning(UserWarning):
+class StudyWarning(DiagnosticWarning):
     """A simulation leaves out or approximates a part of its input, or has a strange result such as shed demand."""
 
 
@@ -131,25 +135,24 @@ class Study:
         given = named_strategies(strategies or {})
         if resume and output is None:
             raise ConfigurationError("resume needs `output`, the folder of the study to continue")
-        for note in self.scenario.devices.notes_on_defaults:
-            _say_in_terminal(f"note: {note}")
+        for line in diagnostic_lines(self.scenario.devices.notes_on_defaults):
+            _say_in_terminal(line)
         if self.scenario.part_days or (output, address, workers) != (None, None, None):
             scenario = _validated(self._document_with(given)).holding(self.scenario)
             rule = None if pricing is None else self._rule(pricing)
             inputs = Inputs(SentScenario(scenario), rule, groups, coupled=coupled, ac=ac)
-            result, texts = self._as_tasks(scenario, inputs, output, address, workers, resume=resume)
-            self._warn(texts)
-            self._latest = given
-            return result
-        units = units_of(given)
-        setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
-        simulation = Simulation(setting, given, coupled=coupled, say=setting.say)
-        try:
-            result = finished(simulation, ac=ac)
-        except GridAccordError as error:
-            self._warn(simulation.warnings if error.result else ())
-            raise
-        self._warn(simulation.warnings)
+            result = self._as_tasks(scenario, inputs, output, address, workers, resume=resume)
+        else:
+            units = units_of(given)
+            setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
+            self.scenario.strictness.check(setting.diagnostics)
+            try:
+                result = finished(Simulation(setting, given, coupled=coupled, say=setting.say), ac=ac)
+            except GridAccordError as error:
+                self._warn(error.result.diagnostics if error.result else ())
+                raise
+        self._warn(result.diagnostics)
+        self.scenario.strictness.check(result.diagnostics, result)
         self._latest = given
         return result
 
@@ -184,7 +187,8 @@ class Study:
             workers=workers,
             say=_say_in_terminal,
         )
-        self._warn(result.warnings)
+        self._warn(result.diagnostics)
+        self.scenario.strictness.check(result.diagnostics, result)
         return result
 
     def benefit(
@@ -206,7 +210,7 @@ class Study:
         25 years, at a `discount_rate` of 0.04, and without a `yearly_cost`. The folder `output` gets all studies and
         the page `benefit.html`. The other arguments are those of `simulate`.
         """
-        from gridaccord.report.compare.benefit import benefit_warnings, write_benefit
+        from gridaccord.report.compare.benefit import write_benefit
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
@@ -231,7 +235,8 @@ class Study:
             )
         if output is not None:
             write_benefit(result, Path(output))
-        self._warn([*benefit_warnings(result), *([result.doubt] if result.doubt else ())])
+        self._warn(result.diagnostics)
+        self.scenario.strictness.check(result.diagnostics, result)
         return result
 
     def environment(
@@ -310,8 +315,7 @@ class Study:
         workers: int | None,
         *,
         resume: bool,
-    ) -> tuple[StudyResult, list[str]]:
-        """Return the result and its warnings."""
+    ) -> StudyResult:
         from gridaccord.studies.parts.jobs import run_study  # Ray takes a second to import.
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
@@ -328,7 +332,7 @@ class Study:
                 workers=workers,
                 say=_say_in_terminal,
             )
-            return folder.result(), folder.warnings()
+            return folder.result()
 
     @cached_property
     def _case_as_read(self) -> dict[str, Any]:
@@ -347,9 +351,8 @@ class Study:
         scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})
         return Setting(scenario, self.case, strategic, rule=rule, is_steered=True, agents=agents)
 
-    def _warn(self, texts: Sequence[str]) -> None:
-        for text in texts:
-            warnings.warn(f"{self.scenario.name}: {text}", StudyWarning, stacklevel=3)
+    def _warn(self, diagnostics: Sequence[Diagnostic]) -> None:
+        StudyWarning.issue(self.scenario.name, diagnostics, stacklevel=3)
 
 
 def example(name: str, **arguments: Any) -> Study:
@@ -423,9 +426,8 @@ def _reachable(address: str) -> str:
             with connected(address):
                 return address
         except ConnectionError:
-            warnings.warn(
-                "no Ray cluster is running, so the run starts one on this machine", StudyWarning, stacklevel=3
-            )
+            warning = codes.NO_CLUSTER("no Ray cluster is running, so the run starts one on this machine")
+            StudyWarning.issue("address", [warning], stacklevel=3)
             return OWN_CLUSTER
     return address
 

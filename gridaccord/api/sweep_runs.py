@@ -16,7 +16,6 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from math import isnan
@@ -30,13 +29,18 @@ from gridaccord.runs.results.overview import run_overview
 from gridaccord.runs.results.performance import run_performance
 from gridaccord.runs.results.tables import MEASURED
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies import codes
 from gridaccord.studies.sweep.chains import Row, Runs
 from gridaccord.studies.sweep.columns import row_of_totals
+from gridaccord.studies.sweep.diagnostics import (
+    diagnostic_cells,
+    error_cells,
+)
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     from gridaccord.runs.runner.driver import Run
-    from gridaccord.runs.runner.events import Value
 
 _PROGRAM = "gridaccord.api.sweep_runs"
 _ROW, _OUTPUT = "row.json", "output.log"
@@ -50,21 +54,14 @@ def chain_runs(*, in_process: bool) -> Runs:
     return Runs(partial(_make, in_process=in_process), MEASURED, in_process)
 
 
-class _Warnings(RunListener):
-    """Collects the warnings of a run, and those events that change what it measures."""
-
-    def __init__(self) -> None:
-        self.lines: list[str] = []
+class _Silent(RunListener):
+    """Prints no warnings, because the row has them."""
 
     def heading(self, prepared: Run) -> None:
-        self.lines += prepared.warnings
+        pass
 
     def warning(self, text: str) -> None:
-        self.lines.append(text)
-
-    def event(self, kind: str, fields: Mapping[str, Value]) -> None:
-        if kind == "validators_absent":
-            self.lines.append(f"the validators of {fields['organization']} had not started with the first interval")
+        pass
 
 
 def _make(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
@@ -74,20 +71,25 @@ def _make(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
 
 
 def _row_of_run(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
-    warnings = _Warnings()
     try:
-        result = run(scenario, folder, in_process=in_process, listener=warnings)
+        result = run(scenario, folder, in_process=in_process, listener=_Silent())
+    except StrictError as error:
+        if error.result is None:
+            return error_cells(error)
+        result = error.result  # The sweep keeps the row, and fails at its end.
     except (GridAccordError, OSError) as error:
-        return {"error": " ".join(str(error).split())}
+        return error_cells(error)
     except asyncio.CancelledError:
         # The run has taken a SIGTERM that was meant for this process. The task of an ended worker begins again.
         raise SystemExit(128 + signal.SIGTERM) from None
-    lines = [*dict.fromkeys(warnings.lines), *(f"not checked: {line}" for line in result.verification.unchecked)]
+    diagnostics = [*result.diagnostics]
+    diagnostics += (codes.PARTLY_CHECKED_RUN(f"not checked: {line}") for line in result.verification.unchecked)
     if not result.verified:
-        lines.append(f"not verified: {next(result.verification.failures, 'no chain was audited')}")
+        failure = next(result.verification.failures, "no chain was audited")
+        diagnostics.append(codes.UNVERIFIED_RUN(f"not verified: {failure}"))
     totals = {name: total for name, total in run_overview(folder).totals.items() if not isnan(total)}
     measured: Row = {**run_performance(folder), "tolerated_faults": result.verification.tolerated_faults}
-    return {"verified": result.verified, **measured, **row_of_totals(totals), "warnings": "\n".join(lines) or None}
+    return {"verified": result.verified, **measured, **row_of_totals(totals), **diagnostic_cells(diagnostics)}
 
 
 def _run_as_program(scenario: Scenario, folder: Path) -> Row:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -45,7 +45,9 @@ def adequacy(
     address: Address = None,
     workers: Workers = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress, and no warnings about the input.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Draw outages and weather, and estimate the loss of load (LOLE, EENS) with and without neighbours."""
     if resume and output is None:
@@ -59,9 +61,10 @@ def adequacy(
 
     keys: dict[str, Any] = {"seed": seed, "allow_unread": allow_unread or None}
     study = Study(case, **{key: value for key, value in keys.items() if value is not None})
+    scenario = study.scenario.with_strictness(strict, accept)
     try:
         result = assess(
-            study.scenario,
+            scenario,
             study.case,
             samples,
             weather=weather,
@@ -71,13 +74,19 @@ def adequacy(
             address=address,
             workers=workers,
             say=say,
-            warn=lambda warning: say(f"warning: {warning}"),
+            warn=show_diagnostics,
         )
     except KeyboardInterrupt:
         remedy = "repeat the command with --resume" if output else "with --output, finished samples would be kept"
         echo(f"interrupted; {remedy}", err=True)
         raise typer.Exit(INTERRUPTED) from None
-    echo(json.dumps(result.summary(), indent=2, allow_nan=False) if as_json else "\n".join(_lines(result)))
+    if as_json:
+        echo(json.dumps(result.summary(), indent=2, allow_nan=False))
+    else:
+        show_caution(result.diagnostics)
+        echo("\n".join(_lines(result)))
+        show_diagnostics(result.doubts(), err=False)
+    scenario.strictness.check(result.diagnostics)
 
 
 def _lines(result: Adequacy) -> Iterator[str]:
@@ -96,7 +105,6 @@ def _lines(result: Adequacy) -> Iterator[str]:
         lole_h = result.when()
         yield f"Shortages by month: {_largest(lole_h.sum(axis=1), lambda month: calendar.month_abbr[month])}"
         yield f"Shortages by hour: {_largest(lole_h.sum(), lambda hour: f'{hour:02}:00')}"
-    yield from (f"warning: {doubt}" for doubt in result.doubts())
 
 
 def _largest(lole_h: pd.Series[float], name_of: Callable[[int], str]) -> str:

@@ -17,10 +17,13 @@ from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.offers import USUAL_VIOLATION_PER_MWH
 from coordinator.settings.security import LEAST_PENALTY_PER_MWH, MOST_EMERGENCY_FACTOR
+from gridaccord.cli.strict_check import stop_if_refused
+from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.inputs.series_files.cases import described
 from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
+from gridaccord.strictness import strictness_of
 from gridaccord.studies.clearing import display
 from gridaccord.studies.clearing.coupled import IntervalResult
 from gridaccord.studies.clearing.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
@@ -44,11 +47,14 @@ from gridaccord.studies.clearing.output import (
 )
 from gridaccord.studies.clearing.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.studies.clearing.summary import summarize
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.verdicts import StrictError, Strictness
 from topology.ac.check import summary_lines
 from topology.ac.demand_parts import with_parts_apart
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
+from topology.codes import UNUSED_KEY
 from topology.csv_folder import write_csv_folder
 from topology.grid import Case, branch_list, outage_list
 from topology.plausibility import convention_warnings
@@ -244,45 +250,60 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
-def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> Case:
-    """Read a case, or that of a scenario. Show how each file of series was read."""
+def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> tuple[Case, Strictness]:
+    """Read a case, or that of a scenario with its keys `strict` and `accept`. Show how each file of series was read."""
     if path.suffix.lower() not in (".yaml", ".yml"):
-        return read_case(path, allow_unread=allow_unread)
+        return read_case(path, allow_unread=allow_unread), Strictness()
     scenario = read_scenario(path)
     case = scenario.model_copy(update={"allow_unread": allow_unread or scenario.allow_unread}).read_case()
     case = replace(case, warnings=(*case.warnings, *free_energy_warnings(case)))
     for entry in scenario.series:
         _progress(described(entry), quiet)
     keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}
-    if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes"}):
+    if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes", "strict", "accept"}):
         warning = f"keys of the scenario that are no part of its case, and are left out: {', '.join(unused)}"
-        return replace(case, warnings=(*case.warnings, warning))
-    return case
+        case = replace(case, warnings=(*case.warnings, UNUSED_KEY(warning, unused)))
+    return case, scenario.strictness
 
 
 def validate(
-    case: CaseOrScenario, as_json: AsJson = False, quiet: Quiet = False, allow_unread: AllowUnread = False
+    case: CaseOrScenario,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+    allow_unread: AllowUnread = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Check a case, and list its contents, what becomes of each kind of record, and possible mistakes."""
     documents: list[Json] = []
+    refused: list[Diagnostic] = []
     for path in scenario_folders(case):
         if documents and not as_json:
             echo()
         _progress(f"reading {path}", quiet)
-        content = _case_with_series(path, allow_unread, quiet)
+        content, keys = _case_with_series(path, allow_unread, quiet)
         intervals = market_intervals(content, str(path))
         extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
         check_case(content, [intervals[number] for number in extremes])
         facts = case_facts(content, len(intervals) if content.series else 0)
-        warnings = [*content.warnings, *convention_warnings(content.grid)]
+        warnings = [*content.diagnostics, *convention_warnings(content.grid)]
+        refused += strictness_of(strict, accept, keys).refused(warnings)
         if not as_json:
+            show_caution(warnings)
             display.show_account(content.account)
             display.show_case(facts, warnings)
         documents.append(
-            {"valid": True, **facts, "warnings": warnings, "account": [entry._asdict() for entry in content.account]}
+            {
+                "valid": True,
+                **facts,
+                **diagnostics_json(warnings),
+                "account": [entry._asdict() for entry in content.account],
+            }
         )
     if as_json:
         _print_json(documents[0] if len(documents) == 1 else {"valid": True, "scenarios": documents})
+    if refused:
+        raise StrictError(refused)
 
 
 def clear(
@@ -325,8 +346,11 @@ def clear(
     monitored_from_kv: MonitoredFromKv = None,
     emergency_factor: EmergencyFactor = None,
     price_reference: Reference = ReferenceName.FIRST_BUS,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
+    strictness = strictness_of(strict, accept)
     settings = Settings(
         regions,
         convention.value if convention else None,
@@ -369,6 +393,7 @@ def clear(
         ac=ac,
         say=lambda line: _progress(line, quiet),
     )
+    stop_if_refused(strictness, study.diagnostics)
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval, restarts_totals=True)
     totals = {"totals": study.totals}
@@ -377,7 +402,7 @@ def clear(
         relaxed_minimum=relaxes_minimum(content, settings),
         result=result,
         bytes_setup=study.setup_bytes,
-        warnings=study.warnings,
+        warnings=study.diagnostics,
         central=study.central(interval) if check else None,
         with_prices=prices,
         saved=study.saved(result),
@@ -392,6 +417,7 @@ def clear(
         display.show_clear(report, content.grid.name)
         display.show_controls(study.controls)
         _show_ac(study)
+    strictness.check(report.warnings)
 
 
 def couple(
@@ -434,8 +460,11 @@ def couple(
     monitored_from_kv: MonitoredFromKv = None,
     emergency_factor: EmergencyFactor = None,
     price_reference: Reference = ReferenceName.FIRST_BUS,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
+    strictness = strictness_of(strict, accept)
     settings = Settings(
         regions,
         convention.value if convention else None,
@@ -469,11 +498,17 @@ def couple(
     if output is not None:
         claim_folder(output)
     documents = []
+    diagnostics: list[Diagnostic] = []
     for scenario in scenarios:
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
-        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac))
+        document, of_case = _run_scenario(
+            scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac, strictness
+        )
+        documents.append(document)
+        diagnostics += (diagnostic.at(scenario.name) if scenarios[1:] else diagnostic for diagnostic in of_case)
     if as_json:
-        _print_json(run_json(settings, documents))
+        _print_json(run_json(settings, documents) | diagnostics_json(diagnostics))
+    strictness.check(diagnostics)
 
 
 def _run_scenario(
@@ -487,7 +522,8 @@ def _run_scenario(
     time: str | None,
     allow_unread: bool,
     ac: bool,
-) -> Json:
+    strictness: Strictness,
+) -> tuple[Json, list[Diagnostic]]:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     plan = _plans(plan, settings)
     case = read_case(folder, plan=plan, allow_unread=allow_unread)
@@ -502,6 +538,7 @@ def _run_scenario(
     if settings.commitment:
         show_line(_COMMITTING)
     study = Study(case, settings, intervals, ac=ac, say=lambda line: _progress(line, quiet))
+    stop_if_refused(strictness, study.diagnostics)
     intervals = study.intervals
     show_line(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
@@ -531,6 +568,7 @@ def _run_scenario(
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
         totals = study.totals
+        diagnostics = [*study.diagnostics, *stored_value_warnings(totals)]
         summary = replace(summary, missing_mwh=totals["missing_mwh"], spilled_mwh=totals["spilled_mwh"], totals=totals)
         inputs = {path.name: path for path in input_files(folder, settings.regions)}
         if (day_ahead := study.day_ahead) is not None:
@@ -542,12 +580,12 @@ def _run_scenario(
                 )
                 written.add_table("side_payments", PaymentRow._fields, day_ahead.payment_rows())
         if written is not None:
-            written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs)
+            written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs, diagnostics)
     if not as_json:
-        display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
+        display.show_summary(case.grid.name, summary, settings.asset, diagnostics, settings)
         _show_ac(study)
-    document = scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
-    return document | {"convention": study.settings.convention} | _ac_json(study)
+    document = scenario_json(str(folder), case.grid.name, diagnostics, summary, documents)
+    return document | {"convention": study.settings.convention} | _ac_json(study), diagnostics
 
 
 def _ac_json(study: Study) -> Json:
@@ -565,10 +603,14 @@ def convert(
     pypsa: Annotated[bool, typer.Option("--pypsa", help="Write a folder for PyPSA.")] = False,
     quiet: Quiet = False,
     allow_unread: AllowUnread = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Write a case as a folder of CSV files, or as a PyPSA network."""
-    content = _case_with_series(case, allow_unread, quiet)
-    warnings = list(content.warnings)
+    content, keys = _case_with_series(case, allow_unread, quiet)
+    strictness = strictness_of(strict, accept, keys)
+    warnings = list(content.diagnostics)
+    stop_if_refused(strictness, warnings)
     if target.suffix == NETCDF:
         if target.exists():
             raise FileExistsError(f"{target}: the file exists; give another name, because cases are never overwritten")
@@ -579,9 +621,9 @@ def convert(
         warnings += write_pypsa(content, target)
     else:
         write_csv_folder(content, target)
-    for warning in warnings:
-        _progress(f"warning: {warning}", quiet)
+    show_diagnostics(warnings, in_full=True)
     _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
+    strictness.check(warnings)
 
 
 def _plans(plan: bool | None, settings: Settings) -> bool:

@@ -13,7 +13,13 @@ from gridaccord.report.compare.figures import Comparison, compare_runs
 from gridaccord.report.compare.gains import aligned, gain_rows, with_error
 from gridaccord.report.compare.page import page
 from gridaccord.report.compare.sweeps import SweepFigures, sweep_figures
-from gridaccord.terminal import echo
+from gridaccord.strictness import strictness_of
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord_base.diagnostics import (
+    diagnostics_json,
+    note_texts,
+    records,
+)
 
 _MARK = "<title>GridAccord: comparison of runs</title>"
 
@@ -25,8 +31,11 @@ def compare(
     ],
     output: Annotated[Path, typer.Option("--output", "-o", help="The page to write.")] = Path("comparison.html"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Compare runs or studies in a table and on an HTML page, or plot a sweep's figures against its parameters."""
+    strictness = strictness_of(strict, accept)
     sweep = sweep_figures(runs)
     comparison = compare_runs(runs) if sweep is None or sweep.has_studies else Comparison(())
     if output.exists() and not _is_comparison(output):
@@ -35,7 +44,13 @@ def compare(
     output.write_text(page(comparison, sweep), encoding="utf-8")
     if sweep and not comparison.runs:
         _show_sweep(sweep, output, as_json)
-        return
+        strictness.check(sweep.diagnostics)
+    else:
+        _show_comparison(comparison, output, as_json)
+        strictness.check(comparison.diagnostics)
+
+
+def _show_comparison(comparison: Comparison, output: Path, as_json: bool) -> None:
     if as_json:
         found = {run.name: {"verified": run.is_verified, **run.values} for run in comparison.runs}
         releases = {run.name: run.releases for run in comparison.runs}
@@ -45,6 +60,7 @@ def compare(
             "notes": comparison.notes,
             "releases": releases,
             "warnings": comparison.warnings,
+            "diagnostics": records(comparison.diagnostics),
             "page": str(output),
             "savings": {name: saving._asdict() for name, saving in comparison.savings.items()},
             "differences": {name: [pair._asdict() for pair in own] for name, own in comparison.differences.items()},
@@ -53,8 +69,8 @@ def compare(
             document |= {"gains": comparison.gains, "adequacy_changes": comparison.adequacy_changes}
         echo(json.dumps(document, indent=2, allow_nan=False))
         return
-    for warning in comparison.warnings:
-        echo(f"warning: {warning}", err=True)
+    show_diagnostics(diagnostic for diagnostic in comparison.diagnostics if not diagnostic.is_note)
+    show_caution(comparison.diagnostics)
     echo("\n".join((*_lines(comparison), "", f"page: {output}")))
 
 
@@ -63,17 +79,15 @@ def _show_sweep(sweep: SweepFigures, output: Path, as_json: bool) -> None:
         document = {
             "parameters": sweep.parameters,
             "rows": sweep.rows,
-            "warnings": sweep.warnings,
-            "notes": sweep.notes,
+            **diagnostics_json(sweep.diagnostics),
+            "notes": note_texts(sweep.diagnostics),
             "page": str(output),
         }
         echo(json.dumps(document, indent=2, allow_nan=False))
         return
-    for warning in sweep.warnings:
-        echo(f"warning: {warning}", err=True)
+    show_diagnostics(sweep.diagnostics)
+    show_caution(sweep.diagnostics)
     echo(f"{sweep.name}: the figures of {len(sweep.rows)} combinations against {', '.join(sweep.parameters)}")
-    for note in sweep.notes:
-        echo(f"note: {note}")
     if not sweep.has_chains:
         echo("For gains by region and for prices over time, repeat the sweep with --hourly --resume.")
     echo(f"page: {output}")

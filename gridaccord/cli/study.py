@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord_base.diagnostics import (
+    diagnostics_json,
+    note_texts,
+)
+from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     from gridaccord.studies.benefit.result import Benefit
@@ -48,6 +53,8 @@ def study(
     workers: Workers = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Simulate days or years of a market without chains, on many cores, and store the results of every interval."""
     if resume and output is None:
@@ -67,7 +74,7 @@ def study(
 
     started_s = time.monotonic()
     source = Study(scenario, part_days=part_days) if part_days else Study(scenario)
-    settings = source.scenario
+    settings = source.scenario.with_strictness(strict, accept)
     path = output or new_results_folder(settings.name)
     tasks: dict[str, Any] = {"resume": resume, "address": address, "workers": workers, "say": say}
     if benefit:
@@ -78,6 +85,7 @@ def study(
         with _writing(path, say):
             result = value_changes(settings, source.case, path, weather=weather, costs=costs, **tasks)
         _show_benefit(result, path, as_json=as_json)
+        settings.strictness.check(result.diagnostics)
         return
     folder = StudyFolder(path)
     inputs = Inputs(SentScenario(settings))
@@ -91,17 +99,17 @@ def study(
         "seconds": round(time.monotonic() - started_s, 1),
         "folder": str(folder.path),
     }
-    for text in folder.warnings():
-        echo(f"warning: {text}", err=True)
+    diagnostics = folder.diagnostics()
+    show_diagnostics(diagnostics)
     if as_json:
         seams = [seam._asdict() for seam in folder.seams()]
-        results = {"totals": totals, "seams": seams, "warnings": folder.warnings(), "notes": folder.notes_on_defaults()}
+        results = {"totals": totals, "seams": seams, **diagnostics_json(diagnostics), "notes": note_texts(diagnostics)}
         echo(json.dumps(summary | results | {"cost_errors": folder.cost_errors()}, indent=2))
-        return
-    for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN}).items():
-        echo(f"{name:<18} {value}")
-    for note in folder.notes_on_defaults():
-        echo(f"{'note':<18} {note}")
+    else:
+        show_caution(diagnostics)
+        for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN}).items():
+            echo(f"{name:<18} {value}")
+    settings.strictness.check(diagnostics)
 
 
 @contextmanager
@@ -109,18 +117,21 @@ def _writing(folder: Path, say: Callable[[str], None]) -> Iterator[None]:
     say(f"writing to {folder}")
     try:
         yield
+    except StrictError as error:
+        show_diagnostics(error.diagnostics)
+        raise
     except KeyboardInterrupt:
         echo(f"interrupted; repeat the command with: --resume -o {shlex.quote(str(folder))}", err=True)
         raise typer.Exit(INTERRUPTED) from None
 
 
 def _show_benefit(result: Benefit, folder: Path, *, as_json: bool) -> None:
-    from gridaccord.report.compare.benefit import benefit_lines, benefit_warnings, write_benefit
+    from gridaccord.report.compare.benefit import benefit_lines, write_benefit
 
     page = write_benefit(result, folder)
-    for text in benefit_warnings(result):
-        echo(f"warning: {text}", err=True)
+    show_diagnostics(diagnostic for diagnostic in result.diagnostics if not diagnostic.is_note)
     if as_json:
         echo(json.dumps(result.summary() | {"folder": str(folder), "page": str(page)}, indent=2, allow_nan=False))
     else:
+        show_caution(result.diagnostics)
         echo("\n".join((*benefit_lines(result), f"page: {page}")))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,7 +15,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
-from gridaccord.terminal import echo
+from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord_base.diagnostics import (
+    note_texts,
+    records,
+    warning_texts,
+)
+from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     from gridaccord.studies.sweep.combinations import Sweep
@@ -57,6 +64,8 @@ def sweep(
     hourly: Annotated[bool, typer.Option("--hourly", help="Also keep the results of every interval.")] = False,
     workers: Workers = None,
     in_process: Annotated[bool, typer.Option("--in-process", help="With chains: one process for each run.")] = False,
+    strict: Strict = False,
+    accept: Accept = None,
 ) -> None:
     """Run a scenario's market or chains for every combination of parameters and seeds, and write one table."""
     if resume and output is None:
@@ -64,14 +73,15 @@ def sweep(
     from gridaccord.api.sweeping import runs_of
     from gridaccord.studies.clearing.study import commitment_notes
     from gridaccord.studies.sweep import sweeping
-    from gridaccord.studies.sweep.columns import network_notes, shown_warnings
     from gridaccord.studies.sweep.combinations import read_sweep
+    from gridaccord.studies.sweep.diagnostics import row_diagnostics, sweep_diagnostics
 
-    plan = read_sweep(file)
+    plan = read_sweep(file).with_strictness(strict, accept)
     plan = replace(plan, hourly=plan.hourly or hourly)
     folder = output or Path("results") / f"{file.stem}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     progress = _Progress(plan, quiet)
     started = time.monotonic()
+    refusal = None
     try:
         # The command reports failed combinations itself.
         with warnings.catch_warnings(action="ignore", category=sweeping.SweepWarning):
@@ -85,11 +95,15 @@ def sweep(
                 workers=workers,
                 runs=runs_of(plan, in_process),
             )
+    except StrictError as error:
+        refusal = error
+        table = error.result
     except KeyboardInterrupt:
-        options = " --hourly" * hourly + " --in-process" * in_process
+        options = " --hourly" * hourly + " --in-process" * in_process + " --strict" * strict
+        options += "".join(f" --accept {shlex.quote(code)}" for code in accept or ())
         echo(f"interrupted; continue with: gridaccord sweep {file}{options} --resume -o {folder}", err=True)
         raise typer.Exit(INTERRUPTED) from None
-    notes = {note for one in plan.combinations for note in one.scenario.devices.notes_on_defaults}
+    diagnostics = sweep_diagnostics(table)
     summary = {
         "sweep": plan.name,
         "combinations": len(plan.combinations),
@@ -100,19 +114,21 @@ def sweep(
         "seconds": round(time.monotonic() - started, 1),
         "columns": table.column_names,
         "table": str(folder / "results.parquet"),
-        "notes": [*sorted(notes), *network_notes(table)],
+        "notes": note_texts(diagnostics),
     }
     if plan.chains:
         del summary["worst_coupled_gap"], summary["commitment"]
         summary["unverified"] = progress.unverified
-    shown = shown_warnings(table.column("warnings").to_pylist())
-    for text in shown if quiet else ():  # Otherwise they were the last lines of the progress.
-        echo(f"warning: {text}", err=True)
+    show_diagnostics(diagnostics)
     if as_json:
-        echo(json.dumps(summary | {"warnings": shown}, indent=2, allow_nan=False))
+        about_trust = {"warnings": warning_texts(row_diagnostics(table)), "diagnostics": records(diagnostics)}
+        echo(json.dumps(summary | about_trust, indent=2, allow_nan=False))
     else:
+        show_caution(diagnostics)
         _show(summary)
         echo("\n".join(["", *(_measurements if plan.chains else comparison)(plan.keys, table.to_pylist())]))
+    if refusal:
+        raise refusal
     if progress.failed or progress.unverified or progress.worst_gap > GAP_MOST:
         echo("error: " + _problem(progress), err=True)
         raise typer.Exit(1)
@@ -121,8 +137,6 @@ def sweep(
 def _show(summary: Mapping[str, Any]) -> None:
     for name in filter(summary.__contains__, _SHOWN):
         echo(f"{name.replace('_', ' '):<18} {summary[name]}")
-    for note in summary["notes"]:
-        echo(f"{'note':<18} {note}")
 
 
 def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
@@ -163,10 +177,6 @@ def _measurements(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Ite
         yield f"{row['combination']:>5}  {'  '.join(cells)}  {', '.join(shown_value(row[key]) for key in varied)}"
     if len(ended) > _SHOWN_MOST:
         yield f"These are the first {_SHOWN_MOST} of {len(ended)} rows."
-    if trusting := sum(row["tolerated_faults"] == 0 for row in ended):
-        yield f"In {trusting} of {len(ended)} runs, the chains tolerate no fault; four validators tolerate one."
-    if shared := sum(row["shared_cpus"] for row in ended):
-        yield f"In {shared} of {len(ended)} runs, nodes shared CPUs, which changes times and counts; see `shared_cpus`."
 
 
 def _problem(progress: _Progress) -> str:

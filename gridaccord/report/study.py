@@ -10,14 +10,21 @@ import numpy as np
 import pandas as pd
 
 from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
+from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.figures import Json
 from gridaccord.report.links import both_ways
 from gridaccord.report.network import drawing
 from gridaccord.report.page import page
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
 from gridaccord.report.totals import page_totals, total_lines, totals_json
+from gridaccord.studies import codes
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
 from gridaccord.studies.study_folder.overview import StoredStudy
+from gridaccord_base.diagnostics import (
+    diagnostics_json,
+    note_texts,
+    restored,
+)
 from gridaccord_base.errors import GridAccordError
 
 _MOST_DRAWN = 12
@@ -28,21 +35,22 @@ _PRINTED = ("production_cost", "total_cost", "lmp_weighted", "shed_mwh", "curtai
 
 def study_summary(study: StoredStudy) -> dict[str, Any]:
     """Return the results as `report --json` prints them."""
-    warnings = [f"{study.progress}; all figures cover only these"] if study.progress else []
+    warnings = [codes.UNFINISHED_STUDY(f"{study.progress}; all figures cover only these")] if study.progress else []
     try:
         adequacy, doubts = adequacy_with_warnings(study.folder.path)
     except GridAccordError as error:
         adequacy = None
-        doubts = [f"adequacy is left out: {error}"]
+        doubts = [codes.UNREADABLE_ADEQUACY(f"adequacy is left out: {error}")]
+    diagnostics = [*warnings, *doubts, *study.folder.diagnostics()]
     return {
         "verified": False,
         "complete": not study.progress,
         "parts": len(study.numbers),
         **totals_json(study.overview),
-        "notes": study.folder.notes_on_defaults(),
+        "notes": note_texts(diagnostics),
         "seams": [seam._asdict() for seam in study.folder.seams()],
         "adequacy": adequacy.summary() if adequacy else None,
-        "warnings": [*warnings, *doubts, *study.folder.warnings()],
+        **diagnostics_json(diagnostics),
     }
 
 
@@ -60,10 +68,6 @@ def study_lines(study: StoredStudy, summary: Mapping[str, Any]) -> Iterator[tupl
             "seams",
             f"{broken} of {summary['parts'] - 1} do not join; the report lists them" if broken else "all join",
         )
-    for note in summary["notes"]:
-        yield "note", note
-    for warning in summary["warnings"]:
-        yield "warning", warning
 
 
 def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
@@ -97,7 +101,7 @@ def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
         **page_totals(overview),
         **_grid(study, steps, outline, lmp),
         "study": {key: summary[key] for key in ("complete", "parts", "adequacy")} | {"seams": seams},
-        "warnings": [*summary["warnings"], *summary["notes"]],
+        **page_diagnostics(map(restored, summary["diagnostics"])),
         "period": steps.period(starts[0], end),
         "names": outline.get("names", {}),
         "regions": list(prices),

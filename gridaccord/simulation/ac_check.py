@@ -16,6 +16,7 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import store_name
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.setting import Setting
+from gridaccord_base.diagnostics import Diagnostic
 from topology.ac import power_flow
 from topology.ac.check import COLUMNS, AcCheck, Rows, summary
 from topology.arrays import FloatArray, IntArray
@@ -90,3 +91,8 @@ def ac_dispatch(
         {unit: var / W_PER_MW for unit, var in voltages.reactive_var.items()} if voltages else {},
         voltages.tap_positions if voltages else {},
     )
+
+
+def with_assumptions(diagnostics: Iterable[Diagnostic], ac_check: SimulatedAcCheck | None) -> tuple[Diagnostic, ...]:
+    """Add what an AC check has guessed or assumed. A market with `voltage` has stated some of this already."""
+    return tuple(dict.fromkeys((*diagnostics, *(ac_check.check.assumptions if ac_check else ()))))

@@ -18,7 +18,7 @@ from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.figures.overview import regional_frame
 from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.scenario.market_stages import forecast_and_actual
-from gridaccord.simulation.ac_check import SimulatedAcCheck
+from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
 from gridaccord.simulation.outcome import ClearedOutcome
@@ -294,11 +294,10 @@ def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
 
 
 def _whole_result(simulation: Simulation, history: Recorder) -> StudyResult:
-    """Return the result with its diagnostics. A part of a study has none, because some depend on all parts."""
+    """Return the result with the diagnostics that need the totals of all intervals."""
     result = history.result()
     estimates = stored_value_warnings({str(name): total for name, total in result.totals.items()})
-    assumptions = history.ac_check.check.assumptions if history.ac_check else {}
-    return replace(result, diagnostics=tuple(dict.fromkeys((*simulation.diagnostics, *estimates, *assumptions))))
+    return replace(result, diagnostics=(*result.diagnostics, *estimates))
 
 
 def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[str, float]) -> StudyResult:
@@ -392,6 +391,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
         ),
         currency=setting.scenario.market.asset,
         notes=tuple(note_texts(setting.notes)),
+        diagnostics=with_assumptions(simulation.diagnostics, history.ac_check),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

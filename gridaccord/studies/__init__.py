@@ -1,5 +1,7 @@
 """Studies: `clear`, `couple`, `study`, `sweep` and `adequacy`. They simulate a market in memory, without chains.
 
+codes          the codes of diagnostics
+merging        merges the diagnostics of many results into a few
 tasks/         independent tasks on this machine's cores or on a Ray cluster
 clearing/      `clear` and `couple`: the intervals of a case, with or without regions
 study_folder/  keeps the results of a simulation as Parquet, part by part

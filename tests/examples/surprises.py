@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pandas as pd
 
-_TROUBLE = re.compile(r"warning|error:|refus|estimated|alert(?!s\W+\[\])|traceback|not final", re.IGNORECASE)
+_TROUBLE = re.compile(
+    r"warning|\[unused input:|error:|refus|estimated|alert(?!s\W+\[\])|traceback|not final", re.IGNORECASE
+)
 _TROUBLE_EVENTS = ("refused_readings", "refused_dispatch", "bills_open", "ledgers_left", "validators_absent")
 _TROUBLE_ROWS = {
     **dict.fromkeys(("warnings", "failures", "suspects", "misfits"), "index >= 0"),

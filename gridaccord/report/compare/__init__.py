@@ -1,5 +1,6 @@
 """`gridaccord compare`: the results of several runs or studies side by side, as a table and as a page.
 
+codes     the codes of diagnostics
 adequacy  LOLE and EENS, and their paired changes
 gains     the gains of each group in each region
 inputs    the keys and files in which two runs or studies differ

@@ -9,14 +9,15 @@ from pathlib import Path
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.figures.definitions import FIGURES
 from gridaccord.report.compare.gains import aligned, gain_rows, with_error
+from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.page import filled
-from gridaccord.studies.benefit.result import BOTH, WITH, WITHOUT, Benefit
+from gridaccord.studies.benefit.result import WITH, WITHOUT, Benefit
 from gridaccord.studies.study_folder.cost_errors import SOURCES, remedy_for
 from gridaccord_base.release import VERSION
+from gridaccord_base.verdicts import diagnostic_lines
 
 PAGE = "benefit.html"
 SUMMARY = "benefit.json"
-_GROUPS = {BOTH: "in both studies", WITHOUT: "without the project", WITH: "with the project"}
 
 
 def write_benefit(benefit: Benefit, folder: Path) -> Path:
@@ -34,15 +35,11 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
         "effect_rows": _effect_rows(benefit),
         "error_rows": _error_rows(benefit),
         "years": list(summary["years"].items()),
-        "warnings": [(_GROUPS[group], texts) for group, texts in benefit.warnings.items() if texts],
+        # The notes stand beside the errors.
+        **page_diagnostics(diagnostic for diagnostic in benefit.diagnostics if not diagnostic.is_note),
     }
     replace_file(folder / PAGE, filled("gridaccord.report.compare", "benefit.html", document).encode())
     return folder / PAGE
-
-
-def benefit_warnings(benefit: Benefit) -> Iterator[str]:
-    for group, texts in benefit.warnings.items():
-        yield from (f"{_GROUPS[group]}: {text}" for text in texts)
 
 
 def benefit_lines(benefit: Benefit) -> Iterator[str]:
@@ -65,7 +62,7 @@ def benefit_lines(benefit: Benefit) -> Iterator[str]:
     yield from ("", f"gains in {currency}", *aligned(gain_rows(benefit.summary()["regions"]), text_columns=1))
     for table in (_asset_rows(benefit), _effect_rows(benefit)):
         yield from ("", *aligned(table, text_columns=1))
-    yield from ("", *(f"note: {note}" for note in benefit.notes))
+    yield from ("", *diagnostic_lines([note for note in benefit.diagnostics if note.is_note], in_full=True))
 
 
 def _asset_rows(benefit: Benefit) -> list[list[str]]:

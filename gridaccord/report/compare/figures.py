@@ -17,26 +17,34 @@ from gridaccord.figures.definitions import FIGURES, MONEY, PRICE
 from gridaccord.figures.gains import GROUPS, Gains, RegionTotals, gains
 from gridaccord.figures.overview import Overview
 from gridaccord.ledgers.errors import RunError
+from gridaccord.report.compare import codes
 from gridaccord.report.compare.adequacy import adequacy_changes, adequacy_values, indices
 from gridaccord.report.compare.gains import has_surpluses, regions_with_other_loads
 from gridaccord.report.compare.inputs import Difference, differences
-from gridaccord.report.incidents import read_warnings
-from gridaccord.runs.results.overview import notes_on_defaults, read_table, run_overview
+from gridaccord.report.incidents import read_diagnostics
+from gridaccord.runs.results.overview import read_table, run_overview
 from gridaccord.runs.results.tables import FOLDER
 from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder, releases_of
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
 from gridaccord.studies.adequacy.result import Adequacy
+from gridaccord.studies.codes import UNVERIFIED_RUN
 from gridaccord.studies.parts.inputs import market_identity
 from gridaccord.studies.study_folder.cost_errors import (
     CostErrors,
     doubt_about,
     first_energy_warnings,
+    in_saving,
     saving_errors,
     store_plan_warnings,
 )
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+    note_texts,
+    warning_texts,
+)
 from gridaccord_base.errors import GridAccordError
 
 _UNNUMBERED = "0.1.0"
@@ -56,7 +64,7 @@ class Saving(NamedTuple):
     saving: float
     saving_error: float | None = None
     errors: Mapping[str, float] | None = None
-    doubt: str | None = None
+    doubt: Diagnostic | None = None
 
 
 def _chosen(*names: str, digits: int = 0) -> Iterator[Figure]:
@@ -93,9 +101,8 @@ class RunFigures:
     parts: int = 0
     regions: RegionTotals = field(default_factory=dict)
     adequacy: Adequacy | None = None
-    warnings: tuple[str, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
     currency: str = "EUR"
-    notes: tuple[str, ...] = ()
     case_times: tuple[str, ...] = ()
     """Times from which the case has their UTC offsets."""
     inputs: Mapping[str, Any] | None = None
@@ -185,35 +192,44 @@ class Comparison:
     @property
     def warnings(self) -> list[str]:
         """The reasons why the figures may mislead."""
-        groups = self.grouped_warnings.items()
-        return [f"{names}: {text}" if names else text for names, texts in groups for text in texts]
+        return warning_texts(self._about_results)
+
+    @property
+    def diagnostics(self) -> list[Diagnostic]:
+        """The doubt about each saving, and the diagnostics behind the `warnings`."""
+        doubts = (saving.doubt.at(name) for name, saving in self.savings.items() if saving.doubt)
+        return [*doubts, *self._about_results]
 
     @cached_property
-    def grouped_warnings(self) -> dict[str, list[str]]:
-        """The warnings by the names of the runs that have them. Those about the comparison have no name."""
-        first, found = self.runs[0], []
-        for run in self.runs:
-            if not (run.is_verified or run.is_study):
-                found.append(f"{run.name} is not verified; `gridaccord report` lists the reasons")
-            if not _has_same_period(first, run):
-                found.append(f"{run.name} has other intervals than {first.name}, so their totals are not comparable")
-            found.extend(_other_code(first, run))
-            found.extend(_other_method(first, run))
-            if run.name in self.gains and (regions := regions_with_other_loads(first.regions, run.regions)):
-                problem = f"{run.name} has other loads than {first.name} in {', '.join(regions)}"
-                found.append(f"{problem}; its cost and gains count less consumption as a saving")
-            found.extend(_mixed_causes(first, run, self.differences.get(run.name, ())))
-            found.extend(_doubts_about_stores(first, run, self.savings.get(run.name)))
-        groups = {"": found} if found else {}
-        for text in dict.fromkeys(text for run in self.runs for text in run.warnings):
-            groups.setdefault(", ".join(run.name for run in self.runs if text in run.warnings), []).append(text)
-        return groups
+    def _about_results(self) -> list[Diagnostic]:
+        """The diagnostics about the comparison, and then those of the results, each with the names that have it."""
+        diagnostics = [diagnostic for run in self.runs for diagnostic in self._against_first(run)]
+        for diagnostic in dict.fromkeys(diagnostic for run in self.runs for diagnostic in run.diagnostics):
+            names = ", ".join(run.name for run in self.runs if diagnostic in run.diagnostics)
+            diagnostics.append(in_saving(diagnostic).at(names))
+        return diagnostics
+
+    def _against_first(self, run: RunFigures) -> Iterator[Diagnostic]:
+        first = self.runs[0]
+        if not (run.is_verified or run.is_study):
+            remedy = "`gridaccord report` lists the reasons"
+            yield in_saving(UNVERIFIED_RUN(f"{run.name} is not verified", [run.name], remedy))
+        if not _has_same_period(first, run):
+            problem = f"{run.name} has other intervals than {first.name}, so their totals are not comparable"
+            yield codes.OTHER_PERIOD(problem, [run.name])
+        yield from _other_code(first, run)
+        yield from _other_method(first, run)
+        if run.name in self.gains and (regions := regions_with_other_loads(first.regions, run.regions)):
+            problem = f"{run.name} has other loads than {first.name} in {', '.join(regions)}"
+            yield codes.OTHER_LOADS(f"{problem}; its cost and gains count less consumption as a saving", [run.name])
+        yield from _mixed_causes(first, run, self.differences.get(run.name, ()))
+        yield from _doubts_about_stores(first, run, self.savings.get(run.name))
 
     @property
     def notes(self) -> list[str]:
         """The origin of the figures of studies."""
         notes = [f"{run.name}: {run.title}" for run in self.runs if run.is_study]
-        notes += [f"{run.name}: {text}" for run in self.runs for text in run.notes]
+        notes += [f"{run.name}: {text}" for run in self.runs for text in note_texts(run.diagnostics)]
         if any(run.is_study for run in self.runs):
             notes.append("These studies are simulations. No chain has verified them.")
         if any(run.adequacy for run in self.runs):
@@ -227,25 +243,26 @@ def _saving(first: RunFigures, run: RunFigures, by_region: Gains) -> Saving:
         return Saving(saving)
     errors = saving_errors(first.cost_errors, run.cost_errors)
     settings = {**(first.inputs or {}), **(run.inputs or {})}
-    return Saving(saving, sum(errors.values()), errors, doubt_about(saving, errors, settings) or None)
+    return Saving(saving, sum(errors.values()), errors, doubt_about(saving, errors, settings))
 
 
-def _mixed_causes(first: RunFigures, run: RunFigures, differing: Sequence[Difference]) -> Iterator[str]:
+def _mixed_causes(first: RunFigures, run: RunFigures, differing: Sequence[Difference]) -> Iterator[Diagnostic]:
     """Yield a warning if a saving may be taken for that of the `changes` alone."""
     keys = [difference.key for difference in differing if difference.changes_market]
     is_sweep = "study" in (first.inputs or {}) and "study" in (run.inputs or {})
     if "changes" in keys and len(keys) > 1 and not is_sweep:
         others = ", ".join(key for key in keys if key != "changes")
         problem = f"{run.name} differs from {first.name} not only in its `changes`, but also in {others}"
-        yield f"{problem}; the saving is that of all together, and `study --benefit` gives that of the changes"
+        remedy = "the saving is that of all together, and `study --benefit` gives that of the changes"
+        yield codes.MIXED_CAUSES(problem, [run.name], remedy)
 
 
-def _doubts_about_stores(first: RunFigures, run: RunFigures, saving: Saving | None) -> Iterator[str]:
+def _doubts_about_stores(first: RunFigures, run: RunFigures, saving: Saving | None) -> Iterator[Diagnostic]:
     if saving and saving.errors and saving.saving_error is not None:
         change = (run.values["stored_value_eur"] or 0.0) - (first.values["stored_value_eur"] or 0.0)
         texts = first_energy_warnings(saving.saving, saving.saving_error, change)
         texts += store_plan_warnings(saving.errors, {**(first.inputs or {}), **(run.inputs or {})})
-        yield from (f"{run.name}: {text}" for text in texts)
+        yield from (text.at(run.name) for text in texts)
 
 
 def _estimate(values: Mapping[str, float | None], figure: Figure, sign: str = "") -> str:
@@ -262,34 +279,50 @@ def _has_same_period(first: RunFigures, run: RunFigures) -> bool:
     return coarse_h.to_dict() == fine_h.to_dict()
 
 
-def _other_method(first: RunFigures, run: RunFigures) -> Iterator[str]:
+def _other_method(first: RunFigures, run: RunFigures) -> Iterator[Diagnostic]:
     """Yield the ways in which a study was made differently from the first one."""
     if run.regions and first.regions and run.regions.keys() != first.regions.keys():
-        yield f"{run.name} has other regions than {first.name}, so its gains are left out"
+        problem = f"{run.name} has other regions than {first.name}, so its gains are left out"
+        yield codes.OTHER_REGIONS(problem, [run.name])
     if run.regions and first.regions and run.currency != first.currency:
-        yield f"{run.name} counts money in {run.currency}, but {first.name} in {first.currency}; nothing is converted"
+        problem = (
+            f"{run.name} counts money in {run.currency}, but {first.name} in {first.currency}; nothing is converted"
+        )
+        yield codes.OTHER_CURRENCY(problem, [run.name])
     if run.parts and first.parts and run.parts != first.parts:
-        yield f"{run.name} is divided into other parts than {first.name}; this alone can change figures"
+        problem = f"{run.name} is divided into other parts than {first.name}; this alone can change figures"
+        yield codes.OTHER_PARTS(problem, [run.name])
     if run.adequacy and first.adequacy:
         if not adequacy_changes(first.adequacy, run.adequacy):
-            yield f"the adequacy of {run.name} covers another period than that of {first.name}, so it shows no change"
+            problem = (
+                f"the adequacy of {run.name} covers another period than that of {first.name}, so it shows no change"
+            )
+            yield codes.OTHER_SAMPLES(problem, [run.name])
         elif run.adequacy.seed != first.adequacy.seed:
-            yield f"{run.name} has other outages than {first.name}; give both the same seed for smaller errors"
+            problem = f"{run.name} has other outages than {first.name}; give both the same seed for smaller errors"
+            yield codes.OTHER_SAMPLES(problem, [run.name])
         elif run.adequacy.sample_count != first.adequacy.sample_count:
-            yield f"{run.name} and {first.name} have different numbers of samples; changes use the common ones"
+            problem = f"{run.name} and {first.name} have different numbers of samples; changes use the common ones"
+            yield codes.OTHER_SAMPLES(problem, [run.name])
 
 
-def _other_code(first: RunFigures, run: RunFigures) -> Iterator[str]:
+def _other_code(first: RunFigures, run: RunFigures) -> Iterator[Diagnostic]:
     """Yield the ways in which other code, and not the scenario, may have changed the figures of a run."""
     mine, theirs = (" and then ".join(one.releases) for one in (run, first))
     if mine and theirs and mine != theirs:
-        yield f"{run.name} was made by GridAccord {mine}, but {first.name} by {theirs}; this alone can change figures"
+        problem = (
+            f"{run.name} was made by GridAccord {mine}, but {first.name} by {theirs}; this alone can change figures"
+        )
+        yield codes.OTHER_RELEASE(problem, [run.name])
     elif run is first and len(run.releases) > 1:
-        yield f"{run.name} was made by GridAccord {mine}; its intervals may follow different models"
+        problem = f"{run.name} was made by GridAccord {mine}; its intervals may follow different models"
+        yield codes.OTHER_RELEASE(problem, [run.name])
     elif run is not first and mine == theirs == _UNNUMBERED:
-        yield f"{first.name} and {run.name} may be of different releases, because all before 0.4.0 are named {mine}"
+        problem = f"{first.name} and {run.name} may be of different releases, because all before 0.4.0 are named {mine}"
+        yield codes.OTHER_RELEASE(problem, [run.name])
     if run.solver and first.solver and run.solver != first.solver:
-        yield f"{run.name} was solved by {run.solver}, but {first.name} by {first.solver}; ties may end differently"
+        problem = f"{run.name} was solved by {run.solver}, but {first.name} by {first.solver}; ties may end differently"
+        yield codes.OTHER_SOLVER(problem, [run.name])
 
 
 def compare_runs(folders: Sequence[Path]) -> Comparison:
@@ -323,11 +356,11 @@ def _read(folder: Path, name: str) -> RunFigures:
         raise RunError(f"{folder}: tables are missing, damaged or of an earlier release; {remedy}") from None
 
 
-def _with_adequacy(run: RunFigures, adequacy: Adequacy | None, warnings: Sequence[str]) -> RunFigures:
+def _with_adequacy(run: RunFigures, adequacy: Adequacy | None, warnings: Sequence[Diagnostic]) -> RunFigures:
     if adequacy is None:
         return run
     values = {**run.values, **adequacy_values(adequacy)}
-    return replace(run, values=values, adequacy=adequacy, warnings=(*run.warnings, *warnings))
+    return replace(run, values=values, adequacy=adequacy, diagnostics=(*run.diagnostics, *warnings))
 
 
 def _total_cost(overview: Overview) -> pd.Series[float]:
@@ -361,8 +394,7 @@ def _study_figures(study: StoredStudy, name: str) -> RunFigures:
         is_study=True,
         title=manifest["name"],
         parts=manifest["parts"],
-        warnings=tuple(study.folder.warnings()),
-        notes=tuple(study.folder.notes_on_defaults()),
+        diagnostics=tuple(study.folder.diagnostics()),
         case_times=study.case_times,
         inputs=manifest["made_from"],
         cost_errors=study.folder.cost_errors(),
@@ -397,7 +429,6 @@ def _figures(folder: Path, name: str) -> RunFigures:
         releases=tuple(releases_of(manifest)),
         solver=str(manifest.get("solver", "")),
         case_times=tuple(intervals["case_time"].dropna()),
-        warnings=tuple(read_warnings(folder)),
+        diagnostics=tuple(read_diagnostics(folder)),
         inputs=_inputs_of_run(folder, manifest),
-        notes=tuple(notes_on_defaults(folder)),
     )

@@ -7,6 +7,7 @@ import pandas as pd
 from gridaccord.report.compare.figures import Comparison, RunFigures
 from gridaccord.report.compare.gains import gain_rows
 from gridaccord.report.compare.sweeps import SweepFigures
+from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.page import filled
 from gridaccord.report.steps import Steps
 
@@ -21,7 +22,7 @@ def page(comparison: Comparison, sweep: SweepFigures | None = None) -> str:
     runs = comparison.runs
     starts = pd.DatetimeIndex(sorted({start for run in runs for start in run.intervals.index}))
     steps = Steps(starts, next((run.case_times for run in runs if run.case_times), ()))
-    warnings = {"": sweep.warnings} if sweep and not runs else comparison.grouped_warnings
+    diagnostics = sweep.diagnostics if sweep and not runs else comparison.diagnostics
     document = {
         **steps.document,
         "period": steps.period(starts[0], starts[-1]) if len(starts) else "",
@@ -32,7 +33,7 @@ def page(comparison: Comparison, sweep: SweepFigures | None = None) -> str:
         "regions": [run.name for run in runs],
         "mix": {},
         "verified": [run.is_verified for run in runs],
-        "warnings": [(names, texts) for names, texts in warnings.items() if texts],
+        **page_diagnostics(diagnostics),
         "variants": [_variant(comparison, run.name) for run in runs[1:]],
         "sweep": sweep and sweep.document,
         "figures": [{**figure._asdict(), "cells": comparison.cells(figure)} for figure in comparison.figures],

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +12,14 @@ import pyarrow as pa
 
 from gridaccord.ledgers.errors import RunError
 from gridaccord.studies.study_folder.overview import table_of_sweep
-from gridaccord.studies.sweep.columns import network_notes, shown_warnings
 from gridaccord.studies.sweep.combinations import shown_value
+from gridaccord.studies.sweep.diagnostics import (
+    sweep_diagnostics,
+)
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+    note_texts,
+)
 
 _MAIN_OF_RUNS = {
     "finality_median_s": "Finality, median",
@@ -69,15 +76,9 @@ class SweepFigures:
         """The rows that have results."""
         return [row for row in self.table.to_pylist() if not row["error"]]
 
-    @property
-    def warnings(self) -> list[str]:
-        """The counts of doubtful combinations, and then the warnings that the sweep has printed."""
-        rows = self.table.to_pylist()
-        return [*_warnings(rows), *shown_warnings([row.get("warnings") for row in rows])]
-
-    @property
-    def notes(self) -> list[str]:
-        return network_notes(self.table)
+    @cached_property
+    def diagnostics(self) -> list[Diagnostic]:
+        return sweep_diagnostics(self.table)
 
     @property
     def document(self) -> dict[str, object] | None:
@@ -94,7 +95,7 @@ class SweepFigures:
             "chains": self.has_chains,
             "verified": all(row.get("verified") for row in self.table.to_pylist()),
             "parameters": [self._parameter(key, rows) for key in self.parameters],
-            "notes": self.notes,
+            "notes": note_texts(self.diagnostics),
             "main": list(titles),
             "figures": [
                 {
@@ -116,20 +117,6 @@ class SweepFigures:
 
 def _is_number(field: pa.Field) -> bool:
     return bool(pa.types.is_integer(field.type) or pa.types.is_floating(field.type))
-
-
-def _warnings(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    counts = {
-        "failed, and are left out; see the column `error`": sum(bool(row["error"]) for row in rows),
-        "are not verified; see the column `warnings`": sum(row.get("verified") is False for row in rows),
-        "had fewer than four validators, so their chains tolerate no fault": sum(
-            row.get("tolerated_faults") == 0 for row in rows
-        ),
-        "had nodes that shared CPUs, which changes their times and counts; see the column `shared_cpus`": sum(
-            bool(row.get("shared_cpus")) for row in rows
-        ),
-    }
-    return (f"{count} of {len(rows)} combinations {problem}" for problem, count in counts.items() if count)
 
 
 def sweep_figures(folders: Sequence[Path]) -> SweepFigures | None:

@@ -22,9 +22,11 @@ from pydantic import JsonValue
 from actors.cluster.sources import code_versions
 from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
+from gridaccord.studies import codes
 from gridaccord.studies.adequacy.inputs import USED_KEYS
 from gridaccord.studies.adequacy.result import FIGURES, SHORTAGE, Adequacy, Records, empty_records
 from gridaccord.studies.study_folder.folder import EARLIER, StudyFolder, set_aside
+from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.stamps import Format
 
@@ -59,6 +61,7 @@ class AdequacyFolder:
             remedy = "" if resume else ", or resume to continue its samples (--resume)"
             raise ConfigurationError(f"{self.path}: not empty; give a new folder{remedy}")
         content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}
+        content["input_diagnostics"] = [diagnostic.record() for diagnostic in result.input_warnings]
         replace_file(self._manifest, json.dumps(_FORMAT.stamped(content), indent=2).encode() + b"\n")
         self._done.mkdir(exist_ok=True)
 
@@ -110,7 +113,8 @@ class AdequacyFolder:
             shortages = self._read_shortages(regions) if self._shortages.exists() else None
         except (KeyError, ValueError):
             raise ConfigurationError(f"{self.path}: the result is damaged; {remedy}") from None
-        return Adequacy(name, seed, hours, tuple(regions), tuple(years), tuple(warnings), records, shortages)
+        diagnostics = tuple(map(restored, manifest.get("input_diagnostics", warnings)))
+        return Adequacy(name, seed, hours, tuple(regions), tuple(years), diagnostics, records, shortages)
 
     def _read_shortages(self, regions: list[str]) -> Records:
         table = pd.read_parquet(self._shortages)
@@ -127,15 +131,16 @@ def read_adequacy(output: Path) -> Adequacy | None:
     return folder.read() if folder.path.is_dir() else None
 
 
-def adequacy_with_warnings(output: Path) -> tuple[Adequacy | None, list[str]]:
+def adequacy_with_warnings(output: Path) -> tuple[Adequacy | None, list[Diagnostic]]:
     """Return the result of `read_adequacy`, and the warnings to show beside it. Raises GridAccordError."""
     adequacy = read_adequacy(output)
     if adequacy is None:
         return None, []
-    warnings = [f"adequacy: {text}" for text in adequacy.warnings]
+    warnings = [diagnostic.at("adequacy") for diagnostic in adequacy.diagnostics]
     study = StudyFolder(output)
     if study.exists() and (changed := _other_inputs(AdequacyFolder(output).made_from(), study.manifest()["made_from"])):
-        warnings.append(f"its costs and its adequacy have different inputs: {', '.join(changed)}")
+        problem = f"its costs and its adequacy have different inputs: {', '.join(changed)}"
+        warnings.append(codes.ADEQUACY_OF_OTHER_INPUTS(problem, changed))
     return adequacy, warnings
 
 

@@ -13,23 +13,32 @@ from typing import Annotated, Any
 from pydantic import Field, JsonValue, ValidationError
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
+from gridaccord.inputs.series_files.codes import SERIES_IN_OTHER_CURRENCY
 from gridaccord.inputs.series_files.keys import SeriesFile
+from gridaccord.scenario import codes as market_codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import STORE_KEYS, Devices, Market, Scenario
 from gridaccord.simulation.cycles import with_closed_cycles
+from gridaccord.studies import codes
 from gridaccord.studies.adequacy.year import Year
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+    without,
+)
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.settings import Strict, read_settings
+from topology import codes as grid_codes
 from topology.csv_folder.reading import with_files_used
-from topology.errors import GridError, counted
+from topology.errors import GridError
 from topology.grid import ELECTRICITY, Case
 from topology.validation import outage_rate_problem
 
 USED_KEYS = (
     *("name", "case", "allow_unread", "convention", "changes", "regions", "seed"),
     *("load_profile", "series", "ignore_series", "start", "intervals", "batteries", "idle_stores"),
+    *("strict", "accept"),
 )
 _AS_SERIES = "leave this key out, and give their power as a series of demand or of a unit"
 REFUSED_KEYS = {
@@ -46,6 +55,16 @@ _USUAL_LINE_OUTAGE_RATE = 0.1
 _LOST_LOAD_PER_MWH = 3000
 _USUAL_DEMAND_RATIO = 2
 """Weather alone does not change the demand of a region by more than this factor."""
+_WITHOUT_EFFECT = (
+    grid_codes.UNIT_WITHOUT_COST,
+    grid_codes.CASE_WITHOUT_COSTS,
+    grid_codes.EMISSIONS_LEFT_OUT,
+    grid_codes.COMMITMENT_IGNORED,
+    market_codes.TIED_INVERTERS,
+    market_codes.UNBOUGHT_RESERVES,
+    SERIES_IN_OTHER_CURRENCY,
+)
+"""In a shortage, every available unit runs and reserve is used, whatever that costs or emits."""
 
 WeatherSource = str | PathLike[str] | Mapping[Any, Sequence[Mapping[str, Any]]]
 """The path of a file of `Weather`, or its `years`."""
@@ -65,7 +84,7 @@ class Inputs:
     years: tuple[Year, ...]
     scenario: Scenario
     in_weather: Mapping[str, Scenario]
-    warnings: tuple[str, ...]
+    warnings: tuple[Diagnostic, ...]
 
     def identity(self) -> dict[str, JsonValue]:
         """Return the settings and the hashes of the files. For a large case in memory, this takes seconds."""
@@ -88,19 +107,26 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
             raise ConfigurationError(f"with the series of weather year {name}: {error}") from None
         periods = _periods(market.intervals)
         years += [Year(f"{name} {label}".strip(), market, numbers) for label, numbers in periods.items()]
-        warnings += market.notes
+        warnings += _about_adequacy(market.notes)
         if left_out := len(market.intervals) - sum(map(len, periods.values())):
-            warnings.append(f"{left_out:,} intervals are left out, because they are no part of a whole weather year")
+            problem = f"{left_out:,} intervals are left out, because they are no part of a whole weather year"
+            warnings.append(codes.PARTIAL_WEATHER_YEAR(problem))
         if weather is not None:
             in_weather[name] = varied
     _check_lengths(years)
     warnings += _unequal_demand(years)
     if not years[0].has_outages:
-        warnings.append("nothing ever fails, because no unit, line or link has an `outage_rate`")
+        warnings.append(codes.NO_OUTAGE_RATES("nothing ever fails, because no unit, line or link has an `outage_rate`"))
     return Inputs(tuple(years), scenario, in_weather, tuple(dict.fromkeys(warnings)))
 
 
-def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[str]]:
+def _about_adequacy(of_market: Sequence[Diagnostic]) -> Iterator[Diagnostic]:
+    """Yield the diagnostics of a market as they apply to the loss of load."""
+    for diagnostic in without(of_market, *_WITHOUT_EFFECT):
+        yield diagnostic.changed(affects=["adequacy"]) if diagnostic.affects else diagnostic
+
+
+def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[Diagnostic]]:
     """Return the scenario with defaults for the unused keys, and warnings about these. Raises ConfigurationError."""
     for key, reason in REFUSED_KEYS.items():
         if getattr(scenario, key):
@@ -108,40 +134,47 @@ def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[str]]:
     fields = Scenario.model_fields
     defaults = {key: fields[key].get_default(call_default_factory=True) for key in fields if key not in USED_KEYS}
     unused = [
-        f"`{key}`"
+        key
         for key, default in defaults.items()
         if getattr(scenario, key) not in (default, _OF_A_PLAIN_CASE.get(key, default))
     ]
     if not all(battery.plans_ahead for battery in scenario.batteries):
-        unused.append("`plans_ahead`")
-    warnings = [f"keys that `adequacy` does not use: {', '.join(unused)}"] if unused else []
+        unused.append("plans_ahead")
+    listed = ", ".join(f"`{key}`" for key in unused)
+    warnings = [grid_codes.UNUSED_KEY(f"keys that `adequacy` does not use: {listed}", unused)] if unused else []
     return scenario.model_copy(update=defaults | {"saved": False}), warnings
 
 
-def _checked(case: Case) -> Iterator[str]:
+def _checked(case: Case) -> Iterator[Diagnostic]:
     """Yield warnings about a grid. Raises ConfigurationError or GridError if it cannot be sampled."""
     grid = case.grid
     if error := outage_rate_problem(grid):
         raise error
     _check_carriers(case)
     if shedding := [unit.id for unit in grid.resources if unit.in_service and unit.sheds_load]:
-        yield counted("units for load shedding, which do not count as supply", shedding)
+        yield codes.SHEDDING_UNITS.counted("units for load shedding, which do not count as supply", shedding)
     costly = {cost.resource for cost in case.costs if sum(cost.polynomial[1:2]) >= _LOST_LOAD_PER_MWH}
     if doubtful := [unit.id for unit in grid.resources if unit.in_service and unit.id in costly - {*shedding}]:
-        yield counted("units that cost as much as lost load, but count as supply unless their kind is `load`", doubtful)
+        yield codes.UNIT_AT_LOST_LOAD_COST.counted(
+            "units that cost as much as lost load, but count as supply unless their kind is `load`", doubtful
+        )
     consumers = [unit for unit in grid.resources if unit.in_service and unit.min_mw < min(unit.max_mw, 0)]
     for unit in consumers:
         if unit.bus not in grid.bus_position:
             problem = f"converter {unit.id} can run backwards, which `adequacy` cannot follow"
             raise ConfigurationError(f"{grid.name}: {problem}; declare a link instead")
     if consumers:
-        yield counted("units whose flexible consumption does not count as demand", [unit.id for unit in consumers])
+        yield codes.FLEXIBLE_CONSUMPTION.counted(
+            "units whose flexible consumption does not count as demand", [unit.id for unit in consumers]
+        )
     if frail := [line.id for line in grid.branches if (line.outage_rate or 0) > _USUAL_LINE_OUTAGE_RATE]:
-        yield counted(
+        yield codes.HIGH_LINE_OUTAGE_RATE.counted(
             f"lines with an `outage_rate` above {_USUAL_LINE_OUTAGE_RATE}, which is a share and no percentage", frail
         )
     if grid.named_outages:
-        yield counted("contingencies that are not drawn", [outage.id for outage in grid.named_outages])
+        yield codes.UNDRAWN_CONTINGENCIES.counted(
+            "contingencies that are not drawn", [outage.id for outage in grid.named_outages]
+        )
 
 
 def _check_carriers(case: Case) -> None:
@@ -225,7 +258,7 @@ def _check_lengths(years: Sequence[Year]) -> None:
         raise ConfigurationError(f"{problem}; give files of the same length, or set the key `intervals`")
 
 
-def _unequal_demand(years: Sequence[Year]) -> Iterator[str]:
+def _unequal_demand(years: Sequence[Year]) -> Iterator[Diagnostic]:
     """Yield a warning for each region whose demand differs so much between years that a file may be misread."""
     for position, region in enumerate(years[0].regions):
         demand_w = {year.name: year.demand_w[year.region_of_bus == position].mean() for year in years}
@@ -234,4 +267,4 @@ def _unequal_demand(years: Sequence[Year]) -> Iterator[str]:
         if demand_w[highest] > _USUAL_DEMAND_RATIO * demand_w[lowest]:
             share = demand_w[lowest] / demand_w[highest]
             problem = f"in weather year {lowest}, region {region} has {100 * share:.2g} % of its demand in {highest}"
-            yield f"{problem}; check the units and decimal marks of the files"
+            yield codes.UNEQUAL_WEATHER_DEMAND(problem, [region], codes.UNEQUAL_WEATHER_DEMAND.remedy)

@@ -11,10 +11,11 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
+from gridaccord.studies import codes
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored, warning_texts
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray
-from topology.errors import counted
 
 FIGURES = ("lole_h", "eens_mwh", "alone_lole_h", "alone_eens_mwh")
 """The hours with a shortage and the unserved energy: with the lines and links between regions, and without them."""
@@ -56,7 +57,7 @@ class Adequacy:
     hours: float
     region_names: tuple[str, ...]
     weather_years: tuple[str, ...]
-    input_warnings: tuple[str, ...]
+    input_warnings: tuple[Diagnostic, ...]
     records: Records
     shortage_records: Records | None = None
     """All of the type `SHORTAGE`. Releases before 0.6.0 kept none."""
@@ -127,9 +128,14 @@ class Adequacy:
         return pd.DataFrame(lole_h, pd.RangeIndex(1, 13, name="month"), pd.RangeIndex(24, name="hour"))
 
     @property
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """The diagnostics about the input, and about figures that rest on too few shortages."""
+        return (*map(restored, self.input_warnings), *self.doubts())
+
+    @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings about the input, and about figures that rest on too few shortages."""
-        return (*self.input_warnings, *self.doubts())
+        """The texts of the `diagnostics`."""
+        return tuple(warning_texts(self.diagnostics))
 
     def values(self, figure: str, region: str | None = None) -> FloatArray:
         """Return a figure in each sample, for a region or the whole grid. Raises ConfigurationError."""
@@ -169,7 +175,7 @@ class Adequacy:
             **self._times(None),
             "regions": {region: self._figures(region) | self._times(region) for region in self.region_names},
             "cleared_intervals": float(self.records["cleared_intervals"].mean()),
-            "warnings": list(self.warnings),
+            **diagnostics_json(self.diagnostics),
         }
 
     def _figures(self, region: str | None) -> dict[str, float]:
@@ -187,19 +193,20 @@ class Adequacy:
     def _short_samples(self, figure: str, region: str | None = None) -> int:
         return int(np.count_nonzero(self.values(figure, region)))
 
-    def doubts(self) -> Iterator[str]:
+    def doubts(self) -> Iterator[Diagnostic]:
         """Yield the reasons to trust the figures less than their errors suggest."""
         count = self.sample_count
         short = self._short_samples("lole_h")
         if not short:
             # This is the exact upper bound of a binomial chance after no event.
             chance = 1 - (1 - _CONFIDENCE) ** (1 / count)
-            yield (
+            yield codes.FEW_SHORTAGES(
                 f"none of the {count:,} samples has a shortage, which does not prove a risk of 0; with 95 % confidence,"
                 f" the chance of a shortage in the period is below {100 * chance:.2g} %"
             )
         elif short < _FEW_SAMPLES:
-            yield f"the figures and their errors rest on only {short} samples with a shortage; take more samples"
+            problem = f"the figures and their errors rest on only {short} samples with a shortage"
+            yield codes.FEW_SHORTAGES(problem, remedy=codes.FEW_SHORTAGES.remedy)
         uncertain = [
             f"{region}{suffix}"
             for figure, suffix in (("lole_h", ""), ("alone_lole_h", " alone"))
@@ -207,7 +214,9 @@ class Adequacy:
             if self._short_samples(figure, region) < _FEW_SAMPLES
         ]
         if uncertain and short >= _FEW_SAMPLES:
-            yield counted(f"regions whose figures rest on fewer than {_FEW_SAMPLES} samples with a shortage", uncertain)
+            yield codes.FEW_SHORTAGES.counted(
+                f"regions whose figures rest on fewer than {_FEW_SAMPLES} samples with a shortage", uncertain
+            )
         if overloaded := np.count_nonzero(self.records["is_overloaded"]):
             problem = f"in {overloaded:,} samples, not even shedding keeps all flows within their limits"
-            yield f"{problem}; check phase shifts, and the minimums of interfaces"
+            yield codes.OVERLOADED_SAMPLES(problem, remedy=codes.OVERLOADED_SAMPLES.remedy)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from numbers import Integral
 from pathlib import Path
@@ -22,6 +22,7 @@ from gridaccord.studies.adequacy.sample import sampled
 from gridaccord.studies.adequacy.year import Year
 from gridaccord.studies.tasks.pool import Crash, TaskPool
 from gridaccord.studies.tasks.progress import Progress
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
@@ -42,7 +43,7 @@ def assess(
     address: str | None = None,
     workers: int | None = None,
     say: Say = quiet,
-    warn: Say = quiet,
+    warn: Callable[[Sequence[Diagnostic]], None] = lambda _: None,
 ) -> Adequacy:
     """Return the adequacy of a scenario. `Study.adequacy` explains the options. Raises GridAccordError.
 
@@ -54,8 +55,8 @@ def assess(
         raise ConfigurationError("resume: there is no folder to continue; give it as the output")
     pool = TaskPool(address, 1 if workers is None and samples <= _SAMPLES_IN_TASK else workers, say)
     inputs = inputs_of(scenario, case, weather)
-    for warning in inputs.warnings:
-        warn(warning)
+    warn(inputs.warnings)
+    scenario.strictness.check(inputs.warnings)
     years = inputs.years
     result = Adequacy(
         name=scenario.name,

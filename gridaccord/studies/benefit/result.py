@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import isclose, sqrt
@@ -12,18 +11,27 @@ from typing import Any, NamedTuple
 import pandas as pd
 from scipy.special import stdtrit
 
+from gridaccord.figures.codes import STORED_VALUE_ESTIMATE
 from gridaccord.figures.gains import gains
+from gridaccord.studies import codes
 from gridaccord.studies.benefit.appraisal import HOURS_PER_YEAR, Costs, periods_per_year
 from gridaccord.studies.benefit.assets import Use, action_of, described, use_of
 from gridaccord.studies.benefit.variants import Pair
+from gridaccord.studies.merging import merged
 from gridaccord.studies.study_folder.cost_errors import (
     doubt_about,
     first_energy_warnings,
+    in_saving,
     saving_errors,
     store_plan_warnings,
 )
 from gridaccord.studies.study_folder.overview import StoredStudy
-from topology.errors import counted
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+    records,
+    warning_texts,
+    without,
+)
 
 EFFECTS = (
     *("total_cost", "production_cost", "flexed_cost", "shed_cost", "stored_value", "withdrawal_value"),
@@ -32,6 +40,7 @@ EFFECTS = (
 BOTH = "both"
 WITHOUT = "without"
 WITH = "with"
+_PLACES = {BOTH: "in both studies", WITHOUT: "without the project", WITH: "with the project"}
 _CONFIDENCE = 0.95
 _LEAP_DAY_SHARE = 0.006
 
@@ -70,6 +79,8 @@ class Benefit:
     """The warnings of `both` studies, and those that only the one `without` or `with` the project has."""
     settings: Mapping[str, Any] = field(repr=False)
     """The keys of the study with the project, with a hash for each file."""
+    diagnostics: tuple[Diagnostic, ...] = field(repr=False, default=())
+    """The `doubt`, the `warnings` and the `notes`, each with its code and kind."""
 
     def summary(self) -> dict[str, Any]:
         """Return what `gridaccord study --benefit --json` prints."""
@@ -89,6 +100,7 @@ class Benefit:
             "appraisal": self.appraisal,
             "notes": list(self.notes),
             "warnings": {group: list(texts) for group, texts in self.warnings.items()},
+            "diagnostics": records(self.diagnostics),
         }
 
 
@@ -99,7 +111,7 @@ class _Year(NamedTuple):
     regions: pd.DataFrame
     uses: pd.DataFrame
     effects: pd.DataFrame
-    warnings: Mapping[str, Sequence[str]]
+    diagnostics: Mapping[str, Sequence[Diagnostic]]
 
 
 def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
@@ -132,6 +144,13 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
     assets = pd.DataFrame(labels, columns=["id", "action", "kind", "description"])
     count = periods_per_year(hours)
     effects = _mean([year.effects for year in years])
+    doubt = doubt_about(benefit, errors, settings)
+    notes = [*_shed_notes(effects), *_notes(first, [year.hours for year in years], costs)]
+    grouped = {
+        group: merged({f"weather year {name}": year.diagnostics[group] for name, year in by_year.items()})
+        for group in _PLACES
+    }
+    placed = (in_saving(warning).at(place) for group, place in _PLACES.items() for warning in grouped[group])
     return Benefit(
         name=scenario.name,
         currency=scenario.market.asset,
@@ -140,15 +159,16 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
         benefit=benefit,
         benefit_error=error,
         errors=errors,
-        doubt=doubt_about(benefit, errors, settings),
+        doubt=str(doubt or ""),
         regions=_mean([year.regions for year in years]).rename_axis("region"),
         assets=assets.join(_mean([year.uses for year in years])).set_index("id"),
         effects=effects,
         years=table.drop("", errors="ignore"),
         appraisal=costs.appraisal(count * benefit, count * error) if costs else None,
-        notes=[*_shed_notes(effects), *_notes(first, [year.hours for year in years], costs)],
-        warnings=_grouped({name: year.warnings for name, year in by_year.items()}),
+        notes=[*map(str, notes)],
+        warnings={group: warning_texts(warnings) for group, warnings in grouped.items()},
         settings=settings,
+        diagnostics=(*filter(None, [doubt]), *placed, *notes),
     )
 
 
@@ -165,7 +185,7 @@ def _year(pair: Pair) -> _Year:
     of_project = project.folder.cost_errors()
     assert of_base, "this release has run the study"
     assert of_project, "this release has run the study"
-    texts = {WITHOUT: base.folder.warnings(), WITH: project.folder.warnings()}
+    texts = {WITHOUT: _warnings_of(base), WITH: _warnings_of(project)}
     common = [text for text in texts[WITHOUT] if text in texts[WITH]]
     benefit = base.overview.totals["total_cost"] - project.overview.totals["total_cost"]
     errors = saving_errors(of_base, of_project)
@@ -183,6 +203,11 @@ def _year(pair: Pair) -> _Year:
     )
 
 
+def _warnings_of(study: StoredStudy) -> list[Diagnostic]:
+    """Return the warnings of one study. An estimate that both studies share cancels, so only its change is judged."""
+    return [warning for warning in without(study.folder.diagnostics(), STORED_VALUE_ESTIMATE) if not warning.is_note]
+
+
 def _mean(frames: Sequence[pd.DataFrame]) -> pd.DataFrame:
     return pd.concat(frames).groupby(level=0, sort=False).mean()
 
@@ -193,50 +218,36 @@ def _sampling_error(benefits: pd.Series[float]) -> float:
     return float(stdtrit(count - 1, (1 + _CONFIDENCE) / 2) * benefits.std() / sqrt(count)) if count > 1 else 0.0
 
 
-def _shed_notes(effects: pd.DataFrame) -> Iterator[str]:
+def _shed_notes(effects: pd.DataFrame) -> Iterator[Diagnostic]:
     """A few hours of shortage can outweigh all else, at a price that the user has not chosen."""
     change = effects["change"]
     if round(change["shed_mwh"], 2):
         amount = f"the benefit has {-change['shed_cost']:+,.0f} for {abs(change['shed_mwh']):,.2f} MWh"
         direction = "less" if change["shed_mwh"] < 0 else "more"
-        yield f"{amount} {direction} shed demand, at {change['shed_cost'] / change['shed_mwh']:,.0f} per MWh"
+        price = change["shed_cost"] / change["shed_mwh"]
+        yield codes.BENEFIT_FROM_SHEDDING(f"{amount} {direction} shed demand, at {price:,.0f} per MWh")
 
 
-def _notes(first: Pair, hours: Sequence[float], costs: Costs | None) -> Iterator[str]:
+def _notes(first: Pair, hours: Sequence[float], costs: Costs | None) -> Iterator[Diagnostic]:
     scenario = first.project.scenario
     mean_h = sum(hours) / len(hours)
     if not isclose(min(hours), max(hours), rel_tol=_LEAP_DAY_SHARE):
-        yield f"the weather years last from {min(hours):,g} to {max(hours):,g} h, but count alike; set `intervals`"
+        problem = f"the weather years last from {min(hours):,g} to {max(hours):,g} h, but count alike"
+        yield codes.UNEQUAL_WEATHER_YEARS(problem, remedy=codes.UNEQUAL_WEATHER_YEARS.remedy)
     if costs and periods_per_year(mean_h) != 1:
         scaled = f"the {mean_h:,g} studied hours are scaled to a year of {HOURS_PER_YEAR:,} h"
         caution = ", as if all seasons were alike" if mean_h < HOURS_PER_YEAR else ""
-        yield f"{scaled} by a factor of {periods_per_year(mean_h):,.4g}{caution}"
+        yield codes.SCALED_PERIOD(f"{scaled} by a factor of {periods_per_year(mean_h):,.4g}{caution}")
+    assumption = codes.BENEFIT_ASSUMPTION
     if len(hours) == 1:
-        yield "the error holds for these series; it does not cover other weather, demand or fuel prices"
+        yield assumption("the error holds for these series; it does not cover other weather, demand or fuel prices")
     if refilled := sorted(first.base.case.refilled | first.project.case.refilled):
-        yield counted("stores that must end with their first energy", refilled)
+        yield assumption.counted("stores that must end with their first energy", refilled)
     if scenario.cap_offers:
-        yield "with `cap_offers`, a unit that costs more than the price cap counts at the cap; remove it for true costs"
+        capped = "with `cap_offers`, a unit that costs more than the price cap counts at the cap"
+        yield assumption(capped, ["cap_offers"], "remove it for true costs")
     if scenario.forecast_errors:
-        yield "both studies have the same single draw of forecast errors; try other values of `seed`"
-    yield "no random outage is counted; `gridaccord adequacy` draws them"
+        drawn = "both studies have the same single draw of forecast errors"
+        yield assumption(drawn, ["forecast_errors"], "try other values of `seed`")
+    yield assumption("no random outage is counted", remedy="`gridaccord adequacy` draws them")
     yield from scenario.devices.notes_on_defaults
-
-
-def _grouped(by_year: Mapping[str, Mapping[str, Sequence[str]]]) -> dict[str, list[str]]:
-    """Return the warnings of each group. Those of several years appear once if only their numbers differ."""
-    grouped: dict[str, list[str]] = {}
-    for group in (BOTH, WITHOUT, WITH):
-        similar: dict[str, list[tuple[str, str]]] = {}
-        for year, warnings in by_year.items():
-            for text in warnings[group]:
-                similar.setdefault(re.sub(r"[\d.,]+", "", text) if year else text, []).append((year, text))
-        grouped[group] = [_once(entries, len(by_year)) for entries in similar.values()]
-    return grouped
-
-
-def _once(entries: Sequence[tuple[str, str]], years: int) -> str:
-    year, text = entries[0]
-    if not year or [other for _, other in entries] == [text] * years:
-        return text
-    return f"weather year {year}: {text}" + (f" (and {len(entries) - 1:,} more like this)" if entries[1:] else "")

@@ -30,9 +30,12 @@ from gridaccord.studies.clearing.documents import (
 )
 from gridaccord.studies.clearing.output import records
 from gridaccord.studies.clearing.saved import SavedReport
+from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary, commitment_note
-from gridaccord.terminal import table_console
+from gridaccord.terminal import show_caution, show_diagnostics, table_console
+from gridaccord_base.diagnostics import Diagnostic, restored, without
 from topology.account import Entry, Use
+from topology.codes import AC_ASSUMPTION
 from topology.grid import Measure
 from topology.validation import counted
 
@@ -53,19 +56,20 @@ def show_account(account: Sequence[Entry]) -> None:
         _console().print(f"{kind}: {use}: {', '.join(texts)}", markup=False, soft_wrap=True)
 
 
-def show_case(facts: Json, warnings: Sequence[str]) -> None:
+def show_case(facts: Json, warnings: Sequence[Diagnostic]) -> None:
     """Print the facts of a case and its warnings."""
     console = _console()
     shown = dict(facts)
     sizes = shown["islands"] if isinstance(shown["islands"], list) else []
     shown["islands"] = f"{len(sizes)} (buses: {', '.join(map(str, sizes[:8]))}{', ...' if len(sizes) > 8 else ''})"
     _show_pairs(console, {key.replace("_", " "): str(value) for key, value in shown.items()})
-    _show_warnings(console, warnings)
+    show_diagnostics(map(restored, warnings), err=False, in_full=True)
 
 
 def show_clear(report: ClearReport, case: str) -> None:
     """Print one interval as tables."""
     console, result, asset = _console(), report.result, report.settings.asset
+    show_caution(map(restored, report.warnings))
     if report.saved is not None:
         _show_saved(console, report.saved, is_secure=bool(report.settings.security))
     pairs = {
@@ -113,12 +117,12 @@ def show_clear(report: ClearReport, case: str) -> None:
     if result.overloads:
         console.print()
         _show_first(console, "remaining overloads", [asdict(one) for one in result.overloads])
-    _show_remedies(console, result.penalties, "these prices", is_secure=bool(report.settings.security))
+    _show_remedies(console, result.penalties, "these prices", report.settings, is_secure=bool(report.settings.security))
     if report.with_prices:
         _show_prices(console, result, asset, with_voltage=report.settings.voltage)
     for name in report.tables:
         _show_records(console, records(result, name))
-    _show_warnings(console, report.warnings)
+    _show_warnings(report.warnings)
 
 
 def _penalty_pairs(penalties: Penalties, unit: str) -> dict[str, str]:
@@ -126,14 +130,14 @@ def _penalty_pairs(penalties: Penalties, unit: str) -> dict[str, str]:
     return {"penalties": f"{penalties.total:,.2f} {unit} of the objective: {parts}"} if parts else {}
 
 
-def _show_remedies(console: Console, penalties: Penalties, prices: str, *, is_secure: bool) -> None:
-    """Say which penalties set prices, and which options change them."""
+def _show_remedies(console: Console, penalties: Penalties, prices: str, settings: Settings, *, is_secure: bool) -> None:
+    """Say which penalties set prices, and which of the options that change them are still unset."""
     sizes = {"the value of lost load": penalties.shed + penalties.curtailed, "the violation price": penalties.violated}
     if causes := " and ".join(name for name, money in sizes.items() if money):
-        _line(
-            console, f"penalties set {prices}: {causes}. Give your own with --value-of-lost-load and --violation-price"
-        )
-        if is_secure:
+        given = {"--value-of-lost-load": settings.value_of_lost_load, "--violation-price": settings.violation_price}
+        unset = " and ".join(option for option, price in given.items() if price is None)
+        _line(console, f"penalties set {prices}: {causes}" + (f". Give your own with {unset}" if unset else ""))
+        if is_secure and not (settings.monitored or settings.monitored_from_kv or settings.emergency_factor):
             _line(console, "--monitored, --monitored-from-kv and --emergency-factor choose the limits after an outage")
 
 
@@ -249,10 +253,13 @@ def show_controls(controls: Mapping[str, Mapping[str, float]]) -> None:
         _show_pairs(_console(), pairs)
 
 
-def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[str]) -> None:
+def show_summary(
+    name: str, summary: RunSummary, asset: str, warnings: Sequence[Diagnostic], settings: Settings | None = None
+) -> None:
     """Print the totals of a scenario."""
     console = _console()
     _line(console, f"\n{name}")
+    show_caution(map(restored, warnings))
     means = ", ".join(f"{name} {_money(mean)}" for name, mean in summary.region_lmp_weighted.items())
     ties = _energies(summary.tie_hours, "h")
     commitment = summary.commitment
@@ -286,8 +293,14 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
         | _outage_and_loss_pairs(summary, asset)
         | ({} if summary.day_ahead is None else _day_ahead_pairs(summary.day_ahead, asset)),
     )
-    _show_remedies(console, summary.penalties, "the prices of some intervals", is_secure=bool(summary.outage_hours))
-    _show_warnings(console, warnings)
+    _show_remedies(
+        console,
+        summary.penalties,
+        "the prices of some intervals",
+        settings or Settings(),
+        is_secure=bool(summary.outage_hours),
+    )
+    _show_warnings(warnings)
 
 
 def _outage_and_loss_pairs(summary: RunSummary, asset: str) -> dict[str, str]:
@@ -378,9 +391,9 @@ def _show_pairs(console: Console, pairs: Mapping[str, str]) -> None:
         _line(console, f"{key:<{width}}  {value}")
 
 
-def _show_warnings(console: Console, warnings: Sequence[str]) -> None:
-    for warning in warnings:
-        _line(console, f"warning: {warning}")
+def _show_warnings(warnings: Sequence[Diagnostic]) -> None:
+    """The lines of the AC check follow, and have its assumptions."""
+    show_diagnostics(without(map(restored, warnings), AC_ASSUMPTION), err=False)
 
 
 def _line(console: Console, text: str) -> None:

@@ -18,6 +18,7 @@ from gridaccord.studies.clearing.output import records
 from gridaccord.studies.clearing.saved import SavedReport
 from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored
 from gridaccord_base.release import release
 from topology.grid import INSIDE, Case, Grid
 
@@ -34,7 +35,7 @@ class ClearReport:
     relaxed_minimum: bool
     result: IntervalResult
     bytes_setup: int
-    warnings: Sequence[str]
+    warnings: Sequence[Diagnostic]
     central: CentralReference | None = None
     with_prices: bool = False
     tables: Sequence[str] = ()
@@ -79,7 +80,7 @@ def clear_json(report: ClearReport, case: str) -> Json:
         "links": [{"name": link.name, "flow_mw": link.flow_mw} for link in result.links],
         **_constraints_json(result),
         **_tables_json(result),
-        "warnings": list(report.warnings),
+        **diagnostics_json([*map(restored, report.warnings)]),
     }
     if report.central is not None:
         document["central"] = asdict(report.central) | {"relative_difference": report.relative_difference}
@@ -122,13 +123,15 @@ def interval_json(result: IntervalResult) -> Json:
     }
 
 
-def scenario_json(folder: str, name: str, warnings: Sequence[str], summary: RunSummary, intervals: list[Json]) -> Json:
+def scenario_json(
+    folder: str, name: str, warnings: Sequence[Diagnostic], summary: RunSummary, intervals: list[Json]
+) -> Json:
     """Return one scenario of the object that `gridaccord couple --json` prints."""
     return {
         "folder": folder,
         "case": name,
         **{key: value for key, value in asdict(summary).items() if key != "real_range"},
-        "warnings": list(warnings),
+        **diagnostics_json([*map(restored, warnings)]),
         "interval_results": intervals,
     }
 

@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Self
 
 from gridaccord.studies.clearing.coupled import IntervalResult
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.release import release
 from gridaccord_base.stamps import Format
@@ -94,7 +95,10 @@ class ResultFolder:
         self._tables.append(name)
 
     def finish(
-        self, options: Mapping[str, str | int | float | None], inputs: Sequence[Path] | Mapping[str, Path]
+        self,
+        options: Mapping[str, str | int | float | None],
+        inputs: Sequence[Path] | Mapping[str, Path],
+        diagnostics: Sequence[Diagnostic] = (),
     ) -> None:
         """Write the manifest, with the versions, options and inputs that are needed to repeat the run."""
         named = inputs if isinstance(inputs, Mapping) else {path.name: path for path in inputs}
@@ -107,6 +111,7 @@ class ResultFolder:
             "outputs": [f"{name}.csv" for name in self._tables],
             "started": self._started,
             "finished": _now(),
+            **diagnostics_json(diagnostics),
         }
         text = json.dumps(_FORMAT.stamped(manifest), indent=2, ensure_ascii=False)
         (self._path / "manifest.json").write_text(text + "\n", encoding="utf-8")

@@ -18,7 +18,7 @@ from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
 from gridaccord.scenario.units import rules_for
-from gridaccord.simulation.ac_check import SimulatedAcCheck
+from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
 from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.setting import Setting
@@ -29,6 +29,7 @@ from gridaccord.studies.clearing.reading import CoupledInterval, read_outcome
 from gridaccord.studies.clearing.saved import SavedReport, saved_report
 from gridaccord.studies.clearing.summary import commitment_note
 from gridaccord.studies.clearing.true_costs import at_true_costs, lost_centrally, lost_decimals
+from gridaccord_base.diagnostics import Diagnostic
 from topology.ac.check import Rows
 from topology.case_files import BY_AREA
 from topology.dc import Convention, build_dc_network
@@ -206,6 +207,11 @@ class Study:
     def warnings(self) -> tuple[str, ...]:
         """The warnings of the simulation so far."""
         return self._simulation.warnings
+
+    @property
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """The diagnostics of the simulation and of the AC check so far."""
+        return with_assumptions(self._simulation.diagnostics, self.ac_check)
 
     def couple(self, interval: MarketInterval, *, restarts_totals: bool = False) -> IntervalResult:
         """Couple one interval. Raises OfferError, RoundLimitError, CertificateError, SolverError."""

@@ -17,7 +17,7 @@ from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.parts.accuracy import cost_errors
 from gridaccord.studies.parts.inputs import Inputs, sent_case
-from gridaccord.studies.parts.notices import study_warnings
+from gridaccord.studies.parts.notices import study_diagnostics
 from gridaccord.studies.parts.seams import differences
 from gridaccord.studies.parts.spans import Span, divide
 from gridaccord.studies.parts.worker import Notes, Observe, run_part
@@ -79,7 +79,7 @@ class Job:
         ]
         totals = self.folder.totals()
         errors = cost_errors([part["accuracy"] for part in notes], seams, self.spans, totals)
-        self.folder.finish(seams, study_warnings(notes, seams, totals), errors)
+        self.folder.finish(seams, study_diagnostics(notes, seams, totals), errors)
 
 
 def _following(span: Span, before: Notes) -> Span:

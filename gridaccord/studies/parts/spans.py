@@ -101,6 +101,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         cycles = cheapest_cycles(scenario, case, is_exact=partial(_is_exact, inputs))
         case = with_cycles(case, cycles)
         market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
+    scenario.strictness.check(market.notes)
     market = market.ahead or market
     is_exact = _is_exact(inputs, market)
     market = replace(market, planning=market.planning._replace(is_exact=is_exact))

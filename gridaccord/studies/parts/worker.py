@@ -20,6 +20,9 @@ from gridaccord.studies.parts.spans import Span
 from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord.studies.study_folder.outline import clock_changes, outline
 from gridaccord.studies.study_folder.part import Part
+from gridaccord_base.diagnostics import (
+    records,
+)
 from topology.grid import Case
 
 _LATEST_MARKET: dict[str, ScenarioMarket] = {}
@@ -39,18 +42,17 @@ Observe = Callable[[Simulation], Observer]
 
 
 class Notes(TypedDict):
-    """The facts that join a part with the others. `warnings` has those that are not about `incidents`."""
+    """The facts that join a part with the others. `diagnostics` has those that are not about `incidents`."""
 
     span: str
     first: State
     last: State
     first_taps: NotRequired[Taps]
     last_taps: NotRequired[Taps]
-    warnings: list[str]
+    diagnostics: list[dict[str, Any]]
     incidents: list[dict[str, Any]]
     figures: Any
     accuracy: Accuracy
-    defaults: list[str]
     clock_changes: list[str]
     outline: dict[str, Any] | None
     """Only a part without a warm-up has it, so that it is not stored many times."""
@@ -63,6 +65,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         setting = Setting(
             scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut, market=market
         )
+    scenario.strictness.check(setting.diagnostics)
     simulation = Simulation(setting, memoryless_strategies(setting), coupled=inputs.coupled)
     simulation.warm_up(span.start_s)
     first = state_of(simulation)
@@ -83,22 +86,22 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
             yield span.days * done / count
     # Energy at a seam only passes to the next part, so it has no value of its own.
     result = recorder.result(simulation.stored_values if span.is_last else {})
-    warnings = simulation.warnings
+    diagnostics = result.diagnostics
+    incidents = simulation.monitor.warnings
     notes = Notes(
         span=span.digest,
         first=first,
         last=state_of(simulation),
         first_taps=first_taps,
         last_taps=taps_of(simulation, recorder.ac_check),
-        warnings=[text for text in warnings if text not in simulation.monitor.warnings],
+        diagnostics=records(diagnostic for diagnostic in diagnostics if diagnostic not in incidents),
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
         accuracy=accuracy_of(simulation, span, float(result.totals["production_cost"])),
-        defaults=setting.notes,
         clock_changes=clock_changes(setting),
         outline=outline(setting) if span.warm_up_s == span.start_s else None,
     )
-    return Part.of(result, warnings, notes)
+    return Part.of(result, diagnostics, notes)
 
 
 def _whole_market(scenario: Scenario, case: Case, span: Span) -> ScenarioMarket:

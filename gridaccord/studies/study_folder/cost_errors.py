@@ -6,6 +6,10 @@ from collections.abc import Mapping
 from typing import Any, TypedDict
 
 from gridaccord.scenario.scenario import LOOK_AHEAD_MAX_H
+from gridaccord.studies import codes
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+)
 
 SOURCES = {
     "plans": "gaps of the commitment plans",
@@ -48,32 +52,38 @@ def saving_errors(base: CostErrors, variant: CostErrors) -> dict[str, float]:
     }
 
 
-def doubt_about(saving: float, errors: Mapping[str, float], settings: Mapping[str, Any]) -> str:
-    """Return a sentence if a saving is within its error, or "". `settings` are the keys of the studies."""
+def doubt_about(saving: float, errors: Mapping[str, float], settings: Mapping[str, Any]) -> Diagnostic | None:
+    """Return a diagnostic if a saving is within its error. `settings` are the keys of the studies."""
     error = sum(errors.values())
     if abs(saving) > error:
-        return ""
+        return None
     source = max(errors, key=errors.__getitem__)
     if source == "rounding":
-        return "the total cost does not change beyond rounding"
+        return codes.NO_SAVING("the total cost does not change beyond rounding")
     problem = f"the saving of {saving:z,.0f} is within its error of {error:,.0f}, so it and the gains may be noise"
-    return f"{problem}; most of that error is from the {SOURCES[source]}: {remedy_for(source, settings)}"
+    remedy = f"most of that error is from the {SOURCES[source]}: {remedy_for(source, settings)}"
+    return codes.SAVING_WITHIN_ERROR(problem, [source], remedy)
 
 
-def first_energy_warnings(saving: float, error: float, stored_value: float) -> list[str]:
+def first_energy_warnings(saving: float, error: float, stored_value: float) -> list[Diagnostic]:
     """Return a warning if `stored_value`, the change of that figure, is a notable part of a saving."""
     if abs(stored_value) <= max(_NOTABLE_SHARE * abs(saving), error):
         return []
     problem = f"the saving has {stored_value:+,.0f} for the first energy of stores, an estimate that its error omits"
-    return [f"{problem}; fix their last levels with `min_final` or the series `min_mwh`"]
+    return [codes.FIRST_ENERGY_IN_SAVING(problem, remedy=codes.FIRST_ENERGY_IN_SAVING.remedy)]
 
 
-def store_plan_warnings(errors: Mapping[str, float], settings: Mapping[str, Any]) -> list[str]:
+def store_plan_warnings(errors: Mapping[str, float], settings: Mapping[str, Any]) -> list[Diagnostic]:
     """Return a warning if much of a saving's error is from the stores. Their plans move prices more than costs."""
     if errors["stores"] <= max(_NOTABLE_SHARE_OF_ERROR * sum(errors.values()), errors["rounding"]):
         return []
     problem = "the plans of the stores are only near the optimum, so a gain can err by many times the saving's error"
-    return [f"{problem}; {remedy_for('stores', settings)}"]
+    return [codes.GAINS_FROM_STORE_PLANS(problem, remedy=remedy_for("stores", settings))]
+
+
+def in_saving(diagnostic: Diagnostic) -> Diagnostic:
+    """Return a diagnostic of one result as it applies to a saving, which is a difference of costs."""
+    return diagnostic.changed(affects=(*diagnostic.affects, "savings")) if "costs" in diagnostic.affects else diagnostic
 
 
 def remedy_for(source: str, settings: Mapping[str, Any]) -> str:

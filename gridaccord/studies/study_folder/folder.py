@@ -1,6 +1,6 @@
 """Writes, checks and reads the folder of a study.
 
-manifest.json               the format, what the study is made from, its state, and at the end its seams and errors
+manifest.json               the format, what the study is made from, its state, seams, errors and diagnostics
 tables/<name>/0000.parquet  the rows of one part. pandas reads `tables/<name>` as one frame
 parts/0000.json             the totals of that part, and the checksums of its tables
 earlier/1/                  the same study, as other versions had stored it before it was resumed
@@ -29,9 +29,12 @@ from gridaccord.figures.totals import joined_totals
 from gridaccord.locking import now_iso
 from gridaccord.scenario.scenario import PACE_KEYS
 from gridaccord.simulation.result import StudyResult
+from gridaccord.studies import codes
+from gridaccord.studies.merging import merged
 from gridaccord.studies.study_folder.cost_errors import CostErrors
 from gridaccord.studies.study_folder.parquet import FrameWriter, frames_of
 from gridaccord.studies.study_folder.part import Part, Seam, joined, joined_table
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.stamps import Format, FormatError
 
@@ -95,12 +98,15 @@ class StudyFolder:
         if manifest["state"] != _RUNNING:
             self._write_manifest(manifest, state=_RUNNING)
         checksums = {name: self._write_table(name, number, table) for name, table in part.tables.items()}
-        self._write_record(number, vars(part) | {"tables": checksums})
+        self._write_record(number, vars(part) | diagnostics_json(part.diagnostics) | {"tables": checksums})
 
     def finish(
-        self, seams: Iterable[Seam] = (), warnings: Iterable[str] | None = None, errors: CostErrors | None = None
+        self,
+        seams: Iterable[Seam] = (),
+        diagnostics: Iterable[Diagnostic] | None = None,
+        errors: CostErrors | None = None,
     ) -> None:
-        """Mark the study as complete. By default, its warnings are those of its parts. Raises StudyFolderError."""
+        """Mark the study as complete. By default, its diagnostics are those of its parts. Raises StudyFolderError."""
         manifest = self.manifest()
         records = [self._record(number) for number in range(manifest["parts"])]
         for name in {name for record in records for name in record["tables"]}:
@@ -110,8 +116,8 @@ class StudyFolder:
             state=_COMPLETE,
             ended=now_iso(),
             seams=[seam._asdict() for seam in seams],
-            warnings=self.warnings() if warnings is None else list(warnings),
             cost_errors=errors,
+            **diagnostics_json(self.diagnostics() if diagnostics is None else [*diagnostics]),
         )
 
     def manifest(self) -> dict[str, Any]:
@@ -147,6 +153,8 @@ class StudyFolder:
     def part(self, number: int, *, with_tables: bool = True) -> Part:
         record = self._record(number)
         record["tables"] = {name: self._read_table(name, {number: record}) for name in record["tables"] if with_tables}
+        record["diagnostics"] = _stored_diagnostics(record)
+        del record["warnings"]
         return Part(**record | {"currency": self.currency(number)})
 
     def table(self, name: str, numbers: Iterable[int] | None = None) -> pd.DataFrame:
@@ -163,10 +171,6 @@ class StudyFolder:
         of_settings = self.manifest()["made_from"].get("market", {}).get("asset", "EUR")
         return str(self._record(number).get("currency", of_settings))
 
-    def notes_on_defaults(self) -> list[str]:
-        """Return the defaults that have changed the results, although the user may not know them."""
-        return [text for number in self.kept()[:1] for text in self.notes(number).get("defaults", ())]
-
     def seams(self) -> list[Seam]:
         return [Seam(**seam) for seam in self.manifest()["seams"]]
 
@@ -174,11 +178,17 @@ class StudyFolder:
         """Return how far the total cost can be from the optimum. Release 0.5.0 did not store this."""
         return self.manifest().get("cost_errors")
 
-    def warnings(self) -> list[str]:
+    def diagnostics(self) -> list[Diagnostic]:
+        """Return the diagnostics of the complete study, or else those of the parts so far."""
         manifest = self.manifest()
+        numbers = self.kept()
         if manifest["state"] == _COMPLETE:
-            return list(manifest["warnings"])
-        return list(dict.fromkeys(text for number in self.kept() for text in self._record(number)["warnings"]))
+            diagnostics = _stored_diagnostics(manifest)
+        else:
+            diagnostics = merged({f"part {number}": _stored_diagnostics(self._record(number)) for number in numbers})
+        # Release 0.6.0 stored its notes apart from its warnings.
+        earlier_notes = self.notes(numbers[0]).get("defaults", ()) if numbers else ()
+        return [*diagnostics, *map(codes.EARLIER_NOTE, earlier_notes)]
 
     def result(self) -> StudyResult:
         """Return the frames of the complete study. Raises StudyFolderError, FormatError."""
@@ -187,7 +197,7 @@ class StudyFolder:
         names = dict.fromkeys(name for record in records.values() for name in record["tables"])
         first, *others = (self.part(number, with_tables=False) for number in records)
         tables = {name: self._read_table(name, records) for name in names}
-        return joined([replace(first, tables=tables), *others], self.seams())
+        return joined([replace(first, tables=tables), *others], self.seams(), self.diagnostics())
 
     def _align_columns(self, name: str, records: Mapping[int, dict[str, Any]]) -> None:
         """Give all files of a table the same columns, because pandas reads only those of the first file."""
@@ -276,6 +286,11 @@ def set_aside(folder: Path, say: Say) -> None:
         if not entry.name.startswith(_ALLOWED_IN_NEW_FOLDER):
             entry.rename(target / entry.name)
     say(f"other versions of GridAccord or its libraries began {folder}, so it begins again; {target} has their results")
+
+
+def _stored_diagnostics(document: Mapping[str, Any]) -> list[Diagnostic]:
+    """Return the diagnostics in a manifest or the record of a part. Releases up to 0.6.0 stored only their texts."""
+    return [*map(restored, document.get("diagnostics", document["warnings"]))]
 
 
 def _damaged(path: Path) -> StudyFolderError:

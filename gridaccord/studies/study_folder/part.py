@@ -10,7 +10,13 @@ import pandas as pd
 
 from gridaccord.figures.totals import joined_totals
 from gridaccord.simulation.result import AcResult, StudyResult
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+    note_texts,
+    without,
+)
 from topology.ac.check import summary
+from topology.codes import AC_ASSUMPTION
 
 _FRAMES = [field.name for field in fields(StudyResult) if field.type == "pd.DataFrame" and field.name != "seams"]
 _AC_FRAMES = ("intervals", "buses", "branches")
@@ -33,14 +39,14 @@ class Part:
 
     tables: Mapping[str, pd.DataFrame]
     totals: Mapping[str, float]
-    warnings: Sequence[str]
+    diagnostics: Sequence[Diagnostic]
     notes: Mapping[str, Any]
     ac_assumptions: Mapping[str, bool] | None
     """Each assumption of the AC check, and whether it is a guess. It is None without that check."""
     currency: str = "EUR"
 
     @staticmethod
-    def of(result: StudyResult, warnings: Iterable[str] = (), notes: Mapping[str, Any] | None = None) -> Part:
+    def of(result: StudyResult, diagnostics: Iterable[Diagnostic] = (), notes: Mapping[str, Any] | None = None) -> Part:
         frames = {name: getattr(result, name) for name in (*_FRAMES, "price_parts")}
         assumptions = None
         if ac := result.ac:
@@ -48,10 +54,10 @@ class Part:
             assumptions = {text: text in ac.guesses for text in ac.assumptions}
         tables = {name: frame for name, frame in frames.items() if len(frame.columns)}
         totals = {str(name): float(total) for name, total in result.totals.items()}
-        return Part(tables, totals, tuple(warnings), notes or {}, assumptions, result.currency)
+        return Part(tables, totals, tuple(diagnostics), notes or {}, assumptions, result.currency)
 
 
-def joined(parts: Sequence[Part], seams: Iterable[Seam] = ()) -> StudyResult:
+def joined(parts: Sequence[Part], seams: Iterable[Seam] = (), diagnostics: Sequence[Diagnostic] = ()) -> StudyResult:
     """Return the result of all parts, which are in order of time. It has no `strategies`."""
     names = dict.fromkeys(name for part in parts for name in part.tables)
     tables = {name: joined_table(name, [part.tables[name] for part in parts if name in part.tables]) for name in names}
@@ -64,7 +70,8 @@ def joined(parts: Sequence[Part], seams: Iterable[Seam] = ()) -> StudyResult:
         ac=_ac_result(parts, tables),
         _parts=tables["price_parts"].copy,
         currency=parts[0].currency,
-        notes=tuple(parts[0].notes.get("defaults", ())),
+        notes=tuple(note_texts(without(diagnostics, AC_ASSUMPTION))),
+        diagnostics=tuple(diagnostics),
         **frames,
     )
 

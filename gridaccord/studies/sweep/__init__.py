@@ -8,6 +8,7 @@ combinations  the file of a sweep, and its combinations of parameters
 foresight     the lowest possible cost, if all intervals were known in advance
 market_day    runs one combination as a simulation, and collects its figures
 sweep_folder  the folder of a sweep
+diagnostics   the diagnostics in the rows of a sweep
 columns       the columns of a sweep's table
 hourly        runs a combination as a study, with the results of every interval
 chains        makes each combination a run on chains

@@ -23,7 +23,7 @@ from coordinator.commitment.stage import Say
 from gridaccord.figures.columns import Column
 from gridaccord.scenario.scenario import HeldCase, Scenario
 from gridaccord.studies.parts.inputs import sent_case
-from gridaccord.studies.sweep.columns import OWN_COLUMNS, TOTALS
+from gridaccord.studies.sweep.columns import DIAGNOSTICS, OWN_COLUMNS, TOTALS
 from gridaccord.studies.sweep.combinations import Combination
 from gridaccord.studies.tasks.pool import Crash, TaskPool, reserved_cpus, usable_cores
 from gridaccord.studies.tasks.progress import Progress
@@ -57,7 +57,7 @@ PLACEMENT = (
 class Runs:
     """The maker of runs. `make` fills a new folder, and returns a row with `verified` or with `error`.
 
-    The row may also have the `measured` columns, the market's figures and `warnings`.
+    The row may also have the `measured` columns, the market's figures, `warnings` and `diagnostics`.
     """
 
     make: Callable[[Scenario, Path], Row]
@@ -67,7 +67,7 @@ class Runs:
     @property
     def columns(self) -> tuple[Column, ...]:
         warnings = (column for column in OWN_COLUMNS if column.name == "warnings")
-        return (VERIFIED, *self.measured, *PLACEMENT, *TOTALS, *warnings)
+        return (VERIFIED, *self.measured, *PLACEMENT, *TOTALS, *warnings, DIAGNOSTICS)
 
     def cpus_wanted(self, scenario: Scenario) -> int:
         """Return the CPUs to reserve for a run. A run in one process can use no more than those beside the nodes."""

@@ -8,11 +8,13 @@ from collections.abc import Mapping, Sequence
 import pyarrow as pa
 from pydantic import JsonValue
 
-from actors.cluster.settings import SIMULATED_NOTE
 from actors.cluster.sources import code_versions
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.figures import definitions
 from gridaccord.figures.columns import Column
+from gridaccord.studies.sweep.diagnostics import (
+    diagnostic_cells,
+)
 from gridaccord.studies.sweep.market_day import MarketDay
 
 Row = Mapping[str, JsonValue]
@@ -20,7 +22,6 @@ _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
 LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
 _MEAN_PREFIX = "lmp_mean_"
-_WARNINGS_SHOWN = 10
 _RENAMED = {"unit_profits": "profit", "gross_demand_mwh": "demand_mwh", "demand_mwh": "served_mwh"}
 """The figures whose columns have other names."""
 
@@ -75,6 +76,7 @@ _FIRST = (
     " reserve_cost quick_starts beyond_limits_mwh warnings missing_mwh spilled_mwh"
 )
 """Programs may know these columns by their order, so further ones follow them."""
+DIAGNOSTICS = Column("diagnostics", _TEXT, "", "a JSON list of the diagnostics, each with its `code` and `kind`")
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 FOLDER = Column("folder", _TEXT, "", "with `hourly`, `part_days` or `chains`: the folder of its study or run")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
@@ -90,8 +92,8 @@ def _figure_columns() -> tuple[Column, ...]:
     return tuple(columns[name] for name in dict.fromkeys((*_FIRST.split(), *columns)))
 
 
-FIGURES = _figure_columns()
-TOTALS = tuple(column for column in FIGURES if column not in OWN_COLUMNS)
+FIGURES = (*_figure_columns(), DIAGNOSTICS)
+TOTALS = tuple(column for column in FIGURES if column not in (*OWN_COLUMNS, DIAGNOSTICS))
 """The figures that runs on chains have too."""
 
 
@@ -116,7 +118,7 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         "central_objective": sum(one.central * one.hours for one in all_of) + switching,
         "worst_gap": max(one.gap for one in all_of),
         **row_of_totals(day.totals),
-        "warnings": "\n".join(day.warnings) or None,
+        **diagnostic_cells(day.diagnostics),
         "foresight_cost": None if day.foresight is None else day.foresight.cost + switching,
         "foresight_shed_mwh": None if day.foresight is None else day.foresight.shed_mwh,
         "stored_mwh": day.stored_mwh,
@@ -162,27 +164,3 @@ def _cell(column: Column, value: JsonValue) -> JsonValue:
 
 def _mean(values: Sequence[float]) -> float:
     return sum(values) / len(values)
-
-
-def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
-    """Return each warning once. Limit the warnings that only some rows have, and add their rows."""
-    rows_of: dict[str, list[int]] = {}
-    for number, lines in enumerate(by_row):
-        for text in (lines or "").splitlines():
-            rows_of.setdefault(text, []).append(number)
-    common = [text for text, rows in rows_of.items() if len(rows) == len(by_row)]
-    others = [
-        f"{text} (row {rows[0]}{f' and {len(rows) - 1:,} more' if rows[1:] else ''})"
-        for text, rows in rows_of.items()
-        if len(rows) < len(by_row)
-    ]
-    if len(others) > _WARNINGS_SHOWN:
-        others[_WARNINGS_SHOWN:] = [f"and {len(others) - _WARNINGS_SHOWN:,} more, in the column `warnings`"]
-    return [*common, *others]
-
-
-def network_notes(table: pa.Table) -> list[str]:
-    """Return a note on the runs of a sweep whose times are virtual, if there are any."""
-    networks = table["network"].drop_null().to_pylist() if "network" in table.column_names else []
-    simulated = networks.count("simulated")
-    return [f"in {simulated} of {len(networks)} runs, {SIMULATED_NOTE}"] if simulated else []

@@ -25,6 +25,7 @@ from pydantic import BaseModel, Field, JsonValue, ValidationError
 from gridaccord.scenario.packing import class_path, plain
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
 from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
+from gridaccord.strictness import AcceptedCodes
 from gridaccord.studies.parts.inputs import market_identity, rule_identity
 from gridaccord.studies.sweep.exchange import ExchangeKind
 from gridaccord_base.combinations import Option, check_combination
@@ -70,6 +71,10 @@ class SweepFile(Strict):
     """Also keep the results of every interval, in a study's folder for each combination. `part_days` implies this."""
     chains: bool = False
     """Make each combination a verified run on chains, which measures itself. Parameters may then be any keys."""
+    strict: bool = False
+    """Fail if any combination has a suspect input or an inexact result, as with the scenario's key `strict`."""
+    accept: AcceptedCodes = ()
+    """The codes of diagnostics that `strict` lets pass, besides those that the scenario accepts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +126,14 @@ class Sweep:
         """Gives each combination the folder of a study."""
         return not self.chains and (self.hourly or any(one.scenario.part_days for one in self.combinations))
 
+    def with_strictness(self, strict: bool, accept: Sequence[str] | None) -> Sweep:
+        """Return the sweep with the options `--strict` and `--accept` added. Raises ConfigurationError."""
+        combinations = (
+            replace(combination, scenario=combination.scenario.with_strictness(strict, accept))
+            for combination in self.combinations
+        )
+        return replace(self, combinations=tuple(combinations))
+
     @property
     def config_hash(self) -> str:
         """The SHA-256 of the identities of all combinations."""
@@ -132,6 +145,8 @@ def read_sweep(path: Path) -> Sweep:
     """Read the file of a sweep. Raises ConfigurationError, which names the wrong key."""
     given = read_settings(path, SweepFile)
     scenario = read_scenario(path.parent / given.scenario)
+    strictness = {"strict": scenario.strict or given.strict, "accept": (*scenario.accept, *given.accept)}
+    scenario = scenario.model_copy(update=strictness)
     plan = make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent, chains=given.chains)
     return replace(plan, hourly=given.hourly)
 

@@ -15,6 +15,10 @@ from gridaccord.studies.parts.jobs import Job
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.sweep.columns import LMP_PREFIX, row_of, row_of_totals
 from gridaccord.studies.sweep.combinations import Combination
+from gridaccord.studies.sweep.diagnostics import (
+    diagnostic_cells,
+    error_cells,
+)
 from gridaccord.studies.sweep.market_day import DayFigures, reshape_of, with_window
 from topology.grid import Case
 
@@ -46,9 +50,9 @@ def job_of(combination: Combination, case: Case, folder: Path) -> Job:
 def row_of_job(job: Job) -> dict[str, JsonValue]:
     """Return the results of a finished job by column, or its error."""
     if job.error:
-        return {"error": " ".join(str(job.error).split())}
+        return error_cells(job.error)
     parts = [notes["figures"] for notes in job.notes()]
-    totals = row_of_totals(job.folder.totals()) | {"warnings": "\n".join(job.folder.warnings()) or None}
+    totals = row_of_totals(job.folder.totals()) | diagnostic_cells(job.folder.diagnostics())
     return {column: _joined(column, parts) for column in parts[0]["row"] if column not in totals} | totals
 
 

@@ -22,6 +22,7 @@ from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import MICRO, MarketRules, tabulate
 from coordinator.market.sites import electric_shares
+from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.scenario.horizon import networks_of
@@ -35,6 +36,9 @@ from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.sweep.combinations import Study
 from gridaccord.studies.sweep.exchange import ExchangeKind, scaled_ties, without_ties
 from gridaccord.studies.sweep.foresight import Foresight, foresight
+from gridaccord_base.diagnostics import (
+    Diagnostic,
+)
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Case
 
@@ -93,7 +97,7 @@ class MarketDay:
     """The money of each committed unit on each day."""
     totals: Mapping[str, float] = field(default_factory=dict)
     """The totals of the simulation, as a study has them."""
-    warnings: tuple[str, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
 
 
 _Unfinished = partial[IntervalFigures]
@@ -107,6 +111,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
     """
     started_s = time.perf_counter()
     setting = Setting(with_window(scenario, study), case, rule=rule, reshapes=[reshape_of(study)])
+    scenario.strictness.check(setting.diagnostics)
     simulation = Simulation(setting, coupled=True)
     simulation.restart_totals(keeps_intervals=True)
     figures = DayFigures(study, simulation)
@@ -160,7 +165,7 @@ class DayFigures:
             time.perf_counter() - self._started_s,
             tuple(simulation.settled[self._earlier_accounts :]),
             totals,
-            simulation.warnings,
+            (*simulation.diagnostics, *stored_value_warnings(totals)),
         )
 
     def _finished_intervals(self) -> Iterator[IntervalFigures]:

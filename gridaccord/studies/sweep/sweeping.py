@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -19,18 +18,27 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.merging import merged
 from gridaccord.studies.parts.inputs import SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
 from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
 from gridaccord.studies.sweep.chains import Runs, pool_for, run_rows
-from gridaccord.studies.sweep.columns import FIGURES, FOLDER, row_of, shown_warnings, table_of
+from gridaccord.studies.sweep.columns import FIGURES, FOLDER, row_of, table_of
 from gridaccord.studies.sweep.combinations import Combination, Sweep
+from gridaccord.studies.sweep.diagnostics import (
+    diagnostics_by_row,
+    error_cells,
+    failure_diagnostics,
+    placement_diagnostics,
+    row_diagnostics,
+)
 from gridaccord.studies.sweep.hourly import job_of, row_of_job
 from gridaccord.studies.sweep.market_day import run_day
 from gridaccord.studies.sweep.sweep_folder import SweepFolder
 from gridaccord.studies.tasks.pool import Crash, TaskPool, check_libraries
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.verdicts import DiagnosticWarning, StrictError
 from topology.errors import GridError
 from topology.grid import Case
 
@@ -43,13 +51,14 @@ _FAILURES = (
     CertificateError,
     RoundLimitError,
     CommitmentError,
+    StrictError,
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
 _OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "day_ahead")
 Row = dict[str, JsonValue]
 
 
-class SweepWarning(UserWarning):
+class SweepWarning(DiagnosticWarning):
     """Some combinations of a sweep have no results, or results with a warning."""
 
 
@@ -73,7 +82,7 @@ def run_combination(combination: Combination, case: Case) -> Row:
     try:
         return {**given, **row_of(run_day(combination.scenario, combination.study, case, combination.rule))}
     except _FAILURES as error:
-        return {**given, "error": " ".join(str(error).split())}
+        return given | error_cells(error)
 
 
 def run_on_worker(combination: Combination, case: Case, libraries: Mapping[str, str]) -> Row:
@@ -100,9 +109,10 @@ def sweep(
     RAY_ADDRESS, or else `local`. At most `workers` tasks run at a time. A plan with `chains` needs `runs`.
 
     `listener` is called with each finished combination. `notice` is called with a message when a worker crashes,
-    when saved results are out of date, with the time left, and for each warning of a combination.
+    when saved results are out of date, and with the time left.
 
-    Issues a SweepWarning if any combination fails or has warnings.
+    Issues a SweepWarning if any combination fails or has warnings. A strict combination with a doubtful input does not
+    run. Any doubt about a strict combination raises a StrictError at the end, whose `result` is the table.
     Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
     """
     if plan.chains and runs is None:
@@ -123,13 +133,20 @@ def sweep(
         rows = _sweep(plan, kept, rows_of, resume, listener, notice)
         table = table_of(plan.name, plan.keys, rows, FIGURES if runs is None else runs.columns)
         kept.finish(plan, table)
-    for text in shown_warnings(table.column("warnings").to_pylist()):
-        notice(f"warning: {text}")
-        warnings.warn(f"sweep {plan.name}: {text}", SweepWarning, stacklevel=2)
-    if errors := table.column("error").drop_null().to_pylist():
-        failed = f"{len(errors)} of {len(table)} combinations failed; see the column `error`"
-        warnings.warn(f"sweep {plan.name}: {failed}. The first error is: {errors[0]}", SweepWarning, stacklevel=2)
+    SweepWarning.issue(f"sweep {plan.name}", [*row_diagnostics(table), *failure_diagnostics(table)], stacklevel=2)
+    _check_strictly(plan, table)
     return table
+
+
+def _check_strictly(plan: Sweep, table: pa.Table) -> None:
+    """Raise StrictError if any row has a doubt that its scenario does not accept. Rows that were kept count too."""
+    of_placement = [*placement_diagnostics(table)]
+    by_row = {
+        f"row {number}": plan.combinations[number].scenario.strictness.refused([*diagnostics, *of_placement])
+        for number, diagnostics in enumerate(diagnostics_by_row(table))
+    }
+    if refused := merged(by_row):
+        raise StrictError(refused, table)
 
 
 def _sweep(

@@ -29,10 +29,10 @@ from topology.pypsa.writing import write_pypsa
 MACHINERY = {
     *("name", "clock", "interval_s", "organizations", "pace", "hub_pace", "epoch_length", "cluster", "overlap"),
     *("devices.meters", "devices.fleets", "devices.gateway_batches", "devices.tie_meters"),
-    *("market.asset", "market.collateral"),
+    *("market.asset", "market.collateral", "strict", "accept"),
     *("market.imbalance_spread_per_mwh", "market.step_s", "market.absent_s", "market.fallback", "market.suspects"),
 }
-"""These keys set up chains and meters. They do not change the dispatch and the prices of a run without faults."""
+"""These keys set up chains, meters and checks. They change no dispatch and no price of a run without faults."""
 AT = {"name": "new", "bus": "c"}
 HOMES = [{"name": "elm", "count": 1, "buses": ["c"], "flexible_share": 0.5}]
 EVENT = {"caller": "alpha", "households": "elm", "interval": 1, "premium_per_mwh": 900, "wanted_kw": 1}
@@ -113,7 +113,7 @@ KEY_OF_OPTION = {
     **{"look_ahead": "look_ahead_h", "time": "start", "hours": "intervals", "asset": "market.asset"},
     **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
 }
-OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output", "ac"}
+OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output", "ac", "strict", "accept"}
 
 
 @pytest.fixture(scope="module")

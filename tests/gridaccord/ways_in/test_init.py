@@ -23,5 +23,5 @@ def test_unread_files_and_unlisted_stores_are_reported(tmp_path):
     (tmp_path / "stores.yaml").write_text(yaml.safe_dump(consortium))
     ran = gridaccord("init", tmp_path / "stores.yaml", "-o", tmp_path / "homes")
     assert ran.code == 0, ran.err
-    assert "warning: ignored files in the folder: 1 (flywheels.csv)" in ran.err
+    assert "note: ignored files in the folder: 1 (flywheels.csv)" in ran.err
     assert "`intervals.resources` does not list them: 1 (storage-pond at bus lake)" in ran.err

@@ -21,7 +21,6 @@ from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, Monitor
 from gridaccord.simulation.incidents.shortfall import Shortfall
-from gridaccord.studies.sweep.columns import shown_warnings
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.simulation.support import Markup
@@ -145,15 +144,13 @@ def test_each_shortfall_counts_once_and_rounding_never(least_wh, is_price_taker,
     assert [shortfall.added_wh(store, hour, level, 3600) for hour, level in enumerate(levels_wh)] == missing_wh
 
 
-def test_a_year_and_a_sweep_give_few_lines():
+def test_a_year_gives_few_lines():
     log = IncidentLog()
     for hour in range(8760):
         cause = {f"cause {hour % 5} of {{}}": [f"unit {hour % 70}"]}
         log.add(Kind.SHED, MarketInterval(str(hour), hour * 3600), {f"load-{hour % 90}": 1.0}, cause)
     assert [notice.text.split()[0] for notice in log.notices()] == ["1,752", "1,752", "5,256"]
     assert max(len(notice.text) for notice in log.notices()) < 350
-    shown = shown_warnings([f"common\n{row} MWh" for row in range(100)])
-    assert [*shown[:2], *shown[11:]] == ["common", "0 MWh (row 0)", "and 90 more, in the column `warnings`"]
 
 
 def test_the_warning_about_unserved_demand_counts_all_stores():

@@ -1,0 +1,65 @@
+"""Stores diagnostics in the rows of a sweep, and gathers them from its table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import pyarrow as pa
+from pydantic import JsonValue
+
+from gridaccord.studies import codes
+from gridaccord.studies.merging import merged
+from gridaccord_base.diagnostics import Diagnostic, records, restored, warning_texts
+from gridaccord_base.verdicts import StrictError
+
+
+def diagnostic_cells(diagnostics: Sequence[Diagnostic]) -> dict[str, JsonValue]:
+    return {"warnings": "\n".join(warning_texts(diagnostics)) or None, "diagnostics": json.dumps(records(diagnostics))}
+
+
+def error_cells(error: Exception) -> dict[str, JsonValue]:
+    """Return the row of a combination that has failed."""
+    refused = diagnostic_cells(error.diagnostics) if isinstance(error, StrictError) else {}
+    return {"error": " ".join(str(error).split()), **refused}
+
+
+def diagnostics_by_row(table: pa.Table) -> list[list[Diagnostic]]:
+    """Return the diagnostics of each row. A table of an earlier release has only their texts, or not even those."""
+    cells = zip(_values(table, "diagnostics"), _values(table, "warnings"), strict=True)
+    return [[*map(restored, json.loads(stored) if stored else (texts or "").splitlines())] for stored, texts in cells]
+
+
+def row_diagnostics(table: pa.Table) -> list[Diagnostic]:
+    """Return the diagnostics of all rows, merged into a few."""
+    return merged({f"row {number}": diagnostics for number, diagnostics in enumerate(diagnostics_by_row(table))})
+
+
+def failure_diagnostics(table: pa.Table) -> Iterator[Diagnostic]:
+    if errors := {str(number): error for number, error in enumerate(_values(table, "error")) if error}:
+        problem = f"{len(errors)} of {len(table)} combinations failed"
+        remedy = f"see the column `error`. The first error is: {next(iter(errors.values()))}"
+        yield codes.FAILED_COMBINATIONS(problem, errors, remedy)
+
+
+def placement_diagnostics(table: pa.Table) -> Iterator[Diagnostic]:
+    """Yield what the validators and machines of runs mean for their measurements."""
+    if rows := _rows_with(table, "tolerated_faults", 0):
+        problem = "had fewer than four validators, so their chains tolerate no fault"
+        yield codes.RUNS_TOLERATE_NO_FAULT(f"{len(rows)} of {len(table)} combinations {problem}", rows)
+    if rows := _rows_with(table, "shared_cpus", True):
+        problem = "had nodes that shared CPUs, which changes their times and counts"
+        yield codes.SHARED_CPUS(f"{len(rows)} of {len(table)} combinations {problem}", rows)
+
+
+def sweep_diagnostics(table: pa.Table) -> list[Diagnostic]:
+    return [*failure_diagnostics(table), *placement_diagnostics(table), *row_diagnostics(table)]
+
+
+def _rows_with(table: pa.Table, column: str, wanted: object) -> list[str]:
+    return [str(number) for number, value in enumerate(_values(table, column)) if value == wanted]
+
+
+def _values(table: pa.Table, column: str) -> list[Any]:
+    return list(table[column].to_pylist()) if column in table.column_names else [None] * len(table)
