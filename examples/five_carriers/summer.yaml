@@ -1,4 +1,5 @@
 # Three regions trade electricity, gas, heat, cold and water for a week. Each carrier has a store.
+# The stores end emptier than they begin, so the total cost is an estimate.
 name: City, town and valley in summer
 case: summer
 seed: 1

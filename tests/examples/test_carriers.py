@@ -12,6 +12,7 @@ from tests.gridaccord.test_report import in_a_browser, opened
 pytestmark = pytest.mark.slow
 
 WALK = ["examples/carriers/README", "guides/carriers", "examples/five_carriers/README"]
+ANNOUNCED = {"stored.value": "the run warns that its total cost is an estimate"}
 TEXT = text_of(*WALK)
 
 
@@ -71,7 +72,7 @@ def test_the_report_draws_the_flows_and_the_stores(walked: Path, tmp_path: Path)
 @proves("five_carriers/summer.yaml")
 def test_in_summer_gas_plants_set_the_price_and_each_carrier_has_a_store() -> None:
     """Gas costs 29. The combined cycle turns 56 % of it into power, and costs 2 for each MWh of gas."""
-    result = simulated("five_carriers/summer.yaml", intervals=24)
+    result = simulated("five_carriers/summer.yaml", {"stored_value": "the total cost is an estimate"}, intervals=24)
     assert result.prices.terminal.to_numpy() == pytest.approx(29)
     is_marginal = result.dispatch.filter(like="combined-cycle").iloc[:, 0].abs().between(1, 219)
     assert is_marginal.any()

@@ -12,6 +12,7 @@ from tests.examples.support import by_interval, proves, series, table, text_of
 pytestmark = pytest.mark.slow
 
 WALK = ["examples/community/README"]
+ANNOUNCED = {"stored.value": "It warns that its total cost is an estimate"}
 TEXT = text_of(*WALK)
 
 

@@ -42,7 +42,7 @@ def test_segments_keep_equal_steps():
     with pytest.warns(StudyWarning, match="limited number of steps"):
         result = ga.Study(curved(), day_ahead=True, segments=1, **INFLEXIBLE).simulate()
     assert result.day_ahead_prices["south"].iloc[1] == pytest.approx(30 + 0.1 * 200)
-    assert "unit-coal" in raised("quadratic-cost-steps", result.diagnostics).subjects
+    assert raised("quadratic-cost-steps", result.diagnostics).subjects == ("unit-gas",)
 
 
 @pytest.mark.slow
