@@ -96,11 +96,12 @@ def _answers(verification: Verification, tables: Tables) -> dict[str, str]:
         )
     if "voltages" in checked:
         claims["optimal"] = _OPTIMAL_FOR_ROWS
-    claims["feasible"] += "".join(words for name, words in _ALSO_FEASIBLE.items() if name in checked)
-    if verification.is_apart:
-        claims |= _ANSWERS_FOR_OWN_REGIONS
     # Stores that no check covers may lack energy too.
     narrowing = {name: words for name, words in reservations(tables).items() if name in {*checked, "stored_energy"}}
+    claimed = checked - {"losses"} if "losses" in narrowing else checked
+    claims["feasible"] += "".join(words for name, words in _ALSO_FEASIBLE.items() if name in claimed)
+    if verification.is_apart:
+        claims |= _ANSWERS_FOR_OWN_REGIONS
     resorts = [resort for of_check in last_resorts(tables).values() for resort in of_check]
     answers = {}
     for question, names in _QUESTIONS.items():

@@ -241,8 +241,11 @@ def show(verification: Verification, file: Path) -> None:
     if ac := read_ac_summary(file.parent):
         for line in summary_lines(ac):
             echo(line)
-    listed = {*stored_diagnostics(file.parent, Origin.AC_CHECK)} - {*doubts(diagnostics)}
-    show_diagnostics((diagnostic for diagnostic in diagnostics if diagnostic not in listed), err=False)
+    of_ac_lines = {*stored_diagnostics(file.parent, Origin.AC_CHECK)} - {*doubts(diagnostics)}
+    of_input = {*stored_diagnostics(file.parent, Origin.INPUT)}
+    # A long list of events is cut, and shed demand matters more than a remark on the input.
+    ranked = sorted(diagnostics, key=lambda diagnostic: (diagnostic.is_note, diagnostic in of_input))
+    show_diagnostics((diagnostic for diagnostic in ranked if diagnostic not in of_ac_lines), err=False)
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
         echo(f"error: {failure}", err=True)

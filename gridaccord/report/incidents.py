@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pyarrow.parquet as pq
 
-from actors.fleet.roles import registered_identities, shown_names
+from actors.fleet.roles import registered_identities
 from actors.fleet.storage import UNITS_PER_WH
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
@@ -124,7 +124,7 @@ def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:
     limits = (signed.schedule.limits for region in record.regions for signed in region.schedules.values())
     if unsafe := [row for stated in limits if stated for row in stated.rows if row.is_below_floor]:
         market = trusted_market(run)
-        shown = shown_names(market.identities) if market else {}
+        shown = {name: unit for unit, name in market.case.grid.resource_names.items()} if market else {}
         counts = Counter("+".join(shown.get(name, name) for name in row.named_resources) for row in unsafe)
         problem = "connections with a limit below its floor, which is not safe"
         yield codes.CONNECTION_BELOW_FLOOR.counted(problem, [name for name, _ in counts.most_common()])

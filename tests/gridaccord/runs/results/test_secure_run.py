@@ -41,7 +41,8 @@ def run(tmp_path_factory):
 def tables(run):
     ran = gridaccord("report", run, "--quiet")
     assert ran.code == 0, ran.err
-    assert "also after an outage of lines; the losses are produced" in ran.out
+    assert "nobody buys a part of the losses" in ran.out
+    assert "also after a secured outage of lines; but an area that cleared its own market" in ran.out
     return read_tables(run / FOLDER)
 
 

@@ -54,7 +54,7 @@ def test_each_contract_that_does_not_pay_as_written_gets_a_warning(tmp_path, cap
     failed = raised("contract-ended-early", result.diagnostics)
     owed = raised("contract-in-arrears", result.diagnostics)
     community = raised("community-remainder", result.diagnostics)
-    assert result.warnings == (idle, failed, owed, community)
+    assert result.warnings == (raised("without-limit", result.diagnostics), idle, failed, owed, community)
     assert failed.startswith("contract by zero has ended early, and pays nothing in 2 intervals from 2035-05-01T12")
     # Two payments of three billion meet a credit limit of one billion. The sun also earns a few euros.
     assert "of the payments of contract too dear are still owed" in owed
