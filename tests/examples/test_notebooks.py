@@ -66,7 +66,10 @@ def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path
     assert counted.outputs[0]["data"]["text/plain"] == "4"
     assert "study.tie_line_scale" in cells[-1].outputs[0]["data"]["text/plain"]
     (tmp_path / "output").write_text("".join(output.get("text", "") for cell in cells for output in cell.outputs))
-    announced = {"`faults` have no effect": "warns that it leaves its faults out"}
+    announced = {
+        "`faults` have no effect": "warns that it leaves its faults out",
+        "stored.value": "their saving is an estimate",
+    }
     assert unannounced(surprises_in(tmp_path), announced, path.read_text(encoding="utf-8")) == []
     for scale, rows in pd.read_parquet(tmp_path / "frame.parquet").groupby("study.tie_line_scale"):
         optimum_eur = optimum("2020-01-27", 24, scale, flexible_share=0.05).cost_eur.sum()

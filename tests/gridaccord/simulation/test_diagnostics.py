@@ -35,6 +35,13 @@ def study(tables=None, **keys):
         ("payments-not-at-lmp", "pay-as-bid", {}, {"pricing": "pay-as-bid"}, {"pricing": "nodal"}),
         ("unused-zonal-input", "min_margin", {}, {"min_margin": 0.5}, {"pricing": "flow-based"}),
         ("unused-actual-values", "actual.csv", {"actual": DEMAND}, {}, {"day_ahead": True}),
+        (
+            "unused-key",
+            "faults",
+            {},
+            {"faults": [{"kind": "silent", "interval": 0, "region": "north"}]},
+            {"faults": []},
+        ),
         ("unbought-reserves", "spin", SPIN, {}, {"day_ahead": True}),
         ("idle-stores", "lake", {"stores": LAKE}, {"idle_stores": True}, {"idle_stores": False}),
         ("stores-in-one-interval", "lake", {"stores": LAKE}, {"idle_stores": True, "intervals": 1}, {"intervals": 2}),

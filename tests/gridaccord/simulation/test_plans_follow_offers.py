@@ -162,9 +162,10 @@ def test_a_battery_counts_its_own_effect_on_the_price_of_a_rule():
 
 def test_a_strategy_changes_the_offer_of_a_battery_and_not_its_planner():
     study = ga.Study(tables(THREE, DAY[6:] + DAY[:6]), stores=battery())
-    usual, unchanged, withheld = (
-        study.simulate(given).totals for given in ({}, *({"battery-b": Bid(share=share)} for share in (1, 0.9)))
-    )
+    with pytest.warns(UserWarning, match="stored-value-estimate"):
+        usual, unchanged, withheld = (
+            study.simulate(given).totals for given in ({}, *({"battery-b": Bid(share=share)} for share in (1, 0.9)))
+        )
     assert [usual["store_profits"], unchanged["store_profits"]] == pytest.approx([4090] * 2, abs=0.5)
     more = (withheld - usual)[["net_cost", "production_cost"]]
     assert more["net_cost"] == pytest.approx(more["production_cost"], abs=0.5)
@@ -197,7 +198,8 @@ def test_the_strategy_of_a_battery_is_told_the_profit_that_the_study_shows(keys)
 def test_the_commitment_does_not_count_on_a_store_that_withholds():
     case = tables({"base": (0, 170, 20), "peak": (10, 100, 90)}, DAY[14:22], {"peak": 200})
     study = ga.Study(case, stores=battery(25, 100, initial=1), commitment=True)
-    assert study.simulate().dispatch["peak"].max() == 0
+    with pytest.warns(UserWarning, match="stored-value-estimate"):
+        assert study.simulate().dispatch["peak"].max() == 0
     assert study.simulate({"battery-b": Bid(share=0)}).dispatch["peak"].max() == pytest.approx(20)
 
 

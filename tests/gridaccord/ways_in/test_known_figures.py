@@ -174,7 +174,9 @@ def test_couple_lets_the_stores_of_a_case_bid(tmp_path):
 def test_selling_the_initial_charge_is_no_profit(seed):
     battery = ga.Battery(name="b", bus="b", power_mw=50, energy_mwh=200)
     study = ga.Study(market({"b": 100}, {"gas": ("b", 0, 300, 0, 60)}), hours=48, seed=seed, stores=[battery])
-    assert study.simulate().totals[["store_profits", "net_cost"]].tolist() == pytest.approx([0, 288_000], abs=0.01)
+    with pytest.warns(UserWarning, match="stored-value-estimate"):
+        totals = study.simulate().totals
+    assert totals[["store_profits", "net_cost"]].tolist() == pytest.approx([0, 288_000], abs=0.01)
 
 
 def test_no_buyer_pays_more_than_its_bid():

@@ -155,7 +155,7 @@ def test_a_year_gives_few_lines():
 
 def test_the_warning_about_unserved_demand_counts_all_stores():
     demand = {"demand:south": [60, 160]}
-    battery = {"name": "hill", "bus": "south", "energy_mwh": 40}
+    battery = {"name": "hill", "bus": "south", "energy_mwh": 40, "initial": 0}
     assert not simulated(two_areas(UNITS, demand, stores=lake()))[1]
     assert not simulated(two_areas(UNITS, demand), batteries=[battery | {"power_mw": 15}])[1]
     _, texts = simulated(two_areas(UNITS, demand), batteries=[battery | {"power_mw": 4}])
