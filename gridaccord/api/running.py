@@ -24,7 +24,6 @@ from gridaccord.scenario.scenario import Scenario
 from gridaccord.terminal import show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, restored, warning_texts
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -157,10 +156,7 @@ def run(
             _warn(listener, diagnostic)
     warnings = tuple(warning_texts(diagnostics))
     result = RunResult(folder.path, folder.path / REPORT, totals, verification, warnings, diagnostics)
-    if refused := given.strictness.refused(diagnostics):
-        error = StrictError(refused)
-        error.result = result
-        raise error
+    given.strictness.check(diagnostics, result)
     return result
 
 

@@ -65,8 +65,8 @@ def run(
         echo(f"interrupted; continue with: {again}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
     except StrictError as error:
-        if isinstance(finished := getattr(error, "result", None), running.RunResult):
-            _show(finished, as_json, _commitment_note(given, RunFolder(folder)))
+        if isinstance(error.result, running.RunResult):
+            _show(error.result, as_json, _commitment_note(given, RunFolder(folder)))
         else:
             progress.show_new(error.diagnostics)
         if RunFolder(folder).consortium.is_dir():

@@ -33,7 +33,9 @@ const CHECK_MEANINGS = {
   positions: "day-ahead positions, awards and prices are the optimum of the registered offers, and fit the grid",
   stored_energy: "no schedule exceeds a store's power, takes energy that it must keep, or overfills it",
   position_payments: "every payment for a position or a reserve follows from the prices",
-  unit_limits: "schedules keep each unit's minimum, maximum and ramps, and leave the reserve free",
+  unit_limits: checkNamed("positions")
+    ? "day-ahead positions keep each unit's minimum, maximum and ramps; ramps in real time are not checked"
+    : "schedules keep each unit's minimum, maximum and ramps, and leave the reserve free",
   side_payments: "side payments follow from costs, schedules and meters, and sum to zero",
   audits: "every chain is valid from its genesis, block by block",
   tips: "no copy of a ledger has a different block, as far as it goes",

@@ -49,7 +49,7 @@ from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Rost
 from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_reactive_prices
 from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
-from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic, warning_texts
+from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
 from topology.codes import INJECTION_OUTAGE_NOT_SECURED
 from topology.units import W_PER_MW, watts
 
@@ -100,11 +100,6 @@ def read_diagnostics(run: Path) -> list[Diagnostic]:
     rows = pq.read_table(run / _FILE).to_pylist() if (run / _FILE).is_file() else []
     of_earlier_report = (_CODE_OF_ROW.get(row["kind"], UNCLASSIFIED)(row["text"]) for row in rows)
     return [*dict.fromkeys((*stored, *of_earlier_report, *notes_on_defaults(run)))]
-
-
-def read_warnings(run: Path) -> list[str]:
-    """Return the warnings of a run whose report has been written."""
-    return warning_texts(read_diagnostics(run))
 
 
 def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:
