@@ -15,7 +15,7 @@ from tests.gridaccord.billing.invoices.support import assert_books_add_up
 from tests.gridaccord.billing.sending.support import IBAN, TARIFFS, edit, pdf_text
 from tests.gridaccord.billing.sending.test_send import texts
 from tests.gridaccord.support import gridaccord
-from tests.support.diagnostics import raised
+from tests.support.diagnostics import codes_of, raised
 
 slow = pytest.mark.slow
 
@@ -219,7 +219,8 @@ def test_a_customer_who_leaves_gets_a_final_invoice_and_the_year_goes_on(house):
         house.invoice("2024")
     final = gridaccord("invoice", house.folder, "--month", "2024", "--customer", "B", "--json").json
     assert [(row["customer"], row["total"], row["due"]) for row in final["invoices"]] == [("B", 300, 100)]
-    assert (final["outdated"], house.send(), house.warnings, len(house.sent["to_print"])) == ([], [], "", 1)
+    assert (final["outdated"], house.send(), len(house.sent["to_print"])) == ([], [], 1)
+    assert codes_of(house.sent["diagnostics"]) == ["vacant-meter"]
     house.use([400] * 12)
     year = invoice(house.folder, "2024")
     assert [(row["customer"], row["total"], row["new"]) for row in year["invoices"]] == [
