@@ -7,13 +7,14 @@ text      Markdown from docstrings
 commands  commands and their options
 keys      keys of YAML files
 columns   columns of results, and metrics
+diagnostics  the codes of diagnostics
 exports   the public names of the package
 rules     protocol rules and refused combinations
 """
 
 from __future__ import annotations
 
-from docs.generators import columns, commands, exports, keys, rules
+from docs.generators import columns, commands, diagnostics, exports, keys, rules
 
 
 def generated() -> dict[str, str]:
@@ -28,6 +29,7 @@ def generated() -> dict[str, str]:
         "chain-sweep-columns": columns.chain_sweep_columns(),
         "measured-columns": columns.measured_columns(),
         "metrics": columns.metrics(),
+        **diagnostics.code_tables(),
         "exports": exports.exports(),
         "protocol": rules.protocol(),
         "combinations": rules.combinations(),

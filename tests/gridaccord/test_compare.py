@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 
+import pandas as pd
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
@@ -11,6 +12,7 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 
@@ -119,4 +121,17 @@ def test_runs_of_different_code_are_named(runs, tmp_path, first, second, warned)
         (tmp_path / name / "manifest.json").write_text(json.dumps(manifest))
     found = gridaccord("compare", tmp_path / "a", tmp_path / "b", "-o", tmp_path / "page.html", "--json").json
     assert [line[: len(warned)] for line in found["warnings"]] == [warned] * bool(warned)
+    if "solved" in warned:
+        assert raised("compared-solvers-differ", found["diagnostics"]).subjects == ("b",)
+    elif warned:
+        assert raised("compared-releases-differ", found["diagnostics"]).subjects == ("b",)
     assert found["releases"]["a"] == [first["gridaccord"]]
+
+
+def test_a_strict_comparison_refuses_a_run_that_is_not_verified(runs, tmp_path):
+    shutil.copytree(runs[0] / "tables", tmp_path / "failed/tables")
+    checks = tmp_path / "failed/tables/checks.parquet"
+    pd.read_parquet(checks).assign(failures=1).to_parquet(checks)
+    refused = gridaccord("compare", runs[0], tmp_path / "failed", "-o", tmp_path / "page.html", "--strict")
+    assert refused.code == 1
+    assert "failed is not verified" in raised("unverified-run", refused.err)

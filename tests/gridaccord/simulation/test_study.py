@@ -15,6 +15,7 @@ from gridaccord.studies.sweep.columns import table_of
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import TIMES, Markup, frames
 from tests.gridaccord.support import ROOT
+from tests.support.diagnostics import raised
 
 FIVE_BUSES = ROOT / "examples" / "five_buses"
 
@@ -100,8 +101,9 @@ def test_auto_starts_a_cluster_if_none_is_running(monkeypatch):
     monkeypatch.setattr(studies, "run", lambda scenario, *_, **__: scenario)
     study = ga.example("five_buses")
     study.simulate({"steam": Markup()})
-    with pytest.warns(studies.StudyWarning, match="no Ray cluster is running"):
+    with pytest.warns(studies.StudyWarning, match="no Ray cluster is running") as caught:
         scenario = study.run(address="auto")
+    assert raised("no-cluster", [caught[0].message.diagnostic])
     assert (scenario.cluster.address, scenario.strategies[0].units) == ("local", ("steam",))
     assert study.run({}).strategies == ()
 

@@ -262,7 +262,7 @@ def test_a_generator_for_load_shedding_is_no_supply(shedding):
     network.add("Generator", "town load", bus="town", **shedding)
     result = ga.Study(network).adequacy(2, workers=1)
     assert (result.lole_h, result.eens_mwh) == (4, 160)
-    assert "units for load shedding, which do not count as supply: 1 (town load)" in result.warnings
+    assert raised("shedding-units", result.diagnostics).subjects == ("town load",)
 
 
 def test_hydrogen_is_storage_in_adequacy():

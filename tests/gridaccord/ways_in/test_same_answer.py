@@ -84,6 +84,8 @@ def test_a_run_agrees(seed, tmp_path):
     if "security" in market.keys:
         found.overload_mwh = wanted.overload_mwh
     assert_close(found, wanted, *((1e-4 * wanted.cost, 0.2, 0.01) if "losses" in market.keys else (0.01, 1e-3)))
-    # A run warns of its results beside its verdict. Only chains limit the number of steps.
+    # Only chains limit the number of steps.
     is_limited = market.is_quadratic and "segments" not in market.keys
-    assert (without("steps", found.warnings) if is_limited else found.warnings) == without("Cause", wanted.warnings)
+    stored = without("steps", found.warnings) if is_limited else found.warnings
+    assert without("Cause", stored) == without("Cause", wanted.warnings)
+    assert kinds(stored) == kinds(wanted.warnings)

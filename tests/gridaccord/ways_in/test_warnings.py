@@ -43,7 +43,7 @@ class Withholding(ga.Strategy):
 def simulated(frames, strategies=None, **keys):
     with warnings.catch_warnings(record=True, action="always") as caught:
         result = ga.Study(frames, **keys).simulate(strategies)
-    return result, [str(warning.message).partition(": ")[2] for warning in caught]
+    return result, [warning.message.diagnostic for warning in caught]
 
 
 def causes(texts, words):

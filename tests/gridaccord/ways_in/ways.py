@@ -71,10 +71,10 @@ def couple(market, folder):
 
 def simulate(market, folder):
     study = ga.Study(folder, **market.keys)
-    with warnings.catch_warnings(record=True, action="always") as caught:
+    with warnings.catch_warnings(action="ignore"):
         result = study.simulate()
     totals = result.totals[["production_cost", "shed_mwh", "overload_mwh"]]
-    return Answer(*totals, result.prices.to_numpy().tolist(), {str(one.message).partition(": ")[2] for one in caught})
+    return Answer(*totals, result.prices.to_numpy().tolist(), set(result.warnings))
 
 
 def sweep(market, folder):
@@ -87,19 +87,14 @@ def sweep(market, folder):
     return Answer(*totals, None, set((row["warnings"] or "").splitlines()), row["lmp_mean"])
 
 
-class _Listener(ga.RunListener):
-    def heading(self, prepared):
-        self.warnings = set(prepared.warnings)
-
-
 def run(market, folder):
-    study, listener = ga.Study(folder, devices={"meters": 30}, **market.keys), _Listener()
-    result = study.run(output=folder.with_name("run"), in_process=True, listener=listener)
+    study = ga.Study(folder, devices={"meters": 30}, **market.keys)
+    result = study.run(output=folder.with_name("run"), in_process=True)
     assert result.verified, result.verification.failures
     flows = result.tables["flows"].to_pandas()
     ratings = {one.id: one.ratings.normal_mw for one in market.case.grid.branches}
     overload_mwh = (flows["flow_mw"].abs() - flows["branch"].map(ratings)).clip(lower=0).sum()
     prices = result.prices[[bus.id for bus in market.case.grid.buses]].to_numpy().tolist()
     return Answer(
-        result.totals["production_cost_eur"], result.totals["shed_mwh"], overload_mwh, prices, listener.warnings
+        result.totals["production_cost_eur"], result.totals["shed_mwh"], overload_mwh, prices, set(result.warnings)
     )

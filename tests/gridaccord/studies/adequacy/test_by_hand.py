@@ -6,6 +6,7 @@ import pytest
 from gridaccord import Battery, Study
 from gridaccord.studies.adequacy.folder import read_adequacy
 from tests.gridaccord.studies.adequacy.support import adequacy, frames
+from tests.support.diagnostics import raised
 
 TRIANGLE = {
     "buses": ["aa", "ba", "ca"],
@@ -166,4 +167,4 @@ def test_shortages_have_their_times(tmp_path):
 
 def test_a_limit_that_nothing_can_keep_is_reported():
     result = adequacy(frames({"demand:c": [10]}, interfaces=[("import", "ac", 50)], **TRIANGLE))
-    assert any("not even shedding keeps all flows" in warning for warning in result.warnings)
+    assert "not even shedding keeps all flows" in raised("overloaded-samples", result.diagnostics)

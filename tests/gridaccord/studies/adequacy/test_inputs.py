@@ -1,10 +1,12 @@
 """Outage rates, weather years and the keys of a scenario are used, reported as unused, or refused by name."""
 
+import pandas as pd
 import pytest
 
 from gridaccord import GridAccordError, Study, make_sweep
 from gridaccord.api.studies import StudyWarning
 from tests.gridaccord.studies.adequacy.support import adequacy, frames, two_towns
+from tests.support.diagnostics import raised
 from tests.topology.imports.test_rts_gmlc import LEAST, written
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
@@ -94,7 +96,7 @@ def test_a_long_series_is_cut_into_weather_years():
     result = adequacy(frames({"demand:a": demand_mw}, "D", units=COAL), 10)
     assert outcomes(result) == {("2030", 24), ("2031", 48)}
     assert result.hours == 8760
-    assert any(warning.startswith("10 intervals are left out") for warning in result.warnings)
+    assert raised("partial-weather-year", result.diagnostics).startswith("10 intervals are left out")
 
 
 def test_each_sample_draws_a_year_of_the_weather_file(tmp_path):
@@ -120,7 +122,18 @@ def test_a_percentage_and_a_wrong_unit_of_demand_get_warnings(tmp_path):
     file.write_text("time,load\n2030-01-01T00:00Z,60\n2030-01-01T01:00Z,90\n2030-01-01T02:00Z,70\n")
     study = Study(two_towns(), changes=[{"change": "line", "id": "tie", "outage_rate": 0.8}])
     weather = {1: [], 2: [{"file": file, "column": "load", "element": "demand", "id": "a", "unit": "kW"}]}
-    text = " ".join(adequacy(study, weather=weather).warnings)
-    assert "no percentage: 1 (tie)" in text
-    assert "in weather year 2, region a has 0.1 % of its demand in 1" in text
-    assert "region b has" not in text
+    diagnostics = adequacy(study, weather=weather).diagnostics
+    assert "no percentage: 1 (tie)" in raised("high-line-outage-rate", diagnostics)
+    assert "in weather year 2, region a has 0.1 % of its demand in 1" in raised("unequal-weather-demand", diagnostics)
+    assert "region b has" not in " ".join(diagnostics)
+
+
+def test_units_and_contingencies_that_may_not_count_as_expected_are_named():
+    case = two_towns()
+    case["units"] = pd.DataFrame({"id": ["dear", "pump"], "bus": "a", "min_mw": [0, -5], "max_mw": [200, 0]})
+    case["cost_polynomials"] = pd.DataFrame({"unit": ["dear", "pump"], "c0": 0, "c1": [5000, 10]})
+    case["contingencies"] = pd.DataFrame({"id": ["storm"], "branch": "tie"})
+    diagnostics = adequacy(case).diagnostics
+    assert raised("unit-at-lost-load-cost", diagnostics).subjects == ("dear",)
+    assert raised("flexible-consumption", diagnostics).subjects == ("pump",)
+    assert raised("undrawn-contingencies", diagnostics).subjects == ("storm",)

@@ -7,6 +7,7 @@ from gridaccord import GridAccordError, Study
 from gridaccord.studies.adequacy.folder import read_adequacy
 from tests.gridaccord.studies.adequacy.support import adequacy, two_towns
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 
 pytestmark = pytest.mark.slow
@@ -20,7 +21,7 @@ def test_variants_share_the_outages_of_their_common_elements():
     change = variant.change_from(base, "eens_mwh")
     assert change.mean < 0 < change.error < base.eens_mwh_error / 2
     assert adequacy(Study(two_towns(), seed=1), 20).eens_mwh != base.eens_mwh
-    assert any("rest on only" in warning for warning in base.warnings)
+    assert "rest on only" in raised("few-shortages", base.diagnostics)
     with pytest.raises(GridAccordError, match="compare periods of the same length"):
         base.change_from(adequacy(Study(two_towns(), hours=1)), "lole_h")
 

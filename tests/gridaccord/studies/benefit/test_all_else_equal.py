@@ -12,6 +12,7 @@ import pytest
 import gridaccord as ga
 from gridaccord.api.examples import example_folder
 from gridaccord.report.compare.figures import compare_runs
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 LINK = {"add": "link", "id": "dc", "from_bus": "n", "to_bus": "s", "max_mw": 15}
@@ -146,7 +147,7 @@ def test_compare_names_the_estimate_in_ordinary_studies():
     write("grid/stores.csv", STORES + "old,s,320,40,40,160,0,0")
     for folder, changes in (("base", []), ("link", [LINK])):
         ga.Study("grid", changes=changes).simulate(output=folder, workers=1)
-    [warning] = compare_runs([Path("base"), Path("link")]).warnings
+    warning = raised("first-energy-in-saving", compare_runs([Path("base"), Path("link")]).diagnostics)
     assert warning.startswith(f"link: the saving has +{160 * (45 - 12):,} for the first energy")
 
 
@@ -155,6 +156,8 @@ def test_less_shed_demand_is_named_with_its_price():
     result = valued(LINK)
     assert result.benefit == near(15 * (10_000 - 12))
     assert result.notes[0] == "the benefit has +150,000 for 15.00 MWh less shed demand, at 10,000 per MWh"
+    assert raised("benefit-from-shedding", result.diagnostics) == result.notes[0]
+    assert raised("benefit-assumption", result.diagnostics) == result.notes[1]
 
 
 def test_both_studies_have_one_value_of_lost_load():

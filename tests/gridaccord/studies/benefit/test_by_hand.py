@@ -15,6 +15,7 @@ from gridaccord.studies.benefit.variants import pairs_of
 from tests.gridaccord.studies.parts.support import towns
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
+from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 LINK = {"add": "link", "id": "new", "from_bus": "w", "to_bus": "e", "max_mw": 50}
@@ -121,13 +122,23 @@ def test_weather_years_and_an_investment():
     assert appraisal["benefit_cost_ratio"] == pytest.approx(annuity * 2900 * 4380 / (1e7 + annuity * 1e6))
     assert appraisal["net_present_value_error"] == pytest.approx(annuity * 4380 * result["benefit_error"])
     assert "the 2 studied hours are scaled to a year of 8,760 h by a factor of 4,380" in result["notes"][0]
+    assert raised("scaled-period", result["diagnostics"]) == result["notes"][0]
     assert len(list(Path("out").glob("weather-*/base"))) == 2
     assert [periods_per_year(hours) for hours in (8736, 8784, 17_520)] == [1, 1, 0.5]
 
 
 def test_a_project_without_effect_is_called_so():
     with pytest.warns(StudyWarning, match="does not change beyond rounding"):
-        assert valued(STORE).benefit == near(0)
+        result = valued(STORE)
+    assert result.benefit == near(0)
+    assert raised("no-saving", result.diagnostics) == result.doubt
+
+
+def test_weather_years_of_different_lengths_cast_doubt():
+    Path("grid/series.csv").write_text(FILES["grid/series.csv"] + "\n2030-01-01T02:00Z,50,100\n")
+    Path("windy.csv").write_text(FILES["windy.csv"] + "\n2030-01-01T02:00Z,80\n")
+    result = ga.Study(scenario(LINK)).benefit(weather="years.yaml", workers=1)
+    assert "last from 2 to 3 h" in raised("unequal-weather-years", result.diagnostics)
 
 
 def test_keys_about_new_elements_count_only_with_the_project():
@@ -165,7 +176,7 @@ def test_a_study_resumes_and_mistakes_are_named():
 
 
 @in_a_browser
-def test_the_page_opens_with_the_project_and_groups_its_warnings(tmp_path):
+def test_the_page_opens_with_its_warnings_and_the_project(tmp_path):
     """The east now lacks 10 MW for an hour. Without the link, that costs 10,000 per MWh."""
     Path("grid/series.csv").write_text(FILES["grid/series.csv"].replace("50,100", "50,130"))
     scenario(LINK)
@@ -174,8 +185,8 @@ def test_the_page_opens_with_the_project_and_groups_its_warnings(tmp_path):
     assert complaints == []
     body = text.partition("<script")[0]
     benefit = (40 + 100) * 50 + 10 * 10_000 - (70 * 20 + 60 * 50)
-    parts = ["&lt;b&gt;Towns", "new link new: 50 MW", f">{benefit:,}</b>", "scaled to a year", "Who gains", "<rect"]
-    parts += ["Use and earnings", "<h3>without the project</h3><ul><li>10 MWh"]
+    parts = ["&lt;b&gt;Towns", "without the project: 10 MWh", "new link new: 50 MW", f">{benefit:,}</b>"]
+    parts += ["scaled to a year", "Who gains", "<rect", "Use and earnings"]
     places = [body.index(part) for part in parts]
     assert places == sorted(places)
 
@@ -199,7 +210,8 @@ def test_compare_lists_a_default_and_an_edited_file():
     assert re.search(r"devices.flexible_share +0.05 \(the default\) instead of 0\n", shown.out)
     assert re.search(r"case.cost_polynomials.csv +other content\n", shown.out)
     assert re.search(r"changes +with \{add: link, id: new, from_bus: w, to_bus: e, max_mw: 50\}\n", shown.out)
-    assert "not only in its `changes`, but also in devices.flexible_share, case.cost_polynomials.csv;" in shown.err
+    warning = raised("compared-keys-differ", shown.err)
+    assert "not only in its `changes`, but also in devices.flexible_share, case.cost_polynomials.csv;" in warning
     keys = [pair["key"] for pair in gridaccord("compare", "base", "link", "--json").json["differences"]["link"]]
     assert sorted(keys) == ["case.cost_polynomials.csv", "changes", "devices.flexible_share", "market.round_limit"]
     study = ga.Study("project.yaml")

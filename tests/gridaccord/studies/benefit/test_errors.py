@@ -12,6 +12,7 @@ from gridaccord.api.examples import example_folder
 from gridaccord.studies.study_folder.cost_errors import store_plan_warnings
 from gridaccord.studies.study_folder.folder import StudyFolder
 from tests.gridaccord.studies.parts.support import TIMES, towns
+from tests.support.diagnostics import raised
 from topology.grid import UnitRules
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
@@ -55,6 +56,7 @@ def test_gains_from_windows_get_a_warning(monkeypatch, tmp_path):
         monkeypatch.setattr(outlook, name, columns)
     result = study_of(*drawn(4)).benefit(workers=1, output=tmp_path / "result")
     assert sum("a gain can err by many times" in text for text in result.warnings["both"]) == 1
+    assert "savings" in raised("gains-from-store-plans", result.diagnostics).affects
 
 
 @pytest.mark.parametrize(("plans", "stores", "is_warned"), [(1091, 198, True), (1091, 50, False), (0, 0.4, False)])
@@ -108,4 +110,6 @@ def test_a_small_battery_in_a_committed_day_of_rts_gmlc_is_within_the_error():
     result = ga.Study(case, commitment=True, intervals=24, changes=[battery]).benefit(workers=1)
     assert abs(result.benefit - 150) < result.benefit_error < 0.02 * result.effects.loc["total_cost", "without"]
     assert "is within its error" in result.doubt
+    assert raised("saving-within-error", result.diagnostics) == result.doubt
     assert "`plan_gap" in result.doubt
+    assert raised("saving-within-error", result.diagnostics) == result.doubt

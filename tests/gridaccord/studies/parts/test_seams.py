@@ -12,6 +12,7 @@ from gridaccord.api.studies import StudyWarning
 from gridaccord.studies.parts import worker
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, in_parts, towns
+from tests.support.diagnostics import raised
 from topology.grid import StoreRow, UnitRules
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
@@ -122,6 +123,7 @@ def test_lost_energy_is_reported():
     with pytest.warns(StudyWarning, match=r"at 1 of 1 seams between parts, stores lose [\d.]+ MWh"):
         result = ga.Study(towns(), batteries=[BATTERY], part_days=3).simulate({"battery-hill": Hoarder}, workers=1)
     assert result.seams.before.tolist() == pytest.approx([200])
+    assert raised("seam-loses-energy", result.diagnostics).subjects == ("battery-hill",)
     assert_energy_is_kept(result)
 
 
@@ -129,7 +131,9 @@ def test_lost_energy_is_reported():
 def test_a_unit_that_remembers_more_than_a_day_is_reported():
     case = towns([0] * 6 + [120] * 30, UnitRules("coal", min_down_h=96))
     with pytest.warns(StudyWarning, match="the states of units jump: .* 1 starts and 0 stops cost nothing"):
-        seams = in_parts(case, part_days=3, commitment=True).seams
+        result = in_parts(case, part_days=3, commitment=True)
+    assert "coal" in raised("seam-breaks-commitment", result.diagnostics).subjects
+    seams = result.seams
     assert set(seams.index) == {TIMES[18]}
     assert seams.to_numpy().tolist() == [
         ["coal", "is_on", 0, 1],

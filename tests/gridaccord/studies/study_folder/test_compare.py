@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +15,7 @@ import gridaccord as ga
 from gridaccord.api.examples import example_folder
 from tests.gridaccord.studies.study_folder.support import parts_of, stored, two_towns
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 
@@ -88,6 +91,7 @@ def test_another_period_has_no_gains_and_an_unfinished_study_is_refused() -> Non
     comparison = compared(two_towns(), two_towns(east_mw=(60, 60, 60)))
     assert comparison["gains"] == {}
     assert "variant has other intervals than base, so their totals are not comparable" in comparison["warnings"]
+    assert raised("compared-periods-differ", comparison["diagnostics"]).subjects == ("variant",)
     stored(Path("half"), parts_of(two_towns(), 1), absent=1)
     refused = gridaccord("compare", "base", "half")
     assert refused.code == 1
@@ -137,13 +141,39 @@ def test_other_loads_and_the_adequacy_of_another_grid_get_warnings():
     two_towns(east_mw=(60, 90)).simulate(output="variant", workers=1)
     two_towns().adequacy(2, output="base", workers=1)
     two_towns(70, (60, 90)).adequacy(2, output="variant", workers=1)
-    warnings = gridaccord("compare", "base", "variant", "--json").json["warnings"]
+    comparison = gridaccord("compare", "base", "variant", "--json").json
+    warnings = comparison["warnings"]
     mixed = "its costs and its adequacy have different inputs: changes"
     assert [text for text in warnings if "different inputs" in text] == [f"variant: {mixed}"]
-    assert mixed in gridaccord("report", "variant", "--json").json["warnings"]
-    assert any(text.startswith("variant has other loads than base in east;") for text in warnings)
+    assert raised("adequacy-of-other-inputs", gridaccord("report", "variant", "--json").json["diagnostics"]) == mixed
+    assert "variant has other loads than base in east;" in raised("compared-loads-differ", comparison["diagnostics"])
+    Path("variant/adequacy/samples.parquet").unlink()
+    assert "not finished" in raised("unreadable-adequacy", gridaccord("report", "variant").out)
+
+
+@pytest.mark.slow
+def test_each_difference_of_method_is_named():
+    variant = two_towns(regions=1, market={"asset": "USD"}, seed=5)
+    for name, study, parts in (("base", two_towns(), 1), ("variant", variant, 2)):
+        stored(Path(name), parts_of(study, parts))
+        study.adequacy(2, output=name, workers=1)
+    diagnostics = gridaccord("compare", "base", "variant", "--json").json["diagnostics"]
+    assert "gains are left out" in raised("compared-regions-differ", diagnostics)
+    assert "in USD, but base in EUR" in raised("compared-currencies-differ", diagnostics)
+    assert "other parts" in raised("compared-parts-differ", diagnostics)
+    assert "same seed" in raised("compared-samples-differ", diagnostics)
+
+
+def test_the_warnings_and_notes_of_release_0_6_stay_apart():
+    (part,) = parts_of(two_towns(), 1)
+    manifest = stored(Path("old"), [replace(part, notes={"defaults": ["5 % is flexible"]})]).manifest()
+    del manifest["diagnostics"]
+    Path("old/manifest.json").write_text(json.dumps(manifest | {"warnings": ["a limit is left out"]}))
+    result = ga.read_study("old")
+    assert result.warnings == [raised("unclassified", result.diagnostics)] == ["a limit is left out"]
+    assert result.notes == (raised("earlier-note", result.diagnostics),) == ("5 % is flexible",)
 
 
 def test_validate_names_only_the_keys_that_a_variant_has():
     checked = gridaccord("validate", example_folder("tie_line") / "line.yaml")
-    assert "are left out: devices\n" in checked.out + checked.err
+    assert "are left out: devices [" in raised("unused-key", checked.out)

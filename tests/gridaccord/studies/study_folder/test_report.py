@@ -14,6 +14,7 @@ from gridaccord.studies.study_folder.part import Part, Seam
 from tests.gridaccord.studies.study_folder.support import parts_of, stored, two_towns
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
+from tests.support.diagnostics import raised
 
 YEAR = pd.date_range("2030-01-01", periods=8760, freq="h", tz="UTC", name="interval")
 SEAM = Seam(int(YEAR[4380].timestamp()), "<img src=x>", "stored_mwh", 70, 75)
@@ -41,7 +42,7 @@ def test_an_unfinished_study_says_so(tmp_path: Path, parts: list[Part]) -> None:
     stored(tmp_path, parts[:1], absent=1)
     summary = gridaccord("report", tmp_path, "--json").json
     assert (summary["complete"], summary["verified"], summary["totals"]["hours"]) == (False, False, 1)
-    assert summary["warnings"][0].startswith("the study is unfinished, with 1 of 2 parts")
+    assert raised("unfinished-study", summary["diagnostics"]).startswith("the study is unfinished, with 1 of 2 parts")
 
 
 def test_a_year_has_the_mean_of_each_day() -> None:

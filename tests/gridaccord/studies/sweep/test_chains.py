@@ -20,6 +20,7 @@ from gridaccord.studies.tasks.pool import TaskPool
 from tests.gridaccord.runs.runner.support import scenario_file
 from tests.gridaccord.support import gridaccord, two_buses
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
+from tests.support.diagnostics import raised
 from topology.grid import CostRow, Resource
 
 HERE = ("--in-process", "--workers", "1")
@@ -105,7 +106,8 @@ def test_rows_have_the_figures_of_the_market_and_a_resumed_sweep_makes_only_the_
     write_sweep({"devices.meters": [10, 20]}, devices={"flexible_share": 0})
     ran = gridaccord("sweep", "sweep.yaml", "-o", "out", *HERE)
     assert ran.code == 0
-    assert "In 2 of 2 runs, the chains tolerate no fault" in ran.out
+    assert "2 of 2 combinations" in raised("runs-tolerate-no-fault", ran.err)
+    assert "2 of 2 combinations" in raised("shared-cpus", ran.err)
     assert any("tolerate no fault" in text for text in gridaccord("compare", "out", "--json").json["warnings"])
     before = results()
     market = ga.Study("scenario.yaml").simulate().totals
@@ -179,7 +181,7 @@ def test_a_failed_run_is_a_row_and_is_left_out_of_the_charts():
     assert Path("out", failed["folder"], "logs/alpha.log").is_file()
     compared = gridaccord("compare", "out", "--json").json
     assert [row["combination"] for row in compared["rows"]] == [0]
-    assert compared["warnings"][0].startswith("1 of 2 combinations failed")
+    assert raised("failed-combinations", compared["diagnostics"]).startswith("1 of 2 combinations failed")
 
 
 @pytest.mark.slow

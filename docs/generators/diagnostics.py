@@ -1,0 +1,22 @@
+"""The codes of diagnostics, with one table for each kind."""
+
+from __future__ import annotations
+
+from docs.generators.text import inline, table
+from gridaccord.strictness import all_codes
+from gridaccord_base.diagnostics import Code, Kind
+
+
+def code_tables() -> dict[str, str]:
+    return {
+        f"codes-{kind.replace('_', '-')}": table(
+            ["Code", "Cause", *(["Affects"] if kind.casts_doubt else []), "Remedy"],
+            (_row(code) for code in all_codes() if code.kind is kind),
+        )
+        for kind in Kind
+    }
+
+
+def _row(code: Code) -> list[str]:
+    name = f"`{code.name}`{' (note)' if code.is_note else ''}"
+    return [name, inline(code.meaning), *([", ".join(code.affects)] if code.affects else []), inline(code.remedy)]
