@@ -19,16 +19,21 @@ _Ranges = Mapping[str, tuple[float, float]]
 
 
 def without_kept_budgets(
-    diagnostics: Iterable[Diagnostic], case: Case, energy_mwh: Mapping[str, float] | None = None
+    diagnostics: Iterable[Diagnostic],
+    case: Case,
+    energy_mwh: Mapping[str, float] | None = None,
+    cleared_h: float | None = None,
 ) -> tuple[Diagnostic, ...]:
     """Leave out the diagnostics about ignored budgets that hold.
 
-    `energy_mwh` has the weighted energy of each unit, by its id, in a dispatch of all intervals of the case.
-    Without it, a budget must hold for every dispatch.
+    `energy_mwh` has the weighted energy of each unit, by its id, in a dispatch of `cleared_h` weighted hours. Only a
+    dispatch of the whole case can keep a budget. Without a dispatch, a budget must hold for every possible dispatch.
     """
     if not case.budgets:
         return tuple(diagnostics)
     weights_h = np.array(case.table.weights_h if case.series else [1.0])
+    if cleared_h is not None and not math.isclose(cleared_h, weights_h.sum()):
+        return tuple(diagnostics)
     # Actual values may exceed their forecasts.
     available_mw = {} if case.actual else case.table.of_element("available")
     must_take_mw = case.table.of_element("must_take")
@@ -38,16 +43,23 @@ def without_kept_budgets(
         highest_mw = np.maximum(available_mw.get(unit.id, unit.max_mw), 0.0)
         ranges_mwh[unit.id] = float(np.sum(weights_h * lowest_mw)), float(np.sum(weights_h * highest_mw))
     ranges_mwh |= {name: (mwh, mwh) for name, mwh in (energy_mwh or {}).items()}
-    kept = {
-        (budget.code, budget.subject)
+    kept = [
+        budget
         for budget in case.budgets
         if math.isclose(budget.hours, weights_h.sum()) and _holds(budget, case, ranges_mwh)
-    }
-    return tuple(
-        diagnostic
-        for diagnostic in diagnostics
-        if not (diagnostic.subjects and all((diagnostic.code, subject) in kept for subject in diagnostic.subjects))
-    )
+    ]
+    return tuple(diagnostic for diagnostic in diagnostics if not is_about_budgets(diagnostic, kept))
+
+
+def without_budgets(diagnostics: Iterable[Diagnostic], case: Case) -> list[Diagnostic]:
+    """Return the diagnostics that can be judged before the market clears. The dispatch may yet keep a budget."""
+    return [diagnostic for diagnostic in diagnostics if not is_about_budgets(diagnostic, case.budgets)]
+
+
+def is_about_budgets(diagnostic: Diagnostic, budgets: Iterable[Budget]) -> bool:
+    """Return whether each subject of a diagnostic is one of these budgets."""
+    subjects = {budget.subject for budget in budgets if budget.code == diagnostic.code}
+    return bool(subjects) and subjects.issuperset(diagnostic.subjects)
 
 
 def _holds(budget: Budget, case: Case, ranges_mwh: _Ranges) -> bool:

@@ -145,7 +145,7 @@ class Study:
         else:
             units = units_of(given)
             setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
-            self.scenario.strictness.check(setting.diagnostics)
+            setting.check_strictly()
             try:
                 result = finished(Simulation(setting, given, coupled=coupled, say=setting.say), ac=ac)
             except GridAccordError as error:

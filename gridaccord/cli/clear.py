@@ -53,6 +53,7 @@ from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.verdicts import StrictError, Strictness
 from topology.ac.check import summary_lines
 from topology.ac.demand_parts import with_parts_apart
+from topology.budgets import without_budgets
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.codes import UNUSED_KEY
 from topology.csv_folder import write_csv_folder
@@ -393,7 +394,7 @@ def clear(
         ac=ac,
         say=lambda line: _progress(line, quiet),
     )
-    stop_if_refused(strictness, study.diagnostics)
+    stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval, restarts_totals=True)
     totals = {"totals": study.totals}
@@ -538,7 +539,7 @@ def _run_scenario(
     if settings.commitment:
         show_line(_COMMITTING)
     study = Study(case, settings, intervals, ac=ac, say=lambda line: _progress(line, quiet))
-    stop_if_refused(strictness, study.diagnostics)
+    stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
     intervals = study.intervals
     show_line(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"

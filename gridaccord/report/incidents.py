@@ -28,7 +28,7 @@ from gridaccord.runs.results.collect import RunRecord, complete_manifest
 from gridaccord.runs.results.events import lasting_diagnostics
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.interval_outcome import RULES, stated_voltages
-from gridaccord.runs.results.overview import notes_on_defaults, production_totals
+from gridaccord.runs.results.overview import notes_on_defaults, production_totals, read_table
 from gridaccord.runs.results.production import (
     Costs,
     known_stores,
@@ -50,7 +50,9 @@ from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_rea
 from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
+from topology.budgets import without_kept_budgets
 from topology.codes import INJECTION_OUTAGE_NOT_SECURED
+from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW, watts
 
 _FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
@@ -82,6 +84,7 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
         notices += (
             Notice("unsecured", starts_s[0], starts_s[-1], len(starts_s), text) for text in unsecured_outages(run)
         )
+    _judge_budgets(run)
     others = _beside_incidents(record) if has_diagnostics(run, Origin.INPUT) else ()
     store_diagnostics(run, Origin.RESULTS, [*(notice.text for notice in notices), *others, *notes_on_defaults(run)])
     if not notices and not (run / _FILE).exists():
@@ -100,6 +103,21 @@ def read_diagnostics(run: Path) -> list[Diagnostic]:
     rows = pq.read_table(run / _FILE).to_pylist() if (run / _FILE).is_file() else []
     of_earlier_report = (_CODE_OF_ROW.get(row["kind"], UNCLASSIFIED)(row["text"]) for row in rows)
     return [*dict.fromkeys((*stored, *of_earlier_report, *notes_on_defaults(run)))]
+
+
+def _judge_budgets(run: Path) -> None:
+    """Take back the diagnostics about the ignored limits that the schedules of all intervals have kept."""
+    if (undecided := stored_diagnostics(run, Origin.BUDGETS)) and (market := trusted_market(run)):
+        hours = (
+            read_table(run, "intervals", "interval", "duration_s").set_index("interval")["duration_s"]
+            / SECONDS_PER_HOUR
+        )
+        dispatch = read_table(run, "dispatch", "interval", "resource", "power_mw")
+        by_resource_mwh = (dispatch["power_mw"] * dispatch["interval"].map(hours)).groupby(dispatch["resource"]).sum()
+        energy_mwh = {
+            unit: float(by_resource_mwh.get(name, 0)) for unit, name in market.case.grid.resource_names.items()
+        }
+        store_diagnostics(run, Origin.BUDGETS, without_kept_budgets(undecided, market.case, energy_mwh, hours.sum()))
 
 
 def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:

@@ -37,7 +37,13 @@ from topology.ac.feeders import feeder_warnings, loss_warnings
 from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
 from topology.grid import Case, load_name
-from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
+from topology.plausibility import (
+    convention_warnings,
+    outage_warnings,
+    voltage_warnings,
+    warnings_with_commitment,
+    warnings_with_stores,
+)
 
 
 def pricing_warnings(unused: Sequence[str]) -> list[Diagnostic]:
@@ -100,7 +106,7 @@ def warnings_about(
         max(limits.charge_w if store.direction > 0 else limits.discharge_w + limits.solar_w for limits in store.limits)
         for store in added
     )
-    yield from warnings_with_stores(case, added_w / MILLION)
+    yield from warnings_with_commitment(warnings_with_stores(case, added_w / MILLION), is_committed=scenario.commitment)
     stores = (site.store for site in parameters.stores)
     refilled = {store.name for store in stores if 0 < store.stored_wh <= store.limits_in(len(intervals) - 1).least_wh}
     yield from free_energy_warnings(case, refilled)

@@ -52,6 +52,7 @@ from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray
+from topology.budgets import without_budgets
 from topology.codes import UNUSED_KEY
 from topology.grid import LINK_LOSSES, Case, load_name
 from topology.varying import Emissions
@@ -355,3 +356,8 @@ class Setting:
     def diagnostics(self) -> tuple[Diagnostic, ...]:
         """The `warnings` and the `notes`."""
         return (*self.warnings, *self.notes)
+
+    def check_strictly(self) -> None:
+        """Raise StrictError if the scenario is strict, and has a doubt that no dispatch can remove."""
+        if self.scenario.strict:
+            self.scenario.strictness.check(without_budgets(self.warnings, self.market.case))

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping
 from copy import copy, deepcopy
 from datetime import UTC, datetime
 from functools import cached_property
-from math import isclose
 from typing import Any
 
 import numpy as np
@@ -589,10 +588,10 @@ class Simulation:
         setting = self.setting
         case = setting.market.case
         warnings = setting.warnings
-        if case.budgets and all(isclose(budget.hours, self._cleared_h) for budget in case.budgets):
+        if case.budgets:
             of_resource_mwh = dict(zip(setting.tables.names, self._energy_mwh.tolist(), strict=True))
             of_unit_mwh = {unit: of_resource_mwh.get(name, 0.0) for unit, name in case.grid.resource_names.items()}
-            warnings = without_kept_budgets(warnings, case, of_unit_mwh)
+            warnings = without_kept_budgets(warnings, case, of_unit_mwh, self._cleared_h)
         return (*warnings, *self.interval_warnings)
 
     @property

@@ -25,7 +25,7 @@ TEXT = text_of(*WALK)
 
 @proves("five_buses/day.yaml")
 def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(tmp_path: Path) -> None:
-    ga.run(EXAMPLES / "five_buses/day.yaml", tmp_path / "first", in_process=True)
+    ga.Study(EXAMPLES / "five_buses/day.yaml", strict=True).run(output=tmp_path / "first", in_process=True)
     assert surprises_in(tmp_path) == []
     check_first_run(tmp_path / "first")
 

@@ -1,5 +1,6 @@
 """The runs of the sweep over validators have the counts and times that its guide works out by hand."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 import gridaccord as ga
 from gridaccord.studies.sweep.combinations import read_sweep
 from tests.examples.support import EXAMPLES, proves, table, text_of
+from tests.support.diagnostics import raised
 
 BY_HAND = {4: (24, 12), 7: (84, 60), 10: (180, 144)}
 """The proposals and votes for a block, with all validators and with one that is cut off."""
@@ -14,7 +16,7 @@ BY_HAND = {4: (24, 12), 7: (84, 60), 10: (180, 144)}
 
 @proves("five_buses/validators.yaml")
 @pytest.mark.slow
-@pytest.mark.sample(2)
+@pytest.mark.sample(1, keep=[1])
 @pytest.mark.parametrize("seed", range(12))
 def test_a_run_has_the_votes_and_the_finality_of_the_guide(seed, tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -25,6 +27,8 @@ def test_a_run_has_the_votes_and_the_finality_of_the_guide(seed, tmp_path, monke
     whole, cut = BY_HAND[row["validators"]]
     assert f"| {row['validators']} | {whole} | {cut} |" in text_of("guides/experiments")
     assert row["verified"]
+    if row["faults"] != "[]":
+        assert "delta" in raised("partly-checked-run", json.loads(row["diagnostics"]))
     # Delta has taken part in the blocks before the cut. Each chain may be in the middle of a block at the end.
     blocks = table(tmp_path / "out" / row["folder"], "performance").set_index("name")["blocks"]
     share_with_delta = blocks["delta"] / row["blocks"]

@@ -104,6 +104,13 @@ def create_consortium(
     return consortium
 
 
+def initial_contract_warnings(consortium: Consortium, case: Case) -> list[Diagnostic]:
+    """Return the warnings about the contracts of a consortium, without creating it. Raises as `create_consortium`."""
+    check_consortium(consortium)
+    grid = _cut_grid(consortium, Path(), case)
+    return [*_contract_warnings(consortium, grid)] if grid else []
+
+
 def _contract_warnings(consortium: Consortium, grid: CutGrid) -> Iterator[Diagnostic]:
     organizations = {one.name for one in consortium.organizations}
     others = {(one.name, name) for name, chain in consortium.regions.items() for one in chain.participants}

@@ -36,6 +36,7 @@ from topology.case_files import read_case
 from topology.codes import UNUSED_FILE
 from topology.dc import DcNetwork, Feeder
 from topology.grid import Case, Grid
+from topology.plausibility import warnings_with_commitment
 from topology.varying import Emissions, Values, of_network
 
 _ELSEWHERE = "(elsewhere)"
@@ -150,7 +151,7 @@ class Forecast:
     @property
     def warnings(self) -> Iterator[Diagnostic]:
         """The diagnostics of the case's files, and the parts of the case that no plan uses."""
-        yield from self.case.diagnostics
+        yield from warnings_with_commitment(self.case.diagnostics, is_committed=True)
         if not self.is_priced:
             yield from unbought_warnings(self.case, is_planned=True)
         if self.case.actual is not None:

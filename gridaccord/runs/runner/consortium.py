@@ -224,14 +224,34 @@ def write_consortium(
     ratings_w: Mapping[str, int] | None = None,
     case: Case | None = None,
     warn: Callable[[Diagnostic], None] = lambda diagnostic: None,
-    approve: Callable[[Consortium], None] = lambda consortium: None,
 ) -> None:
-    """Write the folders of all organizations to `output`, which must not exist yet.
+    """Write the folders of the `consortium_of` a run to `output`, which must not exist yet. Raises ConfigurationError.
+
+    `case` is the scenario's case, if it has been read. `warn` gets the warnings about contracts.
+    """
+    case = case or scenario.read_case()
+    consortium = consortium_of(
+        scenario, case, region_of_bus, intervals, stores, meters, ports, groups, load_buses, ratings_w
+    )
+    create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn)
+
+
+def consortium_of(
+    scenario: Scenario,
+    case: Case,
+    region_of_bus: Mapping[str, str],
+    intervals: Sequence[MarketInterval],
+    stores: Sequence[Store],
+    meters: Mapping[str, Sequence[tuple[str, bytes]]],
+    ports: Sequence[int],
+    groups: Groups | None,
+    load_buses: Sequence[str],
+    ratings_w: Mapping[str, int] | None = None,
+) -> Consortium:
+    """Return the organizations, chains and contracts of a run. Raises ConfigurationError.
 
     `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
     a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
-    `case` is the scenario's case, if it has been read. `warn` gets the warnings about contracts.
-    `approve` follows it, and may raise an error so that nothing is written. Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -241,7 +261,6 @@ def write_consortium(
     loads = (ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in load_buses)
     extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes, *loads)
     contracts = contracts_of(scenario, case_intervals(intervals))
-    case = case or scenario.read_case()
     _check_parties(scenario, case.grid)
     parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
     others = {region: _other_participants(scenario, region_of_bus, region) for region in regions}
@@ -285,7 +304,7 @@ def write_consortium(
         )
         for region in regions
     }
-    consortium = Consortium(
+    return Consortium(
         name="gridaccord",
         organizations=tuple(
             Organization(name=name, address=f"{scenario.cluster.host_of(name)}:{port}")
@@ -296,4 +315,3 @@ def write_consortium(
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )
-    create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn, approve=approve)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from actors.cluster.machines.ports import free_ports
@@ -16,8 +15,9 @@ from actors.regions.part import Part
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
+from coordinator.node.setup.consortium import initial_contract_warnings
 from gridaccord.runs.runner.agreements import baseline_warnings, period_warnings
-from gridaccord.runs.runner.consortium import with_patience, write_consortium
+from gridaccord.runs.runner.consortium import consortium_of, with_patience, write_consortium
 from gridaccord.runs.runner.daily_plans import DailyPlans
 from gridaccord.runs.runner.day_ahead import (
     PLANNED_DAILY,
@@ -52,6 +52,7 @@ from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
+from topology.budgets import is_about_budgets, without_budgets
 from topology.grid import Branch, Case, ControllableLink
 from topology.regions import tie_name
 
@@ -96,13 +97,13 @@ def prepare(
         about_input = stored_diagnostics(folder.path, Origin.INPUT)
     else:
         about_input = [
-            *market.warnings,
+            *without_budgets(market.warnings, market.case),
             *about_feeders,
             *network_warnings(patient),
             *(preview_warnings(market.plans.values()) if has_plans and case is not None else ()),
             *period_warnings(scenario, case_intervals(market.intervals)),
             *baseline_warnings(scenario, case_intervals(market.intervals)),
-            *(() if case is None else _contract_warnings(scenario, folder, market, case, tree)),
+            *(() if case is None else _contract_warnings(scenario, market, case, tree)),
         ]
     scenario.strictness.check(about_input)
     days = []
@@ -111,6 +112,8 @@ def prepare(
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
     store_diagnostics(folder.path, Origin.INPUT, about_input)
+    if undecided := [note for note in market.notes if is_about_budgets(note, market.case.budgets)]:
+        store_diagnostics(folder.path, Origin.BUDGETS, undecided)
     scenario = folder.with_kept_series(scenario)
     is_daily = bool(folder.manifest().get(PLANNED_DAILY)) if has_begun else _can_plan_daily(scenario, market)
     if scenario.commitment and case is None and not is_daily:
@@ -181,36 +184,22 @@ def prepare(
     )
 
 
-class _TermsChecked(Exception):
-    """Stops the creation of a consortium before its first file."""
-
-
-def _contract_warnings(
-    scenario: Scenario, folder: RunFolder, market: ScenarioMarket, case: Case, tree: Groups | None
-) -> list[Diagnostic]:
+def _contract_warnings(scenario: Scenario, market: ScenarioMarket, case: Case, tree: Groups | None) -> list[Diagnostic]:
     """Return the warnings about the terms of contracts. The real consortium comes too late: it needs the plans."""
-
-    def stop(_consortium: object) -> None:
-        raise _TermsChecked
-
-    warnings: list[Diagnostic] = []
-    if scenario.contracts or scenario.communities or scenario.events:
-        with suppress(_TermsChecked):
-            write_consortium(
-                scenario,
-                market.region_of_site,
-                market.intervals,
-                _extra_stores(scenario, market),
-                dict.fromkeys(market.regions, ()),
-                _ports(scenario),
-                folder.path / "never-written",
-                tree,
-                load_buses=_extra_load_buses(market, case),
-                case=case,
-                warn=warnings.append,
-                approve=stop,
-            )
-    return warnings
+    if not (scenario.contracts or scenario.communities or scenario.events):
+        return []
+    without_meters = consortium_of(
+        scenario,
+        case,
+        market.region_of_site,
+        market.intervals,
+        _extra_stores(scenario, market),
+        dict.fromkeys(market.regions, ()),
+        _ports(scenario),
+        tree,
+        _extra_load_buses(market, case),
+    )
+    return initial_contract_warnings(without_meters, case)
 
 
 def _extra_stores(scenario: Scenario, market: ScenarioMarket) -> list[Store]:

@@ -21,6 +21,8 @@ class Origin(StrEnum):
     """The step that finds a diagnostic. A step that is repeated replaces its diagnostics."""
 
     INPUT = "input"
+    BUDGETS = "budgets"
+    """Limits that the market ignores, such as on CO2. The report takes back those that the dispatch has kept."""
     PLANS = "plans"
     RESULTS = "results"
     AC_CHECK = "ac"

@@ -26,6 +26,7 @@ from gridaccord.studies.study_folder.part import Part
 from gridaccord.studies.tasks.pool import Crash, TaskPool
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord_base.errors import GridAccordError
+from topology.budgets import without_kept_budgets
 from topology.grid import Case
 
 
@@ -79,7 +80,14 @@ class Job:
         ]
         totals = self.folder.totals()
         errors = cost_errors([part["accuracy"] for part in notes], seams, self.spans, totals)
-        self.folder.finish(seams, study_diagnostics(notes, seams, totals), errors)
+        diagnostics = tuple(study_diagnostics(notes, seams, totals))
+        if self.case.budgets:
+            hours = self.folder.table("intervals")["hours"]
+            energy_mwh = {
+                str(unit): float(power_mw @ hours) for unit, power_mw in self.folder.table("dispatch").items()
+            }
+            diagnostics = without_kept_budgets(diagnostics, self.case, energy_mwh, hours.sum())
+        self.folder.finish(seams, diagnostics, errors)
 
 
 def _following(span: Span, before: Notes) -> Span:

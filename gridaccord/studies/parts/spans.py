@@ -26,6 +26,7 @@ from gridaccord.studies.parts.inputs import Inputs
 from gridaccord.studies.parts.seams import Taps
 from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord_base.errors import ConfigurationError
+from topology.budgets import without_budgets
 from topology.grid import Case
 
 Entry = TypeVar("Entry")
@@ -101,7 +102,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         cycles = cheapest_cycles(scenario, case, is_exact=partial(_is_exact, inputs))
         case = with_cycles(case, cycles)
         market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
-    scenario.strictness.check(market.notes)
+    scenario.strictness.check(without_budgets(market.notes, market.case))
     market = market.ahead or market
     is_exact = _is_exact(inputs, market)
     market = replace(market, planning=market.planning._replace(is_exact=is_exact))

@@ -65,7 +65,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         setting = Setting(
             scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut, market=market
         )
-    scenario.strictness.check(setting.diagnostics)
+    setting.check_strictly()
     simulation = Simulation(setting, memoryless_strategies(setting), coupled=inputs.coupled)
     simulation.warm_up(span.start_s)
     first = state_of(simulation)

@@ -111,7 +111,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
     """
     started_s = time.perf_counter()
     setting = Setting(with_window(scenario, study), case, rule=rule, reshapes=[reshape_of(study)])
-    scenario.strictness.check(setting.diagnostics)
+    setting.check_strictly()
     simulation = Simulation(setting, coupled=True)
     simulation.restart_totals(keeps_intervals=True)
     figures = DayFigures(study, simulation)

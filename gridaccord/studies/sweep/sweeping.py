@@ -16,6 +16,7 @@ from actors.fleet.errors import FleetError
 from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.stage import Say, quiet
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
+from gridaccord.inputs.series_files.codes import SERIES_GAPS_FILLED
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.merging import merged
@@ -237,17 +238,21 @@ def _with_cases(
     """Yield each combination with its case. Each case is read and shared once."""
 
     def read(scenario: Scenario) -> Case:
-        return share(sent_case(scenario, scenario.read_case()))
+        return sent_case(scenario, scenario.read_case())
 
     cases: dict[str, Case] = {}
+    read_whole: set[str] = set()
     for number, combination in combinations.items():
         scenario = combination.scenario
         key = repr([getattr(scenario, name) for name in _OF_CASE])
-        if key not in cases and scenario.series:
+        if key not in read_whole and scenario.series:
+            read_whole.add(key)
             with suppress(GridError):
-                cases[key] = read(scenario.model_copy(update={"start": None, "intervals": None}))
+                whole = read(scenario.model_copy(update={"start": None, "intervals": None}))
+                if all(diagnostic.code != SERIES_GAPS_FILLED.name for diagnostic in whole.diagnostics):
+                    cases[key] = share(whole)
         if key not in cases:
-            # Files with gaps give each period a case of its own.
+            # Files with gaps give each period a case of its own. A filled gap casts doubt only on its period.
             key += repr((scenario.start, scenario.intervals)) if scenario.series else ""
-            cases[key] = cases[key] if key in cases else read(scenario)
+            cases[key] = cases[key] if key in cases else share(read(scenario))
         yield number, combination, cases[key]

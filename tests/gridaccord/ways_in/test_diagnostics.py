@@ -9,6 +9,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord_base.diagnostics import restored
+from tests.docs.pages import ROOT, blocks
 from tests.gridaccord.support import JANUARY, gridaccord, two_buses
 from tests.gridaccord.test_report import in_a_browser, opened
 from tests.support.diagnostics import codes_of, raised
@@ -198,3 +199,15 @@ def test_a_doubtful_page_has_no_green_badge_and_begins_with_the_caution(tmp_path
             < text.index('data-code="unit-without-cost"')
             < text.index('class="tile doubtful"')
         )
+
+
+def test_the_first_commands_of_the_manual_have_no_doubt(monkeypatch):
+    """`make run`, the invoices of the README and the scenario of the tutorial are strict themselves."""
+    monkeypatch.chdir(ROOT)
+    lines = [line for page in ("README", "tutorial") for block in blocks(page) for line in block.text.splitlines()]
+    commands = [
+        line.partition("#")[0].split()[1:]
+        for line in lines
+        if line.startswith(("gridaccord clear", "gridaccord couple"))
+    ]
+    assert [gridaccord(*command, "--strict").code for command in commands] == [0, 0, 0]

@@ -15,12 +15,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 def in_both_ways(market, folder):
     """Return a study, and the warnings that a verified run shares with it."""
-    with warnings.catch_warnings(record=True, action="always") as caught:
-        study = market.study().simulate()
+    study = market.study().simulate()
     run = market.run(folder)
-    texts = [text.partition(" (")[0] for text in run.warnings]
-    for text, warning in zip(texts, caught, strict=True):
-        assert text in str(warning.message)
+    assert [text.partition(" (")[0] for text in run.warnings] == [text.partition(" (")[0] for text in study.warnings]
     return study, run.warnings
 
 

@@ -251,8 +251,8 @@ def test_the_report_shows_warnings_and_stores(blackout, tmp_path):
     run = ga.Study(blackout, organizations=1, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
     text, complaints = opened(run.report, tmp_path / "profile")
     assert complaints == []
-    assert ">⚠ 3 warnings<" in text
-    assert f"<li>{BLACKOUT[0]}.</li>" in text
+    assert 'class="verdict good"' not in text
+    assert f'<li data-code="shed-demand"><p>{BLACKOUT[0]} ' in text
     assert [float(Shown(text).figures[name]) for name in ("missing_mwh", "spilled_mwh")] == pytest.approx([3, 10])
 
 
