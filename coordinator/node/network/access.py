@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError
 
 from coordinator.node.network.frames import TRANSACTIONS_BYTES, Assembly
 from coordinator.node.network.sockets import sockets
+from coordinator.node.setup.credential_files import change_stamp, files_of, read_renewed
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import (
@@ -74,8 +75,9 @@ class Trust:
 
     def __init__(self, home: Home, holder: str = "node") -> None:
         self._home = home
-        self._holder = holder
-        self._stamp = self._files()
+        self._key_file = home.path / "tls" / f"{holder}.key"
+        self._files = (*files_of(self._key_file), self._key_file.with_name("revoked.pem"))
+        self._stamp = change_stamp(*self._files)
         self.credentials = home.credentials(holder)
         self.revoked = home.revoked(self.credentials.authority)
         self._issuers = _issuers(self.credentials)
@@ -85,21 +87,15 @@ class Trust:
 
         If the new files are unusable, keep the old credentials and raise ConfigurationError or PeerRefused.
         """
-        stamp = self._files()
+        stamp = change_stamp(*self._files)
         if stamp == self._stamp:
             return False
-        credentials = self._home.credentials(self._holder)
-        read_identity(credentials.certificate, credentials.authority)
+        credentials = read_renewed(self._key_file)
         self.revoked = self._home.revoked(credentials.authority)
         self._issuers = _issuers(credentials)
         self.credentials = credentials
         self._stamp = stamp
         return True
-
-    def _files(self) -> tuple[int, ...]:
-        names = (f"{self._holder}.key", f"{self._holder}.pem", "authority.pem", "revoked.pem")
-        paths = [self._home.path / "tls" / name for name in names]
-        return tuple(path.stat().st_mtime_ns if path.is_file() else 0 for path in paths)
 
     def check(self, identity: Identity) -> None:
         """Raise PeerRefused unless a certificate is valid now."""

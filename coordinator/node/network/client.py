@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from copy import copy
 from types import TracebackType
 from typing import Any, Self
 
@@ -18,9 +19,11 @@ from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES, REPLY_BYTES, TRANSACTIONS_BYTES, chunks_of
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
 from coordinator.node.network.sockets import sockets
-from coordinator.node.setup.errors import CallFailed, ServiceError
+from coordinator.node.setup.credential_files import Stamp, change_stamp, files_of, read_renewed
+from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
 from coordinator.node.setup.home import PeerSettings
 from coordinator.node.setup.identity import ANY_NODE, Credentials, server_name
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _RECONNECT_MS = 1_000
@@ -37,10 +40,13 @@ _METHODS = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name
 
 
 class Client:
-    """A connection to one node. `credentials` identify the caller. The node's certificate must contain `name`."""
+    """A connection to one node. `credentials` identify the caller. The node's certificate must contain `name`.
+
+    With credentials from `Home.credentials`, each call uses the folder's current certificate and trusted authorities.
+    """
 
     def __init__(self, address: str, credentials: Credentials, name: str = ANY_NODE) -> None:
-        options = (
+        self._options = (
             ("grpc.ssl_target_name_override", name),
             ("grpc.max_receive_message_length", REPLY_BYTES),
             ("grpc.max_send_message_length", REPLY_BYTES),
@@ -49,7 +55,11 @@ class Client:
             proxy_option(),
         )
         self.address = address
-        self._channel = sockets().channel(address, sockets().channel_tls(credentials), options)
+        self._credentials = credentials
+        self._files = files_of(credentials.key_file) if credentials.key_file else ()
+        self._stamp: Stamp = ()
+        self._channel = self._open_channel(credentials)
+        self._earlier_channels: list[grpc.aio.Channel] = []
         self._calls: dict[str, Callable[..., Awaitable[Any]]] = {}
 
     async def __aenter__(self) -> Self:
@@ -58,24 +68,49 @@ class Client:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._channel.close()
+        self._files = ()  # A renewal must not open a closed client again.
+        for channel in (self._channel, *self._earlier_channels):
+            await channel.close()
+
+    def _open_channel(self, credentials: Credentials) -> grpc.aio.Channel:
+        return sockets().channel(self.address, sockets().channel_tls(credentials), self._options)
+
+    def _current_channel(self) -> grpc.aio.Channel:
+        """Return the channel for a new call. A channel keeps its credentials, so changed files need a new one."""
+        stamp = change_stamp(*self._files)
+        if not self._files or stamp == self._stamp:
+            return self._channel
+        try:
+            credentials = read_renewed(self._files[0])
+        except (ConfigurationError, PeerRefused, ValueError):
+            return self._channel  # The files may be half written, so the next call looks again.
+        self._stamp = stamp
+        if credentials != self._credentials:
+            # Calls in progress end on their own channel. gRPC drops its connection once it has been idle for a while.
+            self._earlier_channels.append(self._channel)
+            self._channel = self._open_channel(credentials)
+            self._credentials = credentials
+            self._calls.clear()
+        return self._channel
 
     async def call(self, method: str, request: Message, deadline_s: float = _DEADLINE_S) -> Any:
         """Call a method of the service Ledger. Raises CallFailed."""
         if method + access.IN_PARTS in _METHODS and request.ByteSize() > TRANSACTIONS_BYTES:
             return await self._call_in_parts(method + access.IN_PARTS, request, deadline_s)
+        channel = self._current_channel()
         call = self._calls.get(method)
         if call is None:
             reply = getattr(pb, _METHODS[method].output_type.name)
             path = access.LEDGER + method
-            call = self._channel.unary_unary(path, type(request).SerializeToString, reply.FromString)
+            call = channel.unary_unary(path, type(request).SerializeToString, reply.FromString)
             self._calls[method] = call
         with self._reporting_failures():
             return await call(request, timeout=deadline_s)
 
     async def _call_in_parts(self, method: str, request: Message, deadline_s: float) -> Any:
         reply = getattr(pb, _METHODS[method].output_type.name)
-        send = self._channel.stream_unary(access.LEDGER + method, pb.Chunk.SerializeToString, reply.FromString)
+        path = access.LEDGER + method
+        send = self._current_channel().stream_unary(path, pb.Chunk.SerializeToString, reply.FromString)
         with self._reporting_failures():
             return await send(chunks_of(request.SerializeToString()), timeout=deadline_s)
 
@@ -109,21 +144,32 @@ class Client:
     async def send_readings(self, parts: AsyncIterator[pb.ReadingsPart], deadline_s: float) -> pb.SubmitReply:
         """Send a batch that is already divided into parts, and return the outcome. Raises CallFailed."""
         path = access.SUBMIT_READINGS
-        send = self._channel.stream_unary(path, pb.ReadingsPart.SerializeToString, pb.SubmitReply.FromString)
+        send = self._current_channel().stream_unary(path, pb.ReadingsPart.SerializeToString, pb.SubmitReply.FromString)
         with self._reporting_failures():
             reply: pb.SubmitReply = await send(parts, timeout=deadline_s)
         return reply
 
     async def stream(self, request: pb.StreamRequest) -> AsyncGenerator[pb.BlockReply, None]:
-        """Yield final blocks as they arrive. Raises CallFailed."""
+        """Yield final blocks as they arrive, each once, also across a renewal. Raises CallFailed."""
         path = access.LEDGER + "StreamBlocks"
-        call = self._channel.unary_stream(path, pb.StreamRequest.SerializeToString, pb.BlockReply.FromString)(request)
-        try:
-            with self._reporting_failures():
-                async for reply in call:
-                    yield reply
-        finally:
-            call.cancel()
+        remaining = copy(request)
+        channel = None
+        while channel is not self._current_channel():
+            channel = self._channel
+            call = channel.unary_stream(path, pb.StreamRequest.SerializeToString, pb.BlockReply.FromString)(remaining)
+            try:
+                with self._reporting_failures():
+                    async for reply in call:
+                        if channel is not self._current_channel():
+                            break  # The node may not be trusted any more.
+                        remaining.from_height = max(1, remaining.from_height) + 1
+                        yield reply
+            except CallFailed:
+                # The node ends a stream whose certificate has expired or is revoked. A renewed one continues it.
+                if channel is self._current_channel():
+                    raise
+            finally:
+                call.cancel()
 
     @contextmanager
     def _reporting_failures(self) -> Iterator[None]:

@@ -8,6 +8,7 @@ log                structured logs
 metrics            metrics for Prometheus
 modules            the modules of the state machine
 identity           certificates, each bound to one key and its roles
+credential_files   reads a TLS key and its certificates, and notices their renewal
 home               the folder of a node
 authorities        the certificate authorities that a node trusts, and their revocation lists
 certificates       issues, renews and revokes the certificates in a node's folder

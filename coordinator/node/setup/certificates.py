@@ -18,11 +18,12 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.ledger.storage.files import replace_file, sync_file
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.authorities import accept_extension, add_revocations, serials_in, trust, trusted_in
+from coordinator.node.setup.credential_files import is_key_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import NODE, Home
 from coordinator.node.setup.identity import (
@@ -268,7 +269,7 @@ def _install(home: Path, block: bytes) -> str:
         return f"the authority of {scope_of(parsed) or 'the consortium'}"
     folder = home / "tls"
     keys = [folder / f"{one}.key{end}" for one in HOLDERS for end in (".new", "")]
-    key = next((key for key in keys if _fits(key, block)), None)
+    key = next((key for key in keys if key.exists() and is_key_of(key.read_bytes(), block)), None)
     if key is None:
         raise ConfigurationError(f"{folder}: a certificate matches none of the keys here; request new certificates")
     authority = (folder / "authority.pem").read_bytes()
@@ -276,10 +277,3 @@ def _install(home: Path, block: bytes) -> str:
     holder = key.name.partition(".")[0]
     store_credentials(home, holder, Credentials(key.read_bytes(), block, authority))
     return holder
-
-
-def _fits(key: Path, certificate: bytes) -> bool:
-    if not key.exists():
-        return False
-    mine = load_pem_private_key(key.read_bytes(), None).public_key()
-    return mine == x509.load_pem_x509_certificate(certificate).public_key()

@@ -15,7 +15,6 @@ gateway/<name>/                 the keys of meters, and the data of `gridaccord 
 
 from __future__ import annotations
 
-import stat
 from contextlib import closing
 from pathlib import Path
 from typing import Annotated, Self
@@ -31,6 +30,7 @@ from pydantic import (
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
 from coordinator.ledger.storage.database import MIGRATE, is_format_2, open_database
+from coordinator.node.setup.credential_files import read_credentials
 from coordinator.node.setup.identity import Credentials, read_revocations
 from coordinator.settings.chains import Pace
 from gridaccord_base.errors import ConfigurationError
@@ -166,16 +166,7 @@ class Home:
 
     def credentials(self, holder: str = NODE) -> Credentials:
         """Return the TLS key and certificates of `holder`: node, gateway or auditor. Raises ConfigurationError."""
-        folder = self.path / "tls"
-        try:
-            mode = stat.S_IMODE((folder / f"{holder}.key").stat().st_mode)
-            parts = [(folder / name).read_bytes() for name in (f"{holder}.key", f"{holder}.pem", "authority.pem")]
-        except OSError as error:
-            raise ConfigurationError(f"{error.filename}: {error.strerror}; is this a node's folder?") from None
-        if mode & 0o077:
-            problem = f"mode {mode:04o} lets other users read the key"
-            raise ConfigurationError(f"{folder / holder}.key: {problem}; chmod 600 it")
-        return Credentials(*parts)
+        return read_credentials(self.path / "tls" / f"{holder}.key")
 
     def revoked(self, authority: bytes) -> frozenset[int]:
         """Return the serial numbers of revoked certificates. The set is empty if there is no revocation list."""

@@ -24,8 +24,9 @@ import enum
 import hashlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
+from pathlib import Path
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -84,6 +85,9 @@ class Credentials:
     key: bytes
     certificate: bytes
     authority: bytes
+    key_file: Path | None = field(default=None, init=False, compare=False)
+    """The file from which the key was read. A `Client` follows the renewals there. A copy from `dataclasses.replace`
+    has no file, so that a renewal cannot undo its changes, such as a narrower trust."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ import socket
 import ssl
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.access import CONNECT, IN_PARTS, SUBMIT
 from coordinator.node.network.client import Client
-from coordinator.node.setup.certificates import extend, renew
+from coordinator.node.setup.certificates import extend, renew, store_credentials
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import (
@@ -215,6 +216,41 @@ def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
     asyncio.run(until_served())
 
 
+@pytest.mark.processes(ci="tls")
+def test_an_open_client_follows_its_certificate_and_its_trust(
+    node: Cluster, authority: Authority, tmp_path: Path
+) -> None:
+    tls = tmp_path / "tls"
+    tls.mkdir()
+    store_credentials(tmp_path, "auditor", issued(authority, Role.AUDITOR, start=NOW - datetime.timedelta(days=9)))
+    home = Home(tmp_path, Home(node.home("alpha")).settings)
+
+    async def answers(client: Client) -> bool:
+        try:
+            return bool(await client.call("GetStatus", pb.StatusRequest(), WITHIN_S))
+        except CallFailed:
+            return False
+
+    async def scenario() -> None:
+        async with Client(f"127.0.0.1:{node.ports['alpha']}", home.credentials("auditor")) as client:
+            assert not await answers(client)
+            store_credentials(tmp_path, "auditor", issued(authority, Role.AUDITOR))
+            assert await answers(client)
+            for half_a_renewal in (b"", issued(authority, Role.AUDITOR).key):
+                (tls / "auditor.key").write_bytes(half_a_renewal)
+                assert await answers(client)
+            own = issued(make_authority("mallory", NOW, 1, is_own=True), Role.AUDITOR)
+            trusted = (tls / "authority.pem").read_bytes()
+            replace_and_wait(node, "tls/authority.pem", trusted + own.authority, "certificates reloaded")
+            store_credentials(tmp_path, "auditor", own)
+            assert await answers(client)
+            replace_file(tls / "authority.pem", own.authority)
+            assert not await answers(client), "the client no longer trusts the node"
+            replace_and_wait(node, "tls/authority.pem", trusted, "certificates reloaded")
+
+    asyncio.run(scenario())
+
+
 def replace_and_wait(node: Cluster, name: str, content: bytes, logged: str) -> None:
     """Replace a file in alpha's folder, and wait for a new line in its log."""
     before, deadline = node.log("alpha").count(logged), time.monotonic() + WITHIN_S
@@ -227,7 +263,7 @@ def replace_and_wait(node: Cluster, name: str, content: bytes, logged: str) -> N
 @pytest.mark.processes(ci="tls")
 def test_an_expired_authority_is_extended_without_a_restart(node: Cluster) -> None:
     home = Home(node.home("alpha"))
-    earlier = home.credentials("auditor")
+    earlier = replace(home.credentials("auditor"))  # A copy does not follow the files.
     expired = extend(node.folder, NOW - datetime.timedelta(days=9), 1).read_bytes()
     replace_and_wait(node, "tls/authority.pem", expired, "the certificate authority expired on")
     assert refusal(node, earlier)

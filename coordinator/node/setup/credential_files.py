@@ -1,0 +1,68 @@
+"""Reads a TLS key and its certificates from a node's folder `tls`.
+
+Nodes and clients run for longer than a certificate lasts. Both watch `change_stamp`, and then call `read_renewed`.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from coordinator.node.setup.identity import Credentials, read_identity
+from gridaccord_base.errors import ConfigurationError
+
+Stamp = tuple[tuple[int, ...], ...]
+
+
+def files_of(key_file: Path) -> tuple[Path, ...]:
+    """Return the files of a key, of its certificate, and of the trusted authorities."""
+    return key_file, key_file.with_suffix(".pem"), key_file.with_name("authority.pem")
+
+
+def change_stamp(*files: Path) -> Stamp:
+    """Return a value that changes whenever one of these files is written, replaced, removed or given another mode."""
+    return tuple(map(_stamp_of, files))
+
+
+def _stamp_of(file: Path) -> tuple[int, ...]:
+    try:
+        status = os.stat(file)
+    except OSError:
+        return ()
+    return status.st_mtime_ns, status.st_ino, status.st_size, status.st_mode
+
+
+def read_credentials(key_file: Path) -> Credentials:
+    """Return a key with its certificates. Raises ConfigurationError."""
+    try:
+        mode = stat.S_IMODE(key_file.stat().st_mode)
+        credentials = Credentials(*(file.read_bytes() for file in files_of(key_file)))
+    except OSError as error:
+        raise ConfigurationError(f"{error.filename}: {error.strerror}; is this a node's folder?") from None
+    if mode & 0o077:
+        raise ConfigurationError(f"{key_file}: mode {mode:04o} lets other users read the key; chmod 600 it")
+    object.__setattr__(credentials, "key_file", key_file.absolute())
+    return credentials
+
+
+def read_renewed(key_file: Path) -> Credentials:
+    """Return credentials that can replace working ones. Raises ConfigurationError, PeerRefused and ValueError."""
+    credentials = read_credentials(key_file)
+    read_identity(credentials.certificate, credentials.authority)
+    # A renewal replaces the two files one after the other.
+    if not is_key_of(credentials.key, credentials.certificate):
+        raise ConfigurationError(f"{key_file}: does not match its certificate; renew both")
+    return credentials
+
+
+def is_key_of(key: bytes, certificate: bytes) -> bool:
+    """Return whether a private key belongs to a certificate, both in PEM. Raises ValueError."""
+    try:
+        public_key = load_pem_private_key(key, None).public_key()
+    except TypeError:
+        raise ValueError("a TLS key has a password; store it without one") from None
+    return public_key == x509.load_pem_x509_certificate(certificate).public_key()
