@@ -13,8 +13,8 @@ from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.records import VALIDATOR, Committee
 from coordinator.ledger.formats.transaction import Transaction
-from coordinator.ledger.machine.handlers import PARTICIPANTS
-from coordinator.ledger.machine.registry import CURRENT, PENDING, VALIDATORS, committee, participant_of
+from coordinator.ledger.machine.handlers import FROZEN, PARTICIPANTS
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, VALIDATORS, committee, participant_of
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.view import View
 from coordinator.node.chain.host import ChainHost
@@ -33,6 +33,8 @@ async def check_quorum(host: ChainHost, transaction: Transaction, connected: Con
     """Raise InvalidTransaction if a transaction asks for validators of which too few run. Raises DecodeError."""
     if transaction.kind not in (SIGNAL, "rotate_key"):
         return
+    if problem := lack_of_signers(host.execution.delivered.view, transaction):
+        raise InvalidTransaction(f"this change would lock chain {host.genesis.name}: {problem}")
     deadline_s = runtime().monotonic_s() + _PATIENCE_S
     while wanted := wanted_committee(host.execution.delivered.view, transaction):
         current = committee(host.execution.delivered.view, CURRENT)
@@ -43,6 +45,26 @@ async def check_quorum(host: ChainHost, transaction: Transaction, connected: Con
             raise InvalidTransaction(f"this change would stop chain {host.genesis.name}: {problem}")
         host.stir()
         await asyncio.sleep(_LOOK_S)
+
+
+def lack_of_signers(view: View, transaction: Transaction) -> str:
+    """Return why too few validators could sign after a freeze, or an empty string. Raises DecodeError.
+
+    A frozen validator votes, but cannot signal. Without a quorum of others, nobody could ever undo the freeze.
+    """
+    change = Change.decode(transaction.content) if transaction.kind == SIGNAL else None
+    if change is None or change.kind != FROZEN:
+        return ""
+    freeze = parse(pb.Freeze, change.content, len(change.content))
+    for seated in (committee(view, slot) for slot in (CURRENT, NEXT, PENDING)):
+        others = (participant_of(view, name) for name in seated.names if name != freeze.participant)
+        signing = sum(one is not None and not one.frozen for one in others)
+        if freeze.frozen and freeze.participant in seated.names and signing < seated.quorum:
+            return (
+                f"only {signing} of its {len(seated.members)} validators could still signal, and a quorum needs"
+                f" {seated.quorum}; first dismiss {freeze.participant.removesuffix(VALIDATOR)}, or add --force"
+            )
+    return ""
 
 
 def wanted_committee(view: View, transaction: Transaction) -> Committee | None:
@@ -69,11 +91,12 @@ def lack_of_quorum(current: Committee, wanted: Committee, present: Container[byt
     """Return why the validators with the keys in `present` are no quorum of `wanted`, or an empty string.
 
     A newcomer gets its files only when it is admitted, so it cannot run yet. A chain of one or two validators could
-    therefore never grow. One new key may thus be absent, if all others run and nobody loses a seat.
+    therefore never grow. One new name may thus be absent, if all others run and nobody loses a seat. A new key under
+    an old name is no newcomer, because it takes the seat from the node that runs.
     """
     absent = {name: key for name, key in wanted.members if key not in present}
     voting = len(wanted.members) - len(absent)
-    lacks_only_a_newcomer = len(absent) == 1 and not {*absent.values()} & {*current.public_keys}
+    lacks_only_a_newcomer = len(absent) == 1 and absent.keys().isdisjoint(current.names)
     if voting >= wanted.quorum or (lacks_only_a_newcomer and {*current.names} <= {*wanted.names}):
         return ""
     names = ", ".join(name.removesuffix(VALIDATOR) for name in absent)

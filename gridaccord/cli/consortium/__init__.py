@@ -6,6 +6,7 @@ contents       encodes the contents that users give to `submit` and `signal`
 serve          `gridaccord serve`, `status`, `submit`
 creation       `gridaccord init`, `prepare`, `assemble`
 amending       `gridaccord amend`
+trust_guard    refuses a change of trust that shuts out validators which a chain needs
 members        `gridaccord member`, `signal`
 certificates   `gridaccord tls`
 grid_file      the file with a change of a region's grid

@@ -13,7 +13,8 @@ from coordinator.node.setup import authorities, certificates
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import scope_of
 from coordinator.node.setup.members import Member, certify_member
-from gridaccord.cli.consortium.serve import HomePath
+from gridaccord.cli.consortium.serve import Force, HomePath
+from gridaccord.cli.consortium.trust_guard import check_distrust, check_installation, check_revocation
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
@@ -45,7 +46,7 @@ def renew(
     ] = "",
     days: Days = 398,
 ) -> None:
-    """Create new TLS keys and certificates for an organization. A running node loads them automatically."""
+    """Create new TLS keys and certificates for an organization. Running programs load them automatically."""
     now = datetime.datetime.now(datetime.UTC)
     if organization:
         certificates.renew(folder, organization, now, days)
@@ -64,8 +65,11 @@ def revoke(
             help="A certificate file. To revoke all of an organization's certificates: DIR/authority/issued/NAME.pem.",
         ),
     ],
+    force: Force = False,
 ) -> None:
     """Revoke certificates. Every node then needs the revocation list, `revoked.pem`."""
+    if not force:
+        check_revocation(folder, file.read_bytes())
     revoked = certificates.revoke(folder, file, datetime.datetime.now(datetime.UTC))
     echo(f"{revoked}: {_way_to_nodes(folder)}")
 
@@ -86,7 +90,9 @@ def _way_to_nodes(folder: Path) -> str:
 
 @commands.command()
 def distrust(
-    home: HomePath, organization: Annotated[str, typer.Argument(help="A former member, or one whose keys are stolen.")]
+    home: HomePath,
+    organization: Annotated[str, typer.Argument(help="A former member, or one whose keys are stolen.")],
+    force: Force = False,
 ) -> None:
     """Stop trusting an organization's own certificate authority. Your node then refuses all its certificates.
 
@@ -94,6 +100,8 @@ def distrust(
     """
     if organization == Home(home).settings.organization:
         raise ConfigurationError(f"{organization} is this node's own organization; name another one")
+    if not force:
+        check_distrust(Home(home), organization)
     authorities.distrust(home, organization)
     echo(f"{home / authorities.TRUSTED}: no longer trusts the authority of {organization}")
 
@@ -148,8 +156,11 @@ def install(
     file: Annotated[
         Path, typer.Argument(metavar="CERTIFICATES", help="A file from `tls certify`, `revoke` or `extend`.")
     ],
+    force: Force = False,
 ) -> None:
-    """Install new certificates or a revocation list in a node's folder. A running node loads them automatically."""
+    """Install new certificates or a revocation list in a node's folder. Running programs load them automatically."""
+    if not force:
+        check_installation(Home(home), file.read_bytes(), datetime.datetime.now(datetime.UTC))
     holders = certificates.install(Home(home), file.read_bytes())
     if certificates.REVOCATIONS in holders:
         echo(f"{home / authorities.REVOKED}: has the revoked certificates")

@@ -56,6 +56,7 @@ from gridaccord.cli.consortium.serve import (
     view_of,
     with_client,
 )
+from gridaccord.cli.consortium.trust_guard import check_admission
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
@@ -131,6 +132,8 @@ def admit(
         raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
     if snapshot and output is None:
         raise ConfigurationError("--snapshot: the snapshots need a folder; add -o DIR")
+    if not force:
+        check_admission(opened, new)
 
     async def work(client: Client, opened: Home) -> None:
         known = await _known_chains(client)

@@ -43,9 +43,7 @@ Output = Annotated[Path, typer.Option("-o", "--output", metavar="DIR", help="A n
 ChainName = Annotated[str, typer.Option("--chain", help="Name of the chain. Default: the first chain of the node.")]
 Address = Annotated[str, typer.Option(help="HOST:PORT of the node to call. Default: the node of the folder.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
-Force = Annotated[
-    bool, typer.Option("--force", help="Change seats or keys even if the connected validators would be no quorum.")
-]
+Force = Annotated[bool, typer.Option("--force", help="Change seats, keys or trust even if this would stop a chain.")]
 SubmitKey = Annotated[
     str,
     typer.Option(

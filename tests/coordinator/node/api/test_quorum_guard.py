@@ -40,7 +40,8 @@ def seats(letters: str) -> Committee:
         ("abcd", "abcD", "abc", True),
         ("abcd", "abCd", "abc", False),
         ("a", "ab", "a", True),
-        ("ab", "aB", "ab", True),
+        ("ab", "aB", "ab", False),
+        ("a", "A", "a", False),
         ("a", "abc", "a", False),
         ("a", "b", "a", False),
         ("abcd", "abe", "abcd", False),
@@ -96,8 +97,27 @@ def test_three_of_four_cannot_dismiss_a_running_validator_unless_they_force_it(t
             "this change would stop chain hub: only 2 of its 3 validators would vote, and a quorum needs 3;"
             " first bring back or dismiss delta, or add --force"
         )
+        assert gridaccord("member", "keys", tmp_path / "new/gamma", "--address", "127.0.0.1:1").code == 0
+        peers = (alpha / "node.yaml").read_text()
+        assert "first bring back delta," in gridaccord("member", "admit", alpha, tmp_path / "new/gamma/member.yaml").err
+        assert (alpha / "node.yaml").read_text() == peers
+        issued = cluster.folder / "authority/issued"
+        assert "first bring back delta," in gridaccord("tls", "revoke", cluster.folder, issued / "gamma.pem").err
+        assert gridaccord("tls", "revoke", cluster.folder, issued / "delta.pem").code == 0
         only_delta = json.dumps({"validators": ["delta-validator"]})
         assert gridaccord("signal", alpha, "validators", only_delta, "--force").code == 0
         assert gridaccord("submit", alpha, "signal_validators", only_delta, "--force").code == 0
         assert chosen_after("gamma", "--force") == ["alpha", "beta", "delta"]
         assert chosen_after("delta") == ["alpha", "beta"]
+
+
+@pytest.mark.slow
+@simulated()
+def test_four_validators_replace_the_keys_of_only_one_at_a_time(tmp_path: Path) -> None:
+    with Cluster(tmp_path, pace={"delay_ms": 100}) as cluster:
+        asyncio.run(cluster.ready())
+        for name, code in ("delta", 0), ("gamma", 1):
+            gridaccord("member", "keys", tmp_path / "new" / name, "--address", "127.0.0.1:1")
+            ran = gridaccord("member", "admit", cluster.home("alpha"), tmp_path / "new" / name / "member.yaml")
+            assert ran.code == code, ran.err
+        assert "first wait until earlier changes of keys are in force" in ran.err

@@ -1,14 +1,14 @@
 """Each organization is its own certificate authority, and none can disconnect another or certify a stranger."""
 
 import shutil
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.node.api.alerts import certificate_alerts
 from coordinator.node.network.access import Trust
-from coordinator.node.setup.certificates import authority_in
+from coordinator.node.setup.certificates import authority_in, extend
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.first_files import write_first_files
 from coordinator.node.setup.home import Home
@@ -103,6 +103,15 @@ def test_a_member_renews_and_extends_alone(folder):
     assert "tls extend HOME" in second
 
 
+def test_an_expired_or_revoked_certificate_is_installed_only_by_force(folder):
+    alpha = folder / "alpha"
+    expired = extend(folder / "beta", datetime.now(UTC) - timedelta(days=9), 1)
+    succeeds("tls", "revoke", alpha, alpha / "tls/auditor.pem")
+    for file, problem in (expired, "expired on"), (alpha / "tls/auditor.pem", "is revoked"):
+        assert problem in gridaccord("tls", "install", alpha, file).err
+        succeeds("tls", "install", alpha, file, "--force")
+
+
 def test_only_admit_makes_a_node_trust_a_newcomer(folder):
     new = folder / "delta"
     succeeds("member", "keys", new, "--address", "127.0.0.1:1")
@@ -136,5 +145,6 @@ def test_a_running_node_stops_trusting_a_member(folder):
 
 
 def test_a_call_to_one_member_trusts_only_its_authority(folder):
-    trusted = Trust(Home(folder / "alpha")).credentials_for("beta").authority
-    assert trusted == (folder / "beta/authority/authority.pem").read_bytes()
+    narrowed = Trust(Home(folder / "alpha")).credentials_for("beta")
+    assert narrowed.key_file is None, "a client would widen its trust again"
+    assert narrowed.authority == (folder / "beta/authority/authority.pem").read_bytes()
