@@ -9,6 +9,7 @@ from __future__ import annotations
 import ssl
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from threading import Condition, Event, Thread
 from typing import Any
@@ -95,6 +96,7 @@ class BrokerConnection:
     def __init__(self, broker: Broker, folder: Path) -> None:
         """Raises ConfigurationError."""
         self._broker, self._password = broker, _password(broker, folder) if broker.user else None
+        self._folder = folder
         self._tls = _tls(broker, folder)
         self._listeners: dict[str, list[Listener]] = {}
         self._latest: dict[str, tuple[float, bytes]] = {}
@@ -169,6 +171,9 @@ class BrokerConnection:
     def _run(self, session: _Session) -> None:
         """Connect, and return when the connection has ended."""
         client = session.client
+        # The broker's authority may have been renewed. While its file is unusable, the previous one stays.
+        with suppress(ConfigurationError):
+            self._tls = _tls(self._broker, self._folder)
         if self._tls is not None:
             client.tls_set_context(self._tls)
         if self._broker.user:

@@ -190,6 +190,7 @@ def test_tls_with_an_authority_of_one_s_own_and_the_causes_of_failure(tmp_path):
     for command in (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out ca.pem -subj /CN=broker"
         " -addext subjectAltName=IP:127.0.0.1",
+        "openssl req -x509 -key key -out renewed.pem -subj /CN=former",
         "mosquitto_passwd -c -b users gateway secret",
     ):
         subprocess.run(command.split(), cwd=tmp_path, check=True, capture_output=True)
@@ -206,6 +207,10 @@ def test_tls_with_an_authority_of_one_s_own_and_the_causes_of_failure(tmp_path):
             ({}, "check the port and `tls`"),
         ):
             fails_soon(topic(tmp_path, port, broker=settings).read, problem)
+        running = topic(tmp_path, port, broker=login | {"ca_file": "renewed.pem"})
+        fails_soon(running.read, "certificate is not trusted")
+        (tmp_path / "renewed.pem").write_bytes((tmp_path / "ca.pem").read_bytes())
+        soon(lambda: running.write(1))
     fails_soon(topic(tmp_path, port, "y", login).read, "Connection refused")
     for file, problem in (("users", "is not a certificate"), ("missing", "No such file")):
         with pytest.raises(ConfigurationError, match=problem):
