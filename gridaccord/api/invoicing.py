@@ -44,14 +44,6 @@ _ESTIMATED = (codes.MISSING_READINGS, codes.MISSING_DIRECTION)
 """Whoever asks for estimates accepts these."""
 
 
-class DraftsInDoubt(StrictError):
-    """Strict invoices have stayed drafts. `result` is that of their preview."""
-
-    def __init__(self, refused: Sequence[Diagnostic], result: dict[str, Any]) -> None:
-        super().__init__(refused)
-        self.result = result
-
-
 def invoice(
     folder: str | PathLike[str],
     month: str,
@@ -70,7 +62,8 @@ def invoice(
 ) -> dict[str, Any]:
     """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`.
 
-    `on_diagnostics` gets the diagnostics also before an error. Strict invoices in doubt raise StrictError.
+    `on_diagnostics` gets the diagnostics also before an error. Strict invoices in doubt stay drafts, and raise a
+    StrictError whose `result` is their preview.
     """
     if not PERIOD.fullmatch(month) or not "1971" <= month < "9998":
         raise InvoiceError(f"--month: {month[:20]!r} is no month; write it like 2030-01, or 2030-Q1 or 2030")
@@ -131,7 +124,7 @@ class _Invoicing:
             async with preview_ledger(self._folder, wishes.after_number) as ledger:
                 result = await self._compute(ledger)
                 if refused := wishes.strictness.refused(self.diagnostics):
-                    raise DraftsInDoubt(refused, self._draft(ledger, result))
+                    raise StrictError(refused, self._draft(ledger, result))
                 if wishes.preview:
                     return self._draft(ledger, result)
             self._progress("the strict check has passed; recording the files")

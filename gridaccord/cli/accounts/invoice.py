@@ -14,6 +14,7 @@ from gridaccord.api import invoicing
 from gridaccord.billing.documents.writing import DRAFTS, INVOICES
 from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.verdicts import StrictError
 
 _LINES_SHOWN = 20
 
@@ -76,8 +77,9 @@ def invoice(
             on_diagnostics=diagnostics.extend,
         )
         report(result)
-    except invoicing.DraftsInDoubt as refusal:
-        report(refusal.result)
+    except StrictError as refusal:
+        if refusal.result:
+            report(refusal.result)
         raise
     finally:
         show_diagnostics(diagnostics)

@@ -84,7 +84,7 @@ class Job:
         if self.case.budgets:
             hours = self.folder.table("intervals")["hours"]
             energy_mwh = {
-                str(unit): float(power_mw @ hours) for unit, power_mw in self.folder.table("dispatch").items()
+                str(unit): (power_mw * hours).sum() for unit, power_mw in self.folder.table("dispatch").items()
             }
             diagnostics = without_kept_budgets(diagnostics, self.case, energy_mwh, hours.sum())
         self.folder.finish(seams, diagnostics, errors)

@@ -365,7 +365,8 @@ def test_an_old_ledger_uses_no_number_again(house, tmp_path):
     assert gridaccord("backup", house, "-o", tmp_path / "backup", "--quiet").err == ""
     invoice(house, FEBRUARY)
     assert "--chain invoices" in gridaccord("restore", tmp_path / "backup", house).err
-    assert "ends with number 1" in gridaccord("restore", tmp_path / "backup", house, "--chain", "invoices").err
+    restored = gridaccord("restore", tmp_path / "backup", house, "--chain", "invoices")
+    assert "ends with number 1" in raised("last-restored-invoice", restored.err)
     assert "--after-number 2" in refusal(house, MARCH)
     shutil.rmtree(house / "invoices" / FEBRUARY)
     assert "--after-number 2" in refusal(house, MARCH), "the table for accounting still has it"

@@ -132,7 +132,7 @@ def test_units_and_contingencies_that_may_not_count_as_expected_are_named():
     case = two_towns()
     case["units"] = pd.DataFrame({"id": ["dear", "pump"], "bus": "a", "min_mw": [0, -5], "max_mw": [200, 0]})
     case["cost_polynomials"] = pd.DataFrame({"unit": ["dear", "pump"], "c0": 0, "c1": [5000, 10]})
-    case["contingencies"] = pd.DataFrame({"id": ["storm"], "branch": "tie"})
+    case["contingencies"] = pd.DataFrame({"id": ["storm"], "kind": "branch", "element": "tie"})
     diagnostics = adequacy(case).diagnostics
     assert raised("unit-at-lost-load-cost", diagnostics).subjects == ("dear",)
     assert raised("flexible-consumption", diagnostics).subjects == ("pump",)
