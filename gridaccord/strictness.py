@@ -48,12 +48,13 @@ AcceptedCodes = Annotated[tuple[str, ...], BeforeValidator(_as_list), AfterValid
 
 
 def strictness_of(strict: bool, accept: Sequence[str] | None, keys: Strictness | None = None) -> Strictness:
-    """Add the options `--strict` and `--accept` to the `keys` of a file. Raises ConfigurationError."""
+    """Add the options `--strict` and `--accept` to the `keys` of a file. Raises ConfigurationError.
+
+    Whoever exempts a code wants the other codes checked, so `--accept` implies `--strict`.
+    """
     keys = keys or Strictness()
     try:
         accepted = _checked([accept] if isinstance(accept, str) else accept or ())
     except ValueError as error:
         raise ConfigurationError(f"--accept: {error}") from None
-    if accepted and not (strict or keys.strict):
-        raise ConfigurationError("--accept exempts a code from a strict check; add --strict, or the key `strict`")
-    return Strictness(strict or keys.strict, (*keys.accept, *accepted))
+    return Strictness(strict or keys.strict or bool(accepted), (*keys.accept, *accepted))

@@ -22,7 +22,7 @@ _CONTROLS = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u2
 Strict = Annotated[bool, typer.Option("--strict", help="Fail on a suspect input or an inexact result.")]
 Accept = Annotated[
     list[str] | None,
-    typer.Option("--accept", metavar="CODE", help="Exempt this code, or CODE:SUBJECT, from --strict. May be repeated."),
+    typer.Option("--accept", metavar="CODE", help="Like --strict, but exempt CODE or CODE:SUBJECT. May be repeated."),
 ]
 
 

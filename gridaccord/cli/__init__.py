@@ -3,7 +3,7 @@
 Results go to standard output, progress and errors to standard error. The exit code is 1 after an expected error, and 2
 after a wrong option.
 
-strict_check    stops a strict command before it creates or signs anything
+strict_check    stops a strict command before it has a result
 audit_progress  shows the progress of an audit
 consortium/     commands that create and operate a consortium
 accounts/       commands for payments, bills and contracts
@@ -45,6 +45,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command
 
+from gridaccord.cli.strict_check import with_refusal_as_json
 from gridaccord.terminal import echo
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.release import release
@@ -139,12 +140,12 @@ def load(name: str) -> Any:
     function = getattr(found, function_name)
     if hasattr(found, "commands") and found.commands.info.callback is function:
         for command in found.commands.registered_commands:
-            command.callback = readable_errors()(command.callback)
+            command.callback = readable_errors()(with_refusal_as_json(command.callback))
         loaded: Any = get_command(found.commands)
         loaded.rich_help_panel = group
         return loaded
     alone = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
-    alone.command(name, rich_help_panel=group)(readable_errors()(function))
+    alone.command(name, rich_help_panel=group)(readable_errors()(with_refusal_as_json(function)))
     return get_command(alone)
 
 

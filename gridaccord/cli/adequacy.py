@@ -86,7 +86,7 @@ def adequacy(
         show_caution(result.diagnostics)
         echo("\n".join(_lines(result)))
         show_diagnostics(result.doubts(), err=False)
-    scenario.strictness.check(result.diagnostics)
+    scenario.strictness.check(result.diagnostics, result)
 
 
 def _lines(result: Adequacy) -> Iterator[str]:

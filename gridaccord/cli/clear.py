@@ -304,7 +304,7 @@ def validate(
     if as_json:
         _print_json(documents[0] if len(documents) == 1 else {"valid": True, "scenarios": documents})
     if refused:
-        raise StrictError(refused)
+        raise StrictError(refused, documents)
 
 
 def clear(
@@ -418,7 +418,7 @@ def clear(
         display.show_clear(report, content.grid.name)
         display.show_controls(study.controls)
         _show_ac(study)
-    strictness.check(report.warnings)
+    strictness.check(report.warnings, report)
 
 
 def couple(
@@ -509,7 +509,7 @@ def couple(
         diagnostics += (diagnostic.at(scenario.name) if scenarios[1:] else diagnostic for diagnostic in of_case)
     if as_json:
         _print_json(run_json(settings, documents) | diagnostics_json(diagnostics))
-    strictness.check(diagnostics)
+    strictness.check(diagnostics, documents)
 
 
 def _run_scenario(

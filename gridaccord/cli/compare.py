@@ -44,10 +44,10 @@ def compare(
     output.write_text(page(comparison, sweep), encoding="utf-8")
     if sweep and not comparison.runs:
         _show_sweep(sweep, output, as_json)
-        strictness.check(sweep.diagnostics)
+        strictness.check(sweep.diagnostics, sweep)
     else:
         _show_comparison(comparison, output, as_json)
-        strictness.check(comparison.diagnostics)
+        strictness.check(comparison.diagnostics, comparison)
 
 
 def _show_comparison(comparison: Comparison, output: Path, as_json: bool) -> None:

@@ -39,7 +39,7 @@ def gateway(
 ) -> None:
     """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
     strictness = strictness_of(strict, accept)
-    if strict and not check:
+    if strictness.strict and not check:
         raise ConfigurationError("--strict: a running gateway never stops for a diagnostic; add --check")
     settings, folder = read_settings(config, GatewaySettings), config.parent
     if not check:

@@ -84,7 +84,7 @@ def plan(
         echo("\n".join(_lines(values)))
         show_diagnostics(result.diagnostics, err=False, in_full=True)
     # Doubts from the rounds come after the signature, without which the positions of all regions would lapse.
-    strictness.check(result.diagnostics)
+    strictness.check(result.diagnostics, result)
 
 
 async def _run(planner: Planner, request: Request) -> Result:

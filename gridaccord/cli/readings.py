@@ -179,7 +179,7 @@ def import_file(
     if not result.imported + result.unchanged:
         raise MeterError(f"{file}: no value was imported, so nothing of it is billed; see why the values were left out")
     formats.remember(header, given, lasting_targets(found.series, targets), is_correction=replace)
-    strictness.check(diagnostics)
+    strictness.check(diagnostics, result)
     if any(one.is_error for one in result.left_out):
         raise typer.Exit(1)
 

@@ -51,8 +51,7 @@ def run(
     accept: Accept = None,
 ) -> None:
     """Run a scenario from offers to payments, verify the result, and write a report."""
-    # A run that has failed the strict check continues with `--resume --accept CODE`.
-    given = read_scenario(scenario).with_strictness(strict or (resume and bool(accept)), accept)
+    given = read_scenario(scenario).with_strictness(strict, accept)
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the run to continue")
     folder = output or new_results_folder(scenario.stem)

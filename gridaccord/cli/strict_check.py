@@ -1,12 +1,15 @@
-"""The strict check of commands that create, sign or submit something, and print their diagnostics only afterwards."""
+"""Stops a strict command before it has a result, and still shows its diagnostics."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import json
+from collections.abc import Callable, Sequence
+from functools import wraps
+from typing import Any
 
-from gridaccord.terminal import show_diagnostics
-from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.verdicts import Strictness
+from gridaccord.terminal import echo, show_diagnostics
+from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.verdicts import StrictError, Strictness
 
 
 def stop_if_refused(strictness: Strictness, diagnostics: Sequence[Diagnostic]) -> None:
@@ -14,3 +17,18 @@ def stop_if_refused(strictness: Strictness, diagnostics: Sequence[Diagnostic]) -
     if strictness.refused(diagnostics):
         show_diagnostics(diagnostics, in_full=True)
     strictness.check(diagnostics)
+
+
+def with_refusal_as_json(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Let `--json` print the refused diagnostics. If the error has a result, the command has printed that instead."""
+
+    @wraps(command)
+    def refusing(**options: Any) -> Any:
+        try:
+            return command(**options)
+        except StrictError as error:
+            if options.get("as_json") and error.result is None:
+                echo(json.dumps({"error": str(error), **diagnostics_json(error.diagnostics)}, indent=2))
+            raise
+
+    return refusing

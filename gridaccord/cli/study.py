@@ -85,7 +85,7 @@ def study(
         with _writing(path, say):
             result = value_changes(settings, source.case, path, weather=weather, costs=costs, **tasks)
         _show_benefit(result, path, as_json=as_json)
-        settings.strictness.check(result.diagnostics)
+        settings.strictness.check(result.diagnostics, result)
         return
     folder = StudyFolder(path)
     inputs = Inputs(SentScenario(settings))
@@ -109,7 +109,7 @@ def study(
         show_caution(diagnostics)
         for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN}).items():
             echo(f"{name:<18} {value}")
-    settings.strictness.check(diagnostics)
+    settings.strictness.check(diagnostics, folder)
 
 
 @contextmanager

@@ -74,7 +74,7 @@ def sweep(
     from gridaccord.studies.clearing.study import commitment_notes
     from gridaccord.studies.sweep import sweeping
     from gridaccord.studies.sweep.combinations import read_sweep
-    from gridaccord.studies.sweep.diagnostics import row_diagnostics, sweep_diagnostics
+    from gridaccord.studies.sweep.diagnostics import row_diagnostics, saving_diagnostics, sweep_diagnostics
 
     plan = read_sweep(file).with_strictness(strict, accept)
     plan = replace(plan, hourly=plan.hourly or hourly)
@@ -103,7 +103,7 @@ def sweep(
         options += "".join(f" --accept {shlex.quote(code)}" for code in accept or ())
         echo(f"interrupted; continue with: gridaccord sweep {file}{options} --resume -o {folder}", err=True)
         raise typer.Exit(INTERRUPTED) from None
-    diagnostics = sweep_diagnostics(table)
+    diagnostics = [*sweep_diagnostics(table), *saving_diagnostics(table)]
     summary = {
         "sweep": plan.name,
         "combinations": len(plan.combinations),
@@ -129,6 +129,7 @@ def sweep(
         echo("\n".join(["", *(_measurements if plan.chains else comparison)(plan.keys, table.to_pylist())]))
     if refusal:
         raise refusal
+    plan.combinations[0].scenario.strictness.check(saving_diagnostics(table), table)
     if progress.failed or progress.unverified or progress.worst_gap > GAP_MOST:
         echo("error: " + _problem(progress), err=True)
         raise typer.Exit(1)
@@ -141,6 +142,8 @@ def _show(summary: Mapping[str, Any]) -> None:
 
 def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a table of the successful combinations, cheapest first. Savings are relative to combination 0."""
+    from gridaccord.studies.sweep.diagnostics import has_saving
+
     # The tables of releases before 0.6.0 have no total cost.
     cost = "total_cost" if all("total_cost" in row for row in rows if not row["error"]) else "net_cost"
     ranked = sorted((row for row in rows if not row["error"]), key=lambda row: round(row[cost], 2))
@@ -148,8 +151,9 @@ def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterat
         return
     varied = [key for key in (*keys, "seed") if len({row[key] for row in rows}) > 1]
     yield f"{'row':>5} {cost.replace('_', ' '):>16} {'saving against row 0':>21} {'shed MWh':>10}  {', '.join(varied)}"
+    no_saving = "unknown" if rows[0]["error"] else "other demand"
     for row in ranked[:_SHOWN_MOST]:
-        saving = "unknown" if rows[0]["error"] else f"{rows[0][cost] - row[cost]:z,.2f}"
+        saving = f"{rows[0][cost] - row[cost]:z,.2f}" if has_saving(row, rows[0]) else no_saving
         values = ", ".join(str(row[key]) for key in varied)
         yield f"{row['combination']:>5} {row[cost]:>16,.2f} {saving:>21} {row['shed_mwh']:>10,.2f}  {values}"
     if len(ranked) > _SHOWN_MOST:

@@ -78,7 +78,7 @@ def report(
     if StudyFolder(run).exists():
         if ac:
             raise RunError(f"{run}: --ac needs the ledgers of a run; check a study with `Study.simulate(ac=True)`")
-        strictness.check(_report_study(run, as_json))
+        strictness.check(_report_study(run, as_json), run)
         return
 
     def show_progress(line: str) -> None:
@@ -100,10 +100,10 @@ def report(
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:
         show(verification, run / REPORT)
-    if strict and not has_diagnostics(run, Origin.INPUT):
+    if strictness.strict and not has_diagnostics(run, Origin.INPUT):
         problem = "this folder has no diagnostics about its input, so --strict judges only its results"
         show_diagnostics([codes.INPUT_NOT_JUDGED(problem)])
-    strictness.check(diagnostics)
+    strictness.check(diagnostics, run)
     if not verification.passed:
         raise typer.Exit(1)
 

@@ -132,6 +132,12 @@ FEW_SHORTAGES = Code(
     "take more samples",
     ("adequacy",),
 )
+REGION_WITHOUT_SHORTAGE = Code(
+    "region-without-shortage",
+    Kind.EVENT,
+    "the grid has many shortages, but a region has none; its risk is far lower, but need not be 0",
+    "take more samples if the region has demand",
+)
 OVERLOADED_SAMPLES = Code(
     "overloaded-samples",
     Kind.SUSPECT_INPUT,

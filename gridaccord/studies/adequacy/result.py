@@ -207,16 +207,21 @@ class Adequacy:
         elif short < _FEW_SAMPLES:
             problem = f"the figures and their errors rest on only {short} samples with a shortage"
             yield codes.FEW_SHORTAGES(problem, remedy=codes.FEW_SHORTAGES.remedy)
-        uncertain = [
-            f"{region}{suffix}"
-            for figure, suffix in (("lole_h", ""), ("alone_lole_h", " alone"))
-            for region in self.region_names
-            if self._short_samples(figure, region) < _FEW_SAMPLES
-        ]
-        if uncertain and short >= _FEW_SAMPLES:
-            yield codes.FEW_SHORTAGES.counted(
-                f"regions whose figures rest on fewer than {_FEW_SAMPLES} samples with a shortage", uncertain
-            )
+        else:
+            yield from self._doubts_about_regions()
         if overloaded := np.count_nonzero(self.records["is_overloaded"]):
             problem = f"in {overloaded:,} samples, not even shedding keeps all flows within their limits"
             yield codes.OVERLOADED_SAMPLES(problem, remedy=codes.OVERLOADED_SAMPLES.remedy)
+
+    def _doubts_about_regions(self) -> Iterator[Diagnostic]:
+        short_samples = {
+            f"{region}{suffix}": self._short_samples(figure, region)
+            for figure, suffix in (("lole_h", ""), ("alone_lole_h", " alone"))
+            for region in self.region_names
+        }
+        if uncertain := [name for name, count in short_samples.items() if 0 < count < _FEW_SAMPLES]:
+            problem = f"regions whose figures rest on fewer than {_FEW_SAMPLES} samples with a shortage"
+            yield codes.FEW_SHORTAGES.counted(problem, uncertain)
+        # A region without demand never has a shortage, however many samples are drawn.
+        if spared := [name for name, count in short_samples.items() if not count]:
+            yield codes.REGION_WITHOUT_SHORTAGE.counted("regions without a shortage in any sample", spared)

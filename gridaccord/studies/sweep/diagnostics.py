@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from math import isclose
 from typing import Any
 
 import pyarrow as pa
@@ -11,8 +12,12 @@ from pydantic import JsonValue
 
 from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
+from gridaccord.studies.study_folder.cost_errors import first_energy_warnings
 from gridaccord_base.diagnostics import Diagnostic, records, restored, warning_texts
 from gridaccord_base.verdicts import StrictError
+
+_SAME_DEMAND_SHARE = 1e-3
+_ROUNDING_OF_SAVING = 1.0
 
 
 def diagnostic_cells(diagnostics: Sequence[Diagnostic]) -> dict[str, JsonValue]:
@@ -51,6 +56,27 @@ def placement_diagnostics(table: pa.Table) -> Iterator[Diagnostic]:
     if rows := _rows_with(table, "shared_cpus", True):
         problem = "had nodes that shared CPUs, which changes their times and counts"
         yield codes.SHARED_CPUS(f"{len(rows)} of {len(table)} combinations {problem}", rows)
+
+
+def has_saving(row: Mapping[str, Any], first: Mapping[str, Any]) -> bool:
+    """Return whether two rows serve the same demand. The lower cost of a shorter period is no saving."""
+    if row["error"] or first["error"]:
+        return False
+    return isclose(row.get("demand_mwh") or 0, first.get("demand_mwh") or 0, rel_tol=_SAME_DEMAND_SHARE)
+
+
+def saving_diagnostics(table: pa.Table) -> list[Diagnostic]:
+    """Return the doubts about the savings against row 0, which the command prints for a sweep without chains."""
+    if "verified" in table.column_names:
+        return []
+    first, *others = table.select(["error", "demand_mwh", "total_cost", "stored_value"]).to_pylist()
+    by_row: dict[str, list[Diagnostic]] = {"row 0": []}
+    for number, row in enumerate(others, start=1):
+        if has_saving(row, first):
+            saving = first["total_cost"] - row["total_cost"]
+            estimate = row["stored_value"] - first["stored_value"]
+            by_row[f"row {number}"] = first_energy_warnings(saving, _ROUNDING_OF_SAVING, estimate)
+    return merged(by_row)
 
 
 def sweep_diagnostics(table: pa.Table) -> list[Diagnostic]:

@@ -127,6 +127,9 @@ def test_a_strict_command_writes_nothing_until_the_doubt_is_accepted(command):
         assert refused.code == 1
         assert "unit-without-cost" in refused.err.splitlines()[-1]
         assert [*Path().glob("out/*")] == []
+    if command[0] != "convert":
+        implied = gridaccord(*command, "--json", "--accept", "plan-gap")
+        assert (implied.code, "unit-without-cost" in codes_of(json.loads(implied.out)["diagnostics"])) == (1, True)
     passed = gridaccord(*command, "--strict", "--quiet", "--accept", "unit-without-cost:diesel")
     assert passed.code == 0
     assert "diesel" in raised("unit-without-cost", passed.out + passed.err)
@@ -134,10 +137,9 @@ def test_a_strict_command_writes_nothing_until_the_doubt_is_accepted(command):
         assert passed.out.removeprefix("\ntwo buses\n").startswith("CAUTION: costs, prices, dispatch")
 
 
-def test_a_misspelt_or_idle_exemption_is_refused():
+def test_a_misspelt_exemption_is_refused():
     misspelt = gridaccord("clear", "grid", "--strict", "--accept", "unit-without-costs")
     assert (misspelt.code, "did you mean unit-without-cost?" in misspelt.err) == (1, True)
-    assert "add --strict" in gridaccord("clear", "grid", "--accept", "unit-without-cost").err
     with pytest.raises(ga.GridAccordError, match="accept: there is no diagnostic"):
         ga.Study("grid", accept="free")
 
@@ -150,7 +152,9 @@ def test_a_late_doubt_keeps_the_result():
     assert codes_of(refused.value.diagnostics) == ["stored-value-estimate"]
     assert refused.value.result.totals["stored_value"] < 0
     again = ("study", "day.yaml", "-o", "out", "--resume")
-    assert gridaccord(*again).code == 1
+    for command in (again, ("report", "out", "--strict")):
+        late = gridaccord(*command, "--json")
+        assert (late.code, "totals" in json.loads(late.out)) == (1, True)
     passed = gridaccord(*again, "--accept", "stored-value-estimate")
     assert (passed.code, "0 of 1 parts to run" in passed.err) == (0, True)
 
@@ -164,6 +168,14 @@ def test_a_strict_sweep_runs_its_sound_rows_and_judges_the_kept_ones():
     assert gridaccord(*sweep).out.startswith("CAUTION")
     for refused in (gridaccord(*sweep, "--strict"), gridaccord("compare", "out", "--strict")):
         assert (refused.code, "(row 0)" in refused.err.splitlines()[-1]) == (1, True)
+
+
+def test_a_sweep_judges_the_savings_that_it_prints():
+    battery = {"name": "hill", "bus": "a", "power_mw": 1, "energy_mwh": 20}
+    write_sweep(parameters={"intervals": [2, 1], "batteries": [[], [battery]]})
+    ran = gridaccord("sweep", "sweep.yaml", "-o", "out", *HERE)
+    assert ran.out.count("other demand") == 2
+    assert "(row 1)" in raised("first-energy-in-saving", ran.err)
 
 
 def test_python_warns_with_the_diagnostic_and_keeps_plain_strings():

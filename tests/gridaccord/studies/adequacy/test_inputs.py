@@ -137,3 +137,9 @@ def test_units_and_contingencies_that_may_not_count_as_expected_are_named():
     assert raised("unit-at-lost-load-cost", diagnostics).subjects == ("dear",)
     assert raised("flexible-consumption", diagnostics).subjects == ("pump",)
     assert raised("undrawn-contingencies", diagnostics).subjects == ("storm",)
+
+
+def test_a_region_without_demand_needs_no_more_samples():
+    case = frames({"demand:b": [500]}, buses=["aa", "bb"], units=COAL, branches=[("tie", "a", "b", 10)])
+    (only,) = adequacy(case, 100).doubts()
+    assert raised("region-without-shortage", [only]).subjects == ("a", "a alone")
