@@ -4,6 +4,7 @@ Many waits are measured in blocks. A chain therefore keeps its heartbeat while o
 
 - a change of the validators or of the protocol version waits for its epoch;
 - an interval, a metered exchange, a day-ahead round or a settlement is under way on a hub;
+- finished settlements take up places that new ones may need;
 - a region has closed a gate, and has no schedule for it yet;
 - the last block changed the state, so a module may have more to do at the end of the next one;
 - a participant's allowance of bytes is not full.
@@ -20,6 +21,8 @@ from collections.abc import Callable
 from coordinator.day_ahead.board import Board
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.protocol.books import HubBooks
+from coordinator.escrow.protocol.types import Kind
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
@@ -86,13 +89,30 @@ def _due_ms(genesis: Genesis, state: LedgerState) -> float:
     committees = {committee(view, slot).members for slot in (CURRENT, NEXT, PENDING)}
     if len(committees) > 1 or versions.version != versions.pending_version:
         return _AT_ONCE_MS
-    if Board.of(view).days() or (is_hub(genesis) and hub_books(state).unclosed()):
+    if Board.of(view).days() or (is_hub(genesis) and _settlements_need_blocks(hub_books(state))):
         return _AT_ONCE_MS
     if genesis.has_module(HUB) and (HubIntervals.of(view).running or Exchanges.of(view).in_progress()):
         return _AT_ONCE_MS
     if genesis.has_module(REGION):
         return _region_due_ms(RegionIntervals.of(view), state.header.time_ms)
     return math.inf
+
+
+def _settlements_need_blocks(books: HubBooks) -> bool:
+    """Return whether anybody waits for the deadline of a settlement.
+
+    The hub keeps each record until its deadline, and limits their number. The record of a finished netting can wait for
+    the blocks that come anyway. That of a payment cannot, because its submitter may need all its places at once.
+    """
+    unclosed = books.unclosed()
+    # Half of the places stay free, so that the hub refuses no netting because it has rested.
+    if 2 * len(unclosed) >= books.parameters.nettings_max:
+        return True
+    return any(
+        record.outcome is None or not all(record.applied) or record.opening.open.kind is Kind.PAYMENT
+        for record in map(books.record, reversed(unclosed))
+        if record is not None
+    )
 
 
 def _region_due_ms(region: RegionIntervals, time_ms: int) -> float:

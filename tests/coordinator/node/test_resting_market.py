@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import ALONE, Interval
@@ -19,6 +20,7 @@ from coordinator.ledger.storage.store import Store
 from tests.coordinator.node.consortium_harness import HUB, REGIONS, WITHIN_S, Consortium
 from tests.coordinator.node.small_market import curves_of, write_grid
 from tests.coordinator.node.test_intervals import CREDIT, Market
+from tests.coordinator.node.two_towns import TwoTowns
 from tests.support.simulation import simulated
 
 PACE = {"delay_ms": 500, "idle_ms": 60_000}
@@ -53,6 +55,18 @@ def test_a_gate_closes_on_time_after_a_rest_and_the_regions_couple(tmp_path: Pat
         assert min(at_s for at_s in times_s if at_s >= gate_s) < gate_s + 5
     for name in (HUB, *REGIONS):
         assert max(later - earlier for earlier, later in pairwise(block_times_s(consortium, name))) > 5, "it rested"
+
+
+@pytest.mark.slow
+@simulated()
+def test_a_hub_rests_between_intervals_although_their_settlements_are_not_closed(tmp_path: Path) -> None:
+    market = TwoTowns(tmp_path, duration_s=120)
+    time.sleep(125)
+    before = market.state("hub")
+    assert hub_books(before).unclosed()
+    time.sleep(60)
+    assert market.gas_mw() == 60
+    assert market.state("hub").header.height - before.header.height < 30, "the heartbeat alone would make 60 blocks"
 
 
 def block_times_s(consortium: Consortium, chain: str) -> list[float]:

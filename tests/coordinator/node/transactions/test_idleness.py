@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import math
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.escrow.protocol.types import Kind, Outcome
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.genesis import Genesis
@@ -88,14 +91,26 @@ def test_a_scheduled_region_wakes_for_its_bills_and_its_next_gate() -> None:
 
 
 @pytest.mark.slow
-def test_a_hub_keeps_its_heartbeat_while_it_couples_and_until_the_settlement_is_closed() -> None:
+def test_a_hub_keeps_its_heartbeat_while_it_couples_and_until_the_settlement_is_applied(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     net, (hour,) = net_of(1)
     offer_all(net, hour)
     net.run(hour[0])
     waits = set()
     for final in net.hub.blocks:
         last = final.applied.state
-        wait = HubIntervals.of(last.view).running is not None, bool(hub_books(last).unclosed())
+        books = hub_books(last)
+        is_unapplied = any(not all(books.record(sid).applied) for sid in books.unclosed())
+        wait = HubIntervals.of(last.view).running is not None, is_unapplied
         assert (settled(net.hub.genesis, last).idle_for_s(0) == 0) == any(wait)
         waits.add(wait)
     assert waits >= {(False, False), (True, False), (False, True)}
+    record = books.record(books.unclosed()[0])
+    applied = (True,) * len(record.participants)
+    for kind, count, idle_s in ((Kind.NETTING, 49, math.inf), (Kind.NETTING, 50, 0), (Kind.PAYMENT, 1, 0)):
+        opening = SimpleNamespace(open=SimpleNamespace(kind=kind))
+        finished = SimpleNamespace(outcome=Outcome.COMMIT, applied=applied, opening=opening)
+        monkeypatch.setattr(type(books), "unclosed", Mock(return_value=(record.sid,) * count))
+        monkeypatch.setattr(type(books), "record", Mock(return_value=finished))
+        assert settled(net.hub.genesis, last).idle_for_s(0) == idle_s, "it rests only while enough places are free"
