@@ -1,6 +1,6 @@
 """The node process of an organization: its chains, streams to peers, the public API, health checks and metrics.
 
-`gridaccord serve` calls `serve_folder`, which runs a `Node` for as long as the node's chains stay the same.
+`gridaccord serve` calls `serve_folder`, which runs a `Node` until its chains change or its clock is set back.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ from coordinator.node.api.alerts import (
     money_alerts,
 )
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.clock_alerts import with_clock_alert
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.gateway_alerts import gateway_alerts
 from coordinator.node.api.member_alerts import (
@@ -58,6 +59,7 @@ from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
 from coordinator.node.between.seats import Seats, check_can_open
+from coordinator.node.chain.clock_check import CLOCK_CHANNEL, ClockCheck
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
@@ -121,11 +123,11 @@ def logged_failure(log: Log) -> Iterator[None]:
 
 
 async def serve_folder(path: Path, log: Log, force_rejoin: bool = False) -> None:
-    """Run a folder's node until SIGTERM or SIGINT, and open it anew whenever it gains or loses a chain."""
+    """Run a folder's node until SIGTERM or SIGINT, and open it anew if its chains change or its clock falls."""
     stopping = _stop_signal()
     while not stopping.is_set():
         with logged_failure(log):
-            node = Node(Home(path), log, ends_with_its_chains=True)
+            node = Node(Home(path), log, ends_with_its_chains=True, checks_clock=True)
         await node.run(force_rejoin, stopping)
         force_rejoin = False
 
@@ -158,12 +160,15 @@ class Node:
         ends_with_its_chains: bool = False,
         watch_s: float = _WATCH_S,
         syncs_votes: bool = True,
+        checks_clock: bool = False,
     ) -> None:
         """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change.
 
         The node reloads its files and updates its alerts, health and metrics every `watch_s` seconds.
         Only a simulation may do without `syncs_votes`: after a power failure, the node could contradict its votes.
+        With `checks_clock`, a sole validator follows `ClockCheck`, and `run` returns if the clock is set back.
         """
+        self._checks_clock = checks_clock
         self._watch_s = watch_s
         settings = home.settings
         self._settings = settings
@@ -181,9 +186,10 @@ class Node:
         if own.public_key != self._signer.public_key:
             raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
         self._seats = Seats(home, self._signer.public_key, self._trust, self._log) if ends_with_its_chains else None
-        self._has_other_chains = asyncio.Event()
+        self._must_reopen = asyncio.Event()
         self._gate = Gate(self._trust, self._metrics, self._log)
         self._transport = Transport(self._signer.public_key, settings.peers, self._trust, self._gate, self._log)
+        self._clock_check = ClockCheck(self._transport, self._wake_sole_validators)
         self._followed = self._followed_chains(home)
         self._hosts: dict[bytes, ChainHost] = {}
         self._readers: dict[bytes, Queries] = {}
@@ -205,6 +211,7 @@ class Node:
                 self._log,
                 scheme,
                 syncs_votes,
+                self._clock_check if checks_clock else None,
             )
             self._hosts[genesis.chain_id] = host
             if genesis.has_module(INTERVALS):
@@ -354,7 +361,7 @@ class Node:
         await server.start()
         if self._settings.metrics:
             self._page = metrics_page(self._settings.metrics, self._metrics.registry)
-        self._transport.start({**self._hosts, **self._interregional.mailboxes})
+        self._transport.start({**self._hosts, **self._interregional.mailboxes, CLOCK_CHANNEL: self._clock_check})
         self.is_serving = True
         self._log.info("serving", listen=self._settings.listen, port=port, chains=len(self._hosts))
         return server
@@ -371,7 +378,7 @@ class Node:
         tasks += [loop.create_task(report_forks(self._watched(), self._peers, self._trust, self._log))]
         if self._seats is not None:
             tasks += [loop.create_task(self._seats.run(self._hosts.values(), self._followed.values()))]
-            tasks += [loop.create_task(_until(self._has_other_chains))]
+        tasks += [loop.create_task(_until(self._must_reopen))]
         done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
             task.cancel()
@@ -407,9 +414,24 @@ class Node:
         while True:
             self._reload_files()
             self._transport.check_sessions()
+            if self._checks_clock:
+                self._watch_clock()
             reporter.report(self._alerts())
             await self._update_status(list(self._hosts.values()))
             await asyncio.sleep(self._watch_s)
+
+    def _watch_clock(self) -> None:
+        if any(host.is_ahead_of_clock for host in self._hosts.values()):
+            self._log.info("clock set back")
+            self._must_reopen.set()
+        elif any(host.is_sole_validator for host in self._hosts.values()):
+            self._clock_check.ask()
+            self._wake_sole_validators()
+
+    def _wake_sole_validators(self) -> None:
+        for host in self._hosts.values():
+            if host.is_sole_validator:
+                host.wake()
 
     def _reload_files(self) -> None:
         self._unusable_files = []
@@ -439,11 +461,11 @@ class Node:
         if self._seats is not None and _chain_names(home.settings) != _chain_names(self._settings):
             check_can_open(home)
             self._log.info("chains changed")
-            self._has_other_chains.set()
+            self._must_reopen.set()
 
     def _alerts(self) -> list[Alert]:
         now = runtime().utc_now()
-        return [
+        current = [
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
             *self._member_alerts(now),
@@ -453,6 +475,7 @@ class Node:
             *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]
+        return with_clock_alert(current, self._clock_check, self._hosts.values(), now)
 
     def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
         links = self._transport.links.values()

@@ -5,6 +5,7 @@ alerts           conditions that an operator must act on
 gateway_alerts   the file through which a gateway passes its alerts to its node
 member_alerts    absent nodes, uncoupled regions, refused offers and convicted validators
 exchange_alerts  disagreeing tie-line meters, and rent that becomes an adjustment
+clock_alerts     a clock that contradicts the peers or the ledgers
 batch_intake     receives meter readings from gateways
 recent_results   the results of the latest blocks, for followers
 queries          answers queries about a chain

@@ -69,6 +69,7 @@ from coordinator.node.chain.accusations import Accusations
 from coordinator.node.chain.alarms import Alarms
 from coordinator.node.chain.application import Application
 from coordinator.node.chain.attendance import Attendance
+from coordinator.node.chain.clock_check import ClockCheck
 from coordinator.node.chain.commits import Commits
 from coordinator.node.chain.deliveries import Deliveries
 from coordinator.node.chain.execution import Execution, Payloads
@@ -118,6 +119,7 @@ class ChainHost:
         log: Log,
         scheme: Scheme | None = None,
         syncs_votes: bool = True,
+        clock_check: ClockCheck | None = None,
     ) -> None:
         """`spread` sends a transaction to all peers. The chains of a node can share a `scheme` that remembers."""
         self.genesis = genesis
@@ -154,6 +156,9 @@ class ChainHost:
         self._deliveries = Deliveries(self._commits, self.batches, self._spawn)
         self._serving = asyncio.Semaphore(_PAYLOADS_SERVED_AT_ONCE)
         self._now_ns = 0
+        self._clock_check = clock_check
+        self.is_sole_validator = False
+        """True if no other validator checks the time of this node's blocks in this epoch."""
         self._reported_waiting = False
         self._awaits_disk = False
         self._lingering = Lingering(is_hub=genesis.has_module(HUB), pace=pace)
@@ -224,6 +229,8 @@ class ChainHost:
         self._log.info("opened", height=height, journal=recovered.message, rejoin=rejoins)
         if snapshot_height := await asyncio.wrap_future(self.writer.submit(lambda: store.snapshot_height)):
             self._log.info("ledger begins with a snapshot", height=snapshot_height)
+        # The core's time cannot fall. While the clock is in doubt, the core starts at a time that has surely passed.
+        self._now_ns = min(store.state.header.time_ms * 1_000_000, runtime().time_ns())
         if not recovered.is_new:
             self._step(Recovered(recovered.records))
         self._step(Start(runtime().random.getrandbits(63) if must_rejoin else None))
@@ -274,6 +281,15 @@ class ChainHost:
         since_s = runtime().monotonic_s() - len(self._seated) * (self.pace.stalled_after_s + self.idleness.rest_s)
         return self._attendance.clock_ahead_s(self._seated, since_s)
 
+    @property
+    def is_ahead_of_clock(self) -> bool:
+        """True if the clock was set back so far that consensus, whose time cannot fall, refuses timely blocks."""
+        return self._now_ns - runtime().time_ns() > self._config.max_clock_drift_ns
+
+    def wake(self) -> None:
+        """Let a chain that waits for the check of the clock look again."""
+        self._wake.set()
+
     def present(self, keys: Iterable[bytes], connected: Container[bytes]) -> set[bytes]:
         """Return those of these keys whose nodes vote now, or could if they had a seat."""
         state = self.execution.delivered
@@ -309,6 +325,7 @@ class ChainHost:
     def _note_seats(self) -> None:
         configs = self.execution.delivered.epoch_configs()
         self._seated = frozenset(key for config in configs for key in config.validators.public_keys)
+        self.is_sole_validator = set(configs[0].validators.public_keys) == {self._signer.public_key}
 
     # Input.
 
@@ -361,6 +378,12 @@ class ChainHost:
 
     def _turn(self) -> bool:
         """Process some inputs, taking one from each peer in turn. Return whether there are more."""
+        if not self._read_clock():
+            # A full queue would block the stream that brings the peer's time. Consensus copes with lost messages.
+            for _ in self._intake.messages():
+                pass
+            self._admit_gossip()
+            return self._intake.resume_streams()
         self._fire_timers()
         taken = 0
         while taken < _INPUTS_PER_TURN:
@@ -379,10 +402,19 @@ class ChainHost:
         self._commits.flush()
         return self._intake.resume_streams() or bool(self._answers)
 
+    def _read_clock(self) -> bool:
+        """Advance the time of consensus, unless the clock is in doubt. Return whether the chain may go on."""
+        now_ns = runtime().time_ns()  # The check comes second, so that it sees every jump that this time includes.
+        check = self._clock_check if self.is_sole_validator else None
+        if check is not None and not check.allows_block(self.execution.delivered.header.time_ms / 1000):
+            return False
+        self._now_ns = max(self._now_ns, now_ns)
+        return True
+
     def _step(self, event: Input) -> None:
         if self.fault:
             return
-        self._now_ns = max(self._now_ns, runtime().time_ns())
+        self._read_clock()
         try:
             effects = self.core.step(self._now_ns, event)
         except SafetyViolation as error:
@@ -450,7 +482,6 @@ class ChainHost:
         return timer.epoch == state.epoch and 0 < timer.view < state.view
 
     def _fire_timers(self) -> None:
-        self._now_ns = max(self._now_ns, runtime().time_ns())
         self._answers.extend(TimerFired(timer) for timer in self._alarms.due(self._now_ns))
 
     # Background tasks.
