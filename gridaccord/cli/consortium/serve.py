@@ -433,7 +433,8 @@ def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
             f"{'' if chain.may_vote else '  does not vote yet'}  {chain.waiting_transactions:,} waiting"
             f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
         )
-        if not (chain.followed or chain.healthy or chain.fault):
+        is_own_quorum = chain.may_vote and len(chain.seats) == 1
+        if not (chain.followed or chain.healthy or chain.fault or is_own_quorum):
             lines.append("    if too many validators do not vote, the chain needs `gridaccord recover`")
         lines += _settlement_lines(chain)
         lines += _money_lines(chain)
