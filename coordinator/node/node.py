@@ -53,6 +53,7 @@ from coordinator.node.api.money import money_of
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
+from coordinator.node.api.upkeep_metrics import show_upkeep
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
 from coordinator.node.between.interregional import Interregional
@@ -360,6 +361,7 @@ class Node:
             self._party_server = await parties.listen(self._settings.parties, self._trust)
         await server.start()
         if self._settings.metrics:
+            show_upkeep(self._metrics, self._home, self._trust)
             self._page = metrics_page(self._settings.metrics, self._metrics.registry)
         self._transport.start({**self._hosts, **self._interregional.mailboxes, CLOCK_CHANNEL: self._clock_check})
         self.is_serving = True

@@ -14,6 +14,17 @@ groups:
         expr: gridaccord_alerts{kind=~"certificate|authority"} > 0
         for: 5m
         annotations: {summary: "the {{ $labels.kind }} of {{ $labels.instance }} expires within 60 days: see `gridaccord status`"}
+      - alert: GridAccordClientRenewalDue
+        # If the node's certificate is due too, the node has an alert, and one renewal covers all.
+        expr: >
+          gridaccord_certificate_end_timestamp_seconds{holder=~"gateway|auditor"} - time() < 14 * 86400
+          unless ignoring (holder) gridaccord_certificate_end_timestamp_seconds{holder="node"} - time() < 60 * 86400
+        for: 5m
+        annotations: {summary: "the {{ $labels.holder }} certificate of {{ $labels.instance }} expires within 14 days: renew it with `gridaccord tls`"}
+      - alert: GridAccordBackupDue
+        expr: time() - gridaccord_last_backup_timestamp_seconds > 2 * 86400
+        for: 5m
+        annotations: {summary: "{{ $labels.instance }} has no backup of the last two days: run `gridaccord backup`"}
       - alert: GridAccordAlert
         expr: gridaccord_alerts{kind!~"certificate|authority"} > 0
         for: 5m

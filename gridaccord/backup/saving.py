@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.storage.database import copy_database
-from coordinator.ledger.storage.files import create_private
+from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.ledger.storage.store import Store
 from coordinator.node.api.gateway_alerts import ALERTS_FILE
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import LAST_BACKUP, Home
 from gridaccord.backup.folder import (
     FORMAT,
     GUARD,
@@ -31,13 +32,26 @@ from gridaccord.backup.folder import (
 )
 from gridaccord.locking import now_iso
 
-_LEFT_OUT = (f"{JOURNAL}*", f"{GUARD}*", *INDICES, "batches.sqlite", "*.sqlite[-.]*", f"*{ALERTS_FILE}*", "lost+found")
+_LEFT_OUT = (
+    f"{JOURNAL}*",
+    f"{GUARD}*",
+    *INDICES,
+    "batches.sqlite",
+    "*.sqlite[-.]*",
+    f"*{ALERTS_FILE}*",
+    f"{LAST_BACKUP}*",
+    "lost+found",
+)
 
 
 def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda name: None) -> Manifest:
     """Write a backup to a new folder. `on_database` reports progress. Raises GridAccordError or OSError."""
     node = Home(home).settings.name
-    return save_files(home, list(files_below(home)), home, node, backup, on_database)
+    manifest = save_files(home, list(files_below(home)), home, node, backup, on_database)
+    # A read-only or full disk must not fail a complete backup. The metric then shows an older one, which is safe.
+    with suppress(OSError):
+        replace_file(home / LAST_BACKUP, f"{manifest.created}\n".encode())
+    return manifest
 
 
 def save_files(

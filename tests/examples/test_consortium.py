@@ -94,7 +94,7 @@ def test_rules_and_dashboard_use_metrics_of_a_node() -> None:
         rule for group in yaml.safe_load((FOLDER / "alerts.yaml").read_text())["groups"] for rule in group["rules"]
     ]
     expressions = [rule["expr"] for rule in rules] + dashboard_queries()
-    assert len(expressions) == 21
+    assert len(expressions) == 23
     used = {name for expression in expressions for name in METRIC.findall(expression)}
     assert used <= known, f"no node has {sorted(used - known)}"
 
@@ -110,6 +110,24 @@ def test_prometheus_fires_one_alert_for_each_kind(tmp_path: Path) -> None:
     names = dict.fromkeys(Kind, "Alert") | dict.fromkeys((Kind.CERTIFICATE, Kind.AUTHORITY), "RenewalDue")
     fired = [{"labels": f'{{alertname="GridAccord{names[kind]}",kind="{kind}"}}', "value": 1} for kind in Kind]
     query = {"expr": 'sum by (alertname, kind) (ALERTS{alertstate="firing"})', "eval_time": "6m", "exp_samples": fired}
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": [test]}))
+    check("promtool", "test", "rules", tmp_path / "test.yaml")
+
+
+def test_prometheus_warns_of_an_old_backup_and_of_a_gateways_certificate(tmp_path: Path) -> None:
+    times_days = {
+        'last_backup_timestamp_seconds{instance="due"}': -3,
+        'last_backup_timestamp_seconds{instance="fine"}': -1,
+        'certificate_end_timestamp_seconds{instance="due",holder="gateway"}': 13,
+        'certificate_end_timestamp_seconds{instance="due",holder="node"}': 300,
+        'certificate_end_timestamp_seconds{instance="has its own alert",holder="gateway"}': 13,
+        'certificate_end_timestamp_seconds{instance="has its own alert",holder="node"}': 13,
+    }
+    series = [{"series": f"gridaccord_{name}", "values": f"{days * 86_400}+0x10"} for name, days in times_days.items()]
+    names = ("BackupDue", "ClientRenewalDue")
+    fired = [{"labels": f'{{alertname="GridAccord{name}",instance="due"}}', "value": 1} for name in names]
+    query = {"expr": "sum by (alertname, instance) (ALERTS)", "eval_time": "6m", "exp_samples": fired}
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": [test]}))
     check("promtool", "test", "rules", tmp_path / "test.yaml")

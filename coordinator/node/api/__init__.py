@@ -13,5 +13,6 @@ quorum_guard     refuses a change of seats or keys that would stop the chain
 submitting       queues the transactions of a call, and waits for their outcomes
 server           the methods of the API
 own_nodes        submits transactions for the organization's other nodes
+upkeep_metrics   the release, the last backup, the ends of certificates, and the sizes of ledgers
 proving          lets a client verify a node's replies against a genesis document that it trusts
 """

@@ -11,6 +11,7 @@ tls/authority.pem, tls/revoked.pem
 chains/<name>/genesis.json, ledger.sqlite, consensus.journal, sign.guard, batches.sqlite, index.sqlite,
                                 escrow.sqlite
 gateway/<name>/                 the keys of meters, and the data of `gridaccord gateway`
+last-backup.txt                 the time of the last complete backup, for the metrics
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalent
 """The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""
 GROUPS = "groups.json"
 LATER_TERMS = "terms"
+LAST_BACKUP = "last-backup.txt"
 Key = Annotated[str, Field(pattern=KEY_FORM)]
 """An Ed25519 public key."""
 NODE = "node"

@@ -70,6 +70,23 @@ class NodeMetrics:
         )
         self.unpaid_bills = Gauge("gridaccord_unpaid_bills", "Sum of unpaid bills", chain, registry=self.registry)
         self.surplus = Gauge("gridaccord_surplus", "Surplus that can be paid out", chain, registry=self.registry)
+        self.release = Gauge(
+            "gridaccord_release_info", "1 for the running release", ["version"], registry=self.registry
+        )
+        self.last_backup = Gauge(
+            "gridaccord_last_backup_timestamp_seconds",
+            "Unix time of the last backup; 0 if none",
+            registry=self.registry,
+        )
+        self.certificate_end = Gauge(
+            "gridaccord_certificate_end_timestamp_seconds",
+            "Unix time at which the certificate of the node, gateway, auditor or authority expires",
+            ["holder"],
+            registry=self.registry,
+        )
+        self.ledger_size = Gauge(
+            "gridaccord_ledger_bytes", "Size of a ledger on disk, with its indices", chain, registry=self.registry
+        )
 
     def set_settlements(self, chain: str, status: pb.ChainStatus) -> None:
         """Update the number of a chain's settlements by state."""

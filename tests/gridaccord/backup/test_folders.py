@@ -61,9 +61,9 @@ def test_a_founding_member_gets_back_its_secrets_its_authority_and_later_terms(t
     terms = terms_folder(home / "chains/hub", bytes(range(32)))
     terms.mkdir(parents=True)
     (terms / "interconnection.json").write_text("{}")
+    files = [path.relative_to(home) for path in home.rglob("*") if path.is_file()]
     assert gridaccord("backup", home, "-o", tmp_path / "backup").code == 0
     assert gridaccord("restore", tmp_path / "backup", tmp_path / "again").code == 0
-    files = [path.relative_to(home) for path in home.rglob("*") if path.is_file()]
     for pattern in ("founding/own.part", "founding/*.secret", "authority/*.key", "hub/regions.json", "terms/*/*"):
         assert any(file.match(pattern) for file in files), pattern
     assert [file for file in files if (tmp_path / "again" / file).read_bytes() != (home / file).read_bytes()] == []
