@@ -20,6 +20,9 @@ _FULL_POWER = {
     124: ((124, "WChaMax"),),
 }
 """For each model of controls, the points that give the power at 100 %. A setting overrides the rating."""
+_FULL_DISCHARGE = (*_FULL_POWER[704], (702, "WDisChaRteMaxRtg"))
+_FULL_CHARGE = (*_FULL_POWER[704], (702, "WChaRteMaxRtg"))
+"""Some batteries show a maximum power of 0. Their percentage then refers to the rating in its direction."""
 _FULL_INJECTED_VAR = ((121, "VArMaxQ1"), (120, "VArRtgQ1"))
 _FULL_ABSORBED_VAR = ((121, "VArMaxQ4"), (120, "VArRtgQ4"), *_FULL_INJECTED_VAR)
 _REVERT_S = 4 * REPEAT_S
@@ -161,6 +164,9 @@ def _in_percent(models: Models, controls: Model, function: _Function, unit: str 
     if function is _VAR_OF_VARS_123:
         absorbed = _FULL_ABSORBED_VAR
         injected = _FULL_INJECTED_VAR
+    elif function is _PERCENT_704:
+        absorbed = _FULL_CHARGE
+        injected = _FULL_DISCHARGE
     most_injected = _full(models, injected)
     if most_injected is None:
         names = ", ".join(f"{name} of model {number}" for number, name in injected)
@@ -183,7 +189,7 @@ def set_point(models: Models) -> Steering | None:
         has_watts = controls.has("WSet_SF")
         if controls.has("WSetPct_SF", "WSetPct"):
             # Some batteries list both points, but follow only the percentage. So it counts unless it is coarse.
-            is_fine = controls.value("WSetPct_SF") < 0 and _full(models, _FULL_POWER[704])
+            is_fine = controls.value("WSetPct_SF") < 0 and _full(models, _FULL_DISCHARGE)
             if is_fine or not has_watts:
                 return _in_percent(models, controls, _PERCENT_704)
         if has_watts:

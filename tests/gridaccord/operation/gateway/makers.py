@@ -1,12 +1,14 @@
 """Simulated batteries with the points that their makers implement, and with their reported behaviour.
 
-Fronius Symo GEN24: the maker's register map for inverters with storage, as the projects `libfronius`, `fronius_modbus`
-and `evcc` describe it. FranklinWH aGate: the maker's conformance statement (PICS), as the project `franklinwh-modbus`
-lists it beside its tests of a real device. Kostal PLENTICORE plus: the models that a scan in `evcc` shows.
-The ratings are made up.
+A device with a maker's name has only values from a public scan, for the points that the gateway reads.
+FranklinWH aGate X, firmware V10R01B04D00: `docs/SUNSPEC_DEVICE_SNAPSHOT.md` of `david2069/franklinwh-modbus`.
+Kostal PLENTICORE plus: issue 10912 of `evcc-io/evcc`. It has model 802, but we lack the values.
+
+`HYBRID` is no real device, and its values are made up. Its points follow the register map of the Fronius Symo GEN24,
+as the projects `libfronius`, `fronius_modbus` and `evcc` describe it.
 """
 
-FRONIUS = (
+HYBRID = (
     {"ID": 103, "W": 6000, "W_SF": 0, "WH": 5000, "WH_SF": 0, "St": 4},
     {"ID": 120, "WRtg": 10_000, "WRtg_SF": 0},
     {"ID": 121, "WMax": 10_000, "WMax_SF": 0, "VArMaxQ1": 6000, "VArMaxQ4": -5000, "VArMax_SF": 0},
@@ -16,20 +18,21 @@ FRONIUS = (
     | {"InWRte": 10_000, "OutWRte": 10_000, "InOutWRte_SF": -2, "InOutWRte_RvrtTms": 0, "ChaGriSet": 0},
 )
 FRANKLIN = (
-    {"ID": 701, "InvSt": 3, "ConnSt": 1},
-    {"ID": 702, "WMaxRtg": 10_000, "WMax": 0, "W_SF": 0},
+    {"ID": 701, "InvSt": 3, "ConnSt": 1, "W": -2, "W_SF": 0}
+    | {"TotWhInj": 4_614_656, "TotWhAbs": 1_463_431, "TotWh_SF": 0},
+    {"ID": 702, "WMaxRtg": 0, "WMax": 0, "WChaRteMaxRtg": 5000, "WDisChaRteMaxRtg": 5000, "W_SF": 0},
     {"ID": 704, "WMaxLimPct": 1000, "WMaxLimPct_SF": -1, "WMaxLimPctEna": 0}
-    | dict.fromkeys(("WSetEna", "WSetMod", "WSet", "WSetRvrt", "WSetPct", "WSetPctRvrt", "WSetEnaRvrt"), 0)
-    | {"WSetRvrtTms": 0, "WSet_SF": 0, "WSetPct_SF": -1}
+    | dict.fromkeys(("WSetEna", "WSetMod", "WSet", "WSetRvrt", "WSetPct", "WSetPctRvrt"), 0)
+    | {"WSetEnaRvrt": 1, "WSetRvrtTms": 60, "WSet_SF": 0, "WSetPct_SF": -1}
     | {"VarSetEna": 0, "VarSetMod": 1, "VarSet": 0, "VarSet_SF": 0, "VarSetPct_SF": -1},
-    {"ID": 713, "SoC": 500, "Pct_SF": -1, "Sta": 0},
+    {"ID": 713, "SoC": 550, "Pct_SF": -1, "Sta": 0},
 )
 FRANKLIN_IGNORES = ("WMaxLimPctEna", "VarSetEna")
 """It acknowledges a write to these points of model 704, and keeps the old value."""
-KOSTAL = ({"ID": 103, "WH": 5000, "WH_SF": 0, "St": 4}, {"ID": 802, "SoC": 50, "SoC_SF": 0})
+KOSTAL = ({"ID": 103, "W": 47, "W_SF": 0, "WH": 37_325_890, "WH_SF": 0}, {"ID": 802})
 
 
-def fronius_window_w(server):
+def hybrid_window_w(server):
     """Return the least and the most power that the battery may discharge. It chooses freely between the two."""
     mode, charge, discharge, full_w, from_grid = server.points(
         124, "StorCtl_Mod", "InWRte", "OutWRte", "WChaMax", "ChaGriSet"
@@ -42,4 +45,4 @@ def fronius_window_w(server):
 def franklin_power_w(server):
     """Return the forced discharge, or None. The device lists `WSet`, but follows only the percentage."""
     is_on, mode, percent = server.points(704, "WSetEna", "WSetMod", "WSetPct")
-    return percent * 100 if is_on and mode == 0 else None
+    return percent / 100 * 5000 if is_on and mode == 0 else None

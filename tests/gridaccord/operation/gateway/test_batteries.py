@@ -20,14 +20,14 @@ def reactive(server, positive="injection"):
 
 
 def test_a_hybrid_inverter_forces_its_battery_and_leaves_its_roof_alone():
-    with device(*makers.FRONIUS) as server:
+    with device(*makers.HYBRID) as server:
         start = 2 * (server.addresses[124, "OutWRte"] - server.base)
         widths = []
         server.after_write = lambda: widths.append(sum(struct.unpack_from(">hh", server.memory, start)))
         battery = control(server, lowest_w=-5000)
         for power_w in (3000, -3000, 0, 5000, -1):
             battery.write(power_w)
-            assert makers.fronius_window_w(server) == pytest.approx((power_w, power_w))
+            assert makers.hybrid_window_w(server) == pytest.approx((power_w, power_w))
         assert min(widths) == 0, "the two limits never cross"
         assert server.points(123, *LIMIT_POINTS) == [100, 0, 0]
 
@@ -36,7 +36,7 @@ def test_a_hybrid_inverter_forces_its_battery_and_leaves_its_roof_alone():
     ("settings", "power_w", "timer_s"), [({}, 1000, 0), ({"revert_s": 90}, 1000, 90), ({"revert_s": 90}, 0, 0)]
 )
 def test_the_timer_of_model_124_never_ends_the_safe_state(settings, power_w, timer_s):
-    with device(*makers.FRONIUS) as server:
+    with device(*makers.HYBRID) as server:
         control(server, lowest_w=-5000, **settings).write(power_w)
         assert server.points(124, "InOutWRte_RvrtTms") == [timer_s]
 
@@ -46,7 +46,7 @@ def test_the_timer_of_model_124_never_ends_the_safe_state(settings, power_w, tim
     [("injection", -3000, -60), ("injection", 3000, 50), ("absorption", -3000, 60)],
 )
 def test_reactive_power_is_a_share_of_the_maximum_in_its_direction(positive, power_var, percent):
-    with device(*makers.FRONIUS) as server:
+    with device(*makers.HYBRID) as server:
         server.read_only.add(server.addresses[123, "VArPct_Mod"])
         reactive(server, positive).write(power_var)
         assert server.points(123, "VArMaxPct", "VArPct_Mod", "VArPct_Ena", "VArPct_RvrtTms") == [percent, 2, 1, 120]
@@ -57,7 +57,20 @@ def test_a_battery_that_follows_only_the_percentage(power_w):
     with device(*makers.FRANKLIN) as server:
         control(server, 500, -5000).write(power_w)
         assert makers.franklin_power_w(server) == pytest.approx(power_w)
-        assert server.points(704, "WSetPctRvrt", "WSetRvrtTms", "WMaxLimPctEna") == [5, 120, 0]
+        assert server.points(704, "WSetPctRvrt", "WSetRvrtTms", "WMaxLimPctEna") == [10, 120, 0]
+        with pytest.raises(Unsteerable, match="WSetPct reaches 5,000 W, but not 50,000"):
+            control(server, lowest_w=-5000).check_control(-50_000, 50_000)
+
+
+@pytest.mark.parametrize(
+    ("ratings", "power_w", "percent"),
+    [({"WChaRteMaxRtg": 4000}, -2000, -50), ({"WChaRteMaxRtg": 4000}, 2000, 40), ({"WMaxRtg": 8000}, -2000, -25)],
+)
+def test_the_rating_of_each_direction_counts_only_without_a_maximum_power(ratings, power_w, percent):
+    _, capacity, controls, _ = makers.FRANKLIN
+    with device(capacity | ratings, controls) as server:
+        control(server, lowest_w=-4000).write(power_w)
+        assert server.points(704, "WSetPct") == [percent]
 
 
 def test_a_switch_that_the_device_ignores_is_an_error():
@@ -72,8 +85,8 @@ def test_a_switch_that_the_device_ignores_is_an_error():
     [
         (makers.KOSTAL, "no set point for a battery"),
         ((TEN_KW, LIMIT), "no set point for a battery"),
-        ((*makers.FRONIUS[:-1], makers.FRONIUS[-1] | {"WChaMax": 0}), "no implemented maximum power"),
-        ((*makers.FRONIUS[:-1], makers.FRONIUS[-1] | {"WChaMax": 2000}), "reaches 2,000 W, but not 3,000"),
+        ((*makers.HYBRID[:-1], makers.HYBRID[-1] | {"WChaMax": 0}), "no implemented maximum power"),
+        ((*makers.HYBRID[:-1], makers.HYBRID[-1] | {"WChaMax": 2000}), "reaches 2,000 W, but not 3,000"),
     ],
 )
 def test_a_battery_that_cannot_be_steered_gets_no_write(models, problem):
