@@ -10,16 +10,31 @@ from pathlib import Path
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.api.alerts import Alert, Kind
 from gridaccord_base.stamps import Format
+from gridaccord_base.text import some_of
 
 ALERTS_FILE = "alerts.json"
 _FORMAT = Format("gateway-alerts")
+_UNREADABLE = (OSError, ValueError, KeyError, TypeError, OverflowError)
 
 
-def write_gateway_alerts(folder: Path, alerts: Iterable[Alert], time_s: float, valid_s: float | None) -> None:
-    """Write a gateway's alerts. It must write again within `valid_s`. None means that it stops. Raises OSError."""
+def write_gateway_alerts(
+    folder: Path, alerts: Iterable[Alert], time_s: float, valid_s: float | None, running: Iterable[str] = ()
+) -> None:
+    """Write a gateway's alerts. It must write again within `valid_s`. None means that it stops. Raises OSError.
+
+    `running` has the devices that may be outside their safe states.
+    """
     rows = [{"kind": alert.kind, "text": alert.text, "subject": alert.subject} for alert in alerts]
-    content = {"time_s": time_s, "valid_s": valid_s, "alerts": rows}
+    content = {"time_s": time_s, "valid_s": valid_s, "alerts": rows, "running": sorted(running)}
     replace_file(folder / ALERTS_FILE, json.dumps(_FORMAT.stamped(content)).encode())
+
+
+def left_running(folder: Path) -> list[str]:
+    """Return the devices that the last gateway has left outside their safe states, as far as its file tells."""
+    try:
+        return [*map(str, _FORMAT.read_json(folder / ALERTS_FILE)["running"])]
+    except _UNREADABLE:
+        return []
 
 
 def gateway_alerts(home: Path, now: datetime) -> Iterator[Alert]:
@@ -27,7 +42,7 @@ def gateway_alerts(home: Path, now: datetime) -> Iterator[Alert]:
     for path in sorted(home.glob(f"gateway/*/{ALERTS_FILE}")):
         try:
             yield from _read(path, now)
-        except (OSError, ValueError, KeyError, TypeError, OverflowError):
+        except _UNREADABLE:
             remedy = "run the gateway and the node with the same release and user"
             yield Alert(Kind.GATEWAY, f"the node cannot read {path}: {remedy}", path.parent.name)
 
@@ -39,6 +54,10 @@ def _read(path: Path, now: datetime) -> Iterator[Alert]:
     if is_stopped or now.timestamp() > content["time_s"] + content["valid_s"]:
         since = datetime.fromtimestamp(int(content["time_s"]), UTC).isoformat()
         problem = f"the gateway of chain {chain} has been {'stopped' if is_stopped else 'silent'} since {since}"
-        yield Alert(Kind.GATEWAY, f"{problem}: start `gridaccord gateway`, or delete {path} to retire it", chain)
+        retiring = f"delete {path} to retire it"
+        if running := content.get("running"):
+            problem += f", and {some_of(running)} may still run at the last set point"
+            retiring = f"set the safe state by hand and {retiring}"
+        yield Alert(Kind.GATEWAY, f"{problem}: start `gridaccord gateway`, or {retiring}", chain)
     for alert in content["alerts"]:
         yield Alert(Kind(alert["kind"]), str(alert["text"]), f"{chain}/{alert['subject']}".rstrip("/"))

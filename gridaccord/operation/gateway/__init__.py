@@ -12,6 +12,8 @@ offering      submits offers for coming intervals
 controlled    a device whose power the gateway sets
 limiting      keeps the devices behind a connection within its limits
 dispatch      verifies instructions and limits, and sets the devices' power
+contact       notices that the gateway is cut off from a node that runs
+restarting    chooses the moment of a planned restart
 day_planning  plans each day by the clock
 plan          checks the configuration against the chain
 gateway       runs these parts side by side

@@ -6,6 +6,7 @@ At a connection with limits, an interval's limits and instructions stay valid wh
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Collection, Mapping
 
@@ -41,7 +42,7 @@ from gridaccord_base.text import some_of
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _STOP_PAUSES_S = (0, 1, 2)
-"""The pause before each attempt to reach the safe states when the gateway stops."""
+"""The pause before each attempt to write the last set points when the gateway stops."""
 _UNREACHED_S = 60
 """Writes to a device may fail for this long without an alert, as while it restarts."""
 _UNREACHED = "set points"
@@ -113,6 +114,8 @@ class Dispatching:
         self._setting: dict[str, asyncio.Task[None]] = {}
         """The writes that may still be under way, by device."""
         self._unreached_since_s: dict[str, float] = {}
+        self.running = set(self._devices)
+        """The devices that may be outside their safe states. At first, any may have an earlier gateway's set point."""
 
     @property
     def resources(self) -> Collection[str]:
@@ -177,19 +180,24 @@ class Dispatching:
         """Apply each device's valid instruction and limits. A device without an instruction goes to its safe state."""
         now_s = time.time()
         try:
-            self._orders = {name: order for name in self.resources if (order := self._store.limits(name, now_s))}
-            instructed_w = self._instructed_w(now_s)
+            wanted_w, is_safe = self._wanted(now_s)
         except StoreError:
             await self.stop(log)
             raise
+        wanted_w = await self._limited_w(wanted_w, now_s, log)
+        await self._set_all(wanted_w, is_safe, log)
+        self._show_unreached(now_s)
+
+    def _wanted(self, now_s: float) -> tuple[dict[str, int], set[str]]:
+        """Return each device's power before limits, and the devices that lack an instruction. Raises StoreError."""
+        self._orders = {name: order for name in self.resources if (order := self._store.limits(name, now_s))}
+        instructed_w = self._instructed_w(now_s)
         wanted_w, is_safe = self._safe_w() | instructed_w, self._scheduled.keys() - instructed_w.keys()
         for name, site in self._sites.items():
             wanted_w |= site.full_w
             if name not in self._orders or now_s >= self._orders[name].until_s:
                 is_safe |= {*site.devices, *site.outputs}
-        wanted_w = await self._limited_w(wanted_w, now_s, log)
-        await self._set_all(wanted_w, is_safe, log)
-        self._show_unreached(now_s)
+        return wanted_w, is_safe
 
     def _show_unreached(self, now_s: float) -> None:
         """Begin or end the one alert about all devices whose writes keep failing."""
@@ -229,11 +237,13 @@ class Dispatching:
     def _safe_w(self) -> dict[str, int]:
         return {name: device.control.safe_w for name, device in self._devices.items()}
 
-    async def _limited_w(self, wanted_w: Mapping[str, int], now_s: float | None, log: Log) -> dict[str, int]:
-        """Return the wanted powers as far as the limits allow them. Without a time, use the fallback and no meter."""
+    async def _limited_w(
+        self, wanted_w: Mapping[str, int], now_s: float, log: Log, *, follows_meters: bool = True
+    ) -> dict[str, int]:
+        """Return the wanted powers as far as the limits at that time allow them."""
         limits = {name: site.floors for name, site in self._sites.items()}
         for name, order in self._orders.items():
-            limits[name] = order.limit if now_s is not None and now_s < order.until_s else order.fallback
+            limits[name] = order.limit if now_s < order.until_s else order.fallback
         site_of = {limits[name]: site for name, site in self._sites.items()}
 
         async def at_connection(limit: ConnectionLimit) -> dict[str, int]:
@@ -241,7 +251,7 @@ class Dispatching:
             if (site := site_of.get(limit)) is None:
                 return limited_w(limit, devices, wanted_w)
             devices |= site.devices
-            flow = None if now_s is None else await site.flow(devices, log)
+            flow = await site.flow(devices, log) if follows_meters else None
             return limited_w(limit, devices, wanted_w, flow) | site.output_w(limit)
 
         found = await asyncio.gather(*map(at_connection, set(limits.values())))
@@ -249,23 +259,51 @@ class Dispatching:
 
     async def stop(self, log: Log) -> None:
         """Put all devices into their safe states, because the gateway is about to stop controlling them."""
+        for name in await self._leave_at(self._safe_w(), self._devices, math.inf, log):
+            log.error("safe state not reached", resource=name, reason=self._devices[name].problem)
+
+    async def hand_over(self, log: Log) -> None:
+        """Leave the devices at their verified set points, for a gateway that is about to start."""
+        now_s = time.time()
+        try:
+            wanted_w, is_safe = self._wanted(now_s)
+        except StoreError:
+            await self.stop(log)
+            return
+        for device in self._devices.values():
+            device.written_s = -math.inf  # Another write gives the next gateway the whole time of a revert timer.
+        await self._leave_at(wanted_w, is_safe, now_s, log)
+
+    async def _leave_at(
+        self, wanted_w: Mapping[str, int], is_safe: Collection[str], time_s: float, log: Log
+    ) -> list[str]:
+        """Write the last set points, within the limits of that time. Return the devices that have not taken theirs."""
         while self._setting:
             self._setting.popitem()[1].cancel()
-        safe_w = await self._limited_w(self._safe_w(), None, log)
+        # Nobody follows the meters from now on, so no device may count on what its site uses.
+        last_w = await self._limited_w(wanted_w, time_s, log, follows_meters=False)
         for pause_s in _STOP_PAUSES_S:
             await asyncio.sleep(pause_s)
-            await asyncio.gather(*(self._set(name, power_w, True, log) for name, power_w in safe_w.items()))
-            unsafe = {name: device.problem for name, device in self._devices.items() if device.power_w is None}
-            if not unsafe:
-                return
-        for name, problem in unsafe.items():
-            log.error("safe state not reached", resource=name, reason=problem)
+            await asyncio.gather(*(self._set(name, power_w, name in is_safe, log) for name, power_w in last_w.items()))
+            unreached = [name for name, device in self._devices.items() if device.power_w is None]
+            if not unreached:
+                break
+        return unreached
 
     async def _set(self, resource: str, power_w: int, is_safe_state: bool, log: Log) -> None:
         device = self._devices[resource]
+        is_harmless = is_safe_state or power_w == device.control.safe_w
+        # A write that fails may still have arrived, so only a confirmed one counts as safe.
+        if not is_harmless:
+            self.running.add(resource)
+        if power_w != device.power_w or time.monotonic() >= device.written_s + REPEAT_S:
+            await self._write(resource, power_w, is_safe_state, log)
+        if is_harmless and device.power_w == power_w:
+            self.running.discard(resource)
+
+    async def _write(self, resource: str, power_w: int, is_safe_state: bool, log: Log) -> None:
+        device = self._devices[resource]
         is_new = power_w != device.power_w
-        if not is_new and time.monotonic() < device.written_s + REPEAT_S:
-            return
         device.power_w, device.wanted_w = None, power_w
         try:
             await asyncio.to_thread(device.write)

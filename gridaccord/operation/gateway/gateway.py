@@ -27,12 +27,14 @@ from gridaccord.ledgers.meter_keys import key_transaction, meter_key, meter_secr
 from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.operation.gateway.adapters.connections import MeterConnection
 from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.contact import Contact
 from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
 from gridaccord.operation.gateway.day_planning import DayPlanning
 from gridaccord.operation.gateway.dispatch import Dispatching, limits_of, order_of
 from gridaccord.operation.gateway.limiting import Site
 from gridaccord.operation.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.operation.gateway.offering import Offering
+from gridaccord.operation.gateway.restarting import due_back_s, wait_before_restart_s
 from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.operation.gateway.store import STORE_FILE, Store
 from gridaccord_base.errors import ConfigurationError
@@ -98,6 +100,9 @@ class Gateway:
         self._dispatching = Dispatching(
             controlled, parameters, self._calls.genesis, self._store, sites, self._alerts, _PATIENCE_S
         )
+        self._alerts.take_over(state, self._dispatching.running)
+        self._contact = Contact(settings.chain, self._ledger, self._alerts)
+        self._restarting = asyncio.Event()
         self._planning = settings.plan and DayPlanning(
             settings.plan, folder, Home(home), self._calls, self._alerts, self._bidding
         )
@@ -111,16 +116,20 @@ class Gateway:
         return Meter(device, connection.connect(folder), key, connection.rollover_wh)
 
     async def run(self) -> None:
-        """Run as the only work of a process, until SIGTERM or SIGINT."""
+        """Run as the only work of a process, until SIGTERM or SIGINT. SIGUSR1 ends it for a planned restart."""
         loop = asyncio.get_running_loop()
         stopping = asyncio.Event()
         loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Leaves spare threads to control devices.
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stopping.set)
+        loop.add_signal_handler(signal.SIGUSR1, self._restarting.set)
         await self.run_until(stopping)
 
     async def run_until(self, stopping: asyncio.Event) -> None:
-        """Run until an event is set. Then put all devices into their safe states, and withdraw sealed offers."""
+        """Run until an event is set. Then put all devices into their safe states, and withdraw sealed offers.
+
+        A planned restart differs only in its moment, and in that devices keep their set points.
+        """
         parts: tuple[_Part, ...] = (
             self._dispatching.control,
             self._metering.read,
@@ -128,27 +137,42 @@ class Gateway:
             self._bidding.read_devices,
             self._offering.seal,
             self._follow,
+            self._contact.watch,
             self._publish_alerts,
             *([self._planning.plan] if self._planning else ()),
         )
         running = [asyncio.create_task(self._repeat(part)) for part in parts]
         self._log.info("started", meters=len(self._meters))
         ending = asyncio.create_task(stopping.wait())
+        restarting = asyncio.create_task(self._wait_for_restart())
+        back_s: float | None = None
         try:
-            done, _ = await asyncio.wait((ending, *running), return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait((ending, restarting, *running), return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 task.result()
+            if not stopping.is_set():
+                back_s = due_back_s(self._ledger.parameters, time.time())
         finally:
-            for task in (ending, *running):
+            for task in (ending, restarting, *running):
                 task.cancel()
-            await asyncio.gather(self._dispatching.stop(self._log), self._offering.stop(self._log))
+            leave_devices = self._dispatching.stop if back_s is None else self._dispatching.hand_over
+            await asyncio.gather(leave_devices(self._log), self._offering.stop(self._log))
+            if back_s is not None and stopping.is_set():  # A demand for the safe states overrides a restart.
+                back_s = None
+                await self._dispatching.stop(self._log)
             if self._planning:
                 await self._planning.close()
             await self._calls.close()
             self._store.close()
             with suppress(OSError):  # The node then finds the gateway silent.
-                self._alerts.publish_stop(self._state)
+                self._alerts.publish_stop(self._state, self._dispatching.running, back_s)
         self._log.info("stopped")
+
+    async def _wait_for_restart(self) -> None:
+        await self._restarting.wait()
+        wait_s = wait_before_restart_s(self._ledger.parameters, time.time())
+        self._log.info("restart planned", wait_s=round(wait_s))
+        await asyncio.sleep(wait_s)
 
     async def _repeat(self, part: _Part) -> None:
         """Run a part again and again. If the same failure repeats, log it only once."""
@@ -165,18 +189,20 @@ class Gateway:
             await asyncio.sleep(self._pause_s - time.time() % self._pause_s)
 
     async def _publish_alerts(self, log: Log) -> None:
-        self._alerts.publish(self._state, self._pause_s)
+        self._alerts.publish(self._state, self._pause_s, self._dispatching.running)
 
     async def _follow(self, log: Log) -> None:
         """Follow the chain: reveal sealed offers at gate closure, and accept the instructions of each schedule."""
         height = self._store.height
         if height is None:
             height = await self._calls.last_height()
+            self._contact.note_reply()
 
         def is_wanted(topic: Topic) -> bool:
             return topic.step in (Step.GATE, Step.SCHEDULE)
 
         async for statement, proof, found_at in self._calls.statements(is_wanted, height):
+            self._contact.note_reply(statement.topic.interval)
             if statement.topic.step is Step.GATE:
                 await self._offering.open(statement.topic.interval, log)
             else:
@@ -194,7 +220,8 @@ class Gateway:
             await self._register_meters(log)
             await self._metering.deliver(log)
         except (ServiceError, StoreError, OSError) as error:
-            self._metering.alerts.show_delivery(error)
+            # A gateway that is cut off has an alert with the cause already.
+            self._metering.alerts.show_delivery(None if self._contact.is_lost else error)
             raise
         self._metering.alerts.show_delivery(None)
 

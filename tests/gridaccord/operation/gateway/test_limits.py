@@ -191,6 +191,9 @@ def test_an_inverter_also_covers_what_the_house_uses(tmp_path, monkeypatch, cont
         assert [settled_w(0, 2000), settled_w(5000, 500), settled_w(3500, None)] == [5000, 3500, 3000]
         assert "power not read" in house.text.getvalue()
         assert [settled_w(3000, 1000), settled_w(4000, 1100), settled_w(4000, 900)] == [4000, 4000, 3900]
+        monkeypatch.setattr(time, "time", lambda: HOUR + 100)
+        asyncio.run(house.dispatching.hand_over(house.log))
+        assert inverter.points(controls["ID"], "WMaxLimPct") == [30], "during a restart, the load may switch off"
 
 
 def test_the_export_settles_with_a_late_sunspec_meter(tmp_path, monkeypatch):

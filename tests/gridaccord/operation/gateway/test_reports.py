@@ -94,5 +94,11 @@ def test_a_node_shows_the_alerts_of_its_gateway_and_its_silence(tmp_path):
     assert "has been silent" in shown(121)[0]
     alerts.publish_stop(folder)
     assert "has been stopped" in shown()[0]
+    alerts.publish(folder, 1, ["bat", "engine"])
+    assert "engine may still run" in shown(121)[0]
+    successor = Alerts()
+    successor.take_over(folder, ["bat"])
+    successor.publish(folder, 1)
+    assert "no longer controls engine, which may still run" in shown()[0]
     (folder / ALERTS_FILE).write_text("{}")
     assert "cannot read" in shown()[0]
