@@ -133,8 +133,9 @@ def test_prometheus_warns_of_an_old_backup_and_of_a_gateways_certificate(tmp_pat
     check("promtool", "test", "rules", tmp_path / "test.yaml")
 
 
-def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
-    unit = tmp_path / "gridaccord@alpha.service"
-    unit.write_text((FOLDER / "gridaccord@.service").read_text().replace("/srv/gridaccord/.venv", sys.prefix))
+def test_systemd_accepts_the_units(tmp_path: Path) -> None:
+    for template in FOLDER.glob("*@.*"):
+        unit = tmp_path / template.name.replace("@", "@alpha")
+        unit.write_text(template.read_text().replace("/srv/gridaccord/.venv", sys.prefix))
     # A misspelled setting causes only a warning, which names the unit.
-    assert unit.name not in check("systemd-analyze", "verify", unit)
+    assert "@alpha" not in check("systemd-analyze", "verify", *tmp_path.glob("*@alpha.*"))
