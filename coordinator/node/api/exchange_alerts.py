@@ -197,4 +197,11 @@ class ExchangeFallbacks:
                     f" `(adjustment)` from {start} on, which would otherwise count in the surplus of"
                     f" {' and '.join(sorted(parties[region]))}"
                 )
+                if neighbours := sorted(parties[region] - {region}):
+                    # Exporters and importers share a rent equally. A third region may be on this region's side.
+                    share = f"{'at least ' if neighbours[1:] else ''}{abs(amount_micro) / 2 / MICRO:,.2f}"
+                    problem += (
+                        f"; if it is the rent of a full line, {region} {'owes' if amount_micro > 0 else 'is owed'}"
+                        f" {share} {parameters.asset} {'to' if amount_micro > 0 else 'by'} {' and '.join(neighbours)}"
+                    )
                 yield Alert(Kind.ADJUSTED, f"{problem}: {_SETTLE_OUTSIDE}", region)

@@ -62,6 +62,8 @@ class Row:
     owed: float = 0.0
     suspended: bool = False
     """True if the market of the interval was suspended."""
+    reason: str = _ENERGY
+    """Like `kind`, but it tells an `adjustment` from a `deficit`."""
 
 
 def bills(
@@ -107,9 +109,14 @@ def _rows(view: View, region: str, owner: str, last: int, *, is_excerpt: bool = 
     """Return an owner's rows in order of time. An excerpt has only that party's entries, also under former names."""
     intervals = RegionIntervals.of(view).scheduled()[-last:]
     rows = list(_energy_rows(view, region, None if is_excerpt else owner, intervals))
-    for interval, kind, name, amount in _other_payments(view, owner, intervals, is_excerpt):
+    for interval, reason, name, amount in _other_payments(view, owner, intervals, is_excerpt):
         if amount:
-            rows.append(Row(_time(interval), region, f"({name})", 0.0, 0.0, 0.0, False, None, amount / MICRO, kind))
+            # Programs of earlier releases find adjustments under the kind `deficit`.
+            kind = Reason.DEFICIT.text if reason == Reason.ADJUSTMENT.text else reason
+            paid = amount / MICRO
+            rows.append(
+                Row(_time(interval), region, f"({name})", 0.0, 0.0, 0.0, False, None, paid, kind, reason=reason)
+            )
     return _with_debt(sorted(rows, key=lambda row: row.interval), RegionIntervals.of(view).owed(owner))
 
 
@@ -130,12 +137,10 @@ def _other_payments(
     """Yield what an owner received besides the bills of its resources, from the first of these intervals on."""
     books, contracts = RegionIntervals.of(view), RegionContracts.of(view)
     for reason in Reason if intervals else ():
-        # Programs know the kind `deficit` for an owner's share in balancing the neutral account.
-        kind = Reason.DEFICIT.text if reason is Reason.ADJUSTMENT else reason.text
         for interval in charged_intervals(books, reason, intervals[0]):
             for name, line in charges(books, reason, interval).items():
                 if is_excerpt or name == owner:
-                    yield interval, kind, reason.text, line.amount
+                    yield interval, reason.text, reason.text, line.amount
     for number, contract in contracts.all().items():
         terms = contract.terms
         sign = sum(side for side, name in ((1, terms.payee), (-1, terms.payer)) if present_name(view, name) == owner)

@@ -9,6 +9,7 @@ from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import FILLS_GAP
 from coordinator.node.api import alerts as node_alerts
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
+from gridaccord.cli.accounts.bills import _rows
 from tests.coordinator.interval.suspension import valley as valley_module
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 from tests.coordinator.node.api.test_alerts import alerts
@@ -62,6 +63,9 @@ def test_the_neighbour_learns_of_the_rent_that_a_gap_has_given_to_owners(tmp_pat
     assert valley.adjustment_eur("town") == 8
     (text,) = fallbacks(valley, "upland")
     assert "the owners of region town have got 8.00 EUR as `(adjustment)`" in text
+    assert "town owes 4.00 EUR to upland" in text
+    rows = _rows(valley.chain("town").state.view, "town", valley.books("town").resource("square").owner, 9)
+    assert {(row.kind, row.reason) for row in rows if row.resource == "(adjustment)"} == {("deficit", "adjustment")}
     assert (fallbacks(valley, "town"), fallbacks(valley, "town", 1)) == ([text], [])
 
 
