@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from coordinator.consensus.disaster.decision import Recovery, Status
+from coordinator.consensus.disaster.decision import Recovery, Status, Step
 from coordinator.consensus.disaster.reports import Report
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.between.accepted_loss import note_accepted_loss
+from coordinator.node.network.access import Trust
+from coordinator.node.network.client import statuses_of
 from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import BackupError
 from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
@@ -25,6 +28,7 @@ from gridaccord.backup.report_files import Filed, read_reports, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.terminal import echo
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, warning_texts
+from gridaccord_base.errors import GridAccordError
 from gridaccord_base.verdicts import diagnostic_lines
 from topology.codes import UNUSED_FILE
 
@@ -35,8 +39,9 @@ _NEED_CONSENT = (Status.TOO_FEW_WITNESSES, Status.VOTED_BEYOND, Status.SPLIT)
 _SET_ASIDE = (
     "move ledger.sqlite*, index.sqlite*, escrow.sqlite*, consensus.journal and sign.guard out of chains/{chain}"
 )
+_START = "; start the node"
 _TEXTS = {
-    Status.READY: "{names} can vote, which is a quorum; start the node",
+    Status.READY: "{names} can vote, which is a quorum" + _START,
     Status.NO_LOSS: "no validator reports a loss so far; {names} have not reported",
     Status.NEEDS_REPORTS: "waiting for the reports of {names}; to go on without a member, all give --without NAME",
     Status.NEEDS_PLEDGES: "to go on from block {height}, waiting for the signatures of {names}",
@@ -105,6 +110,8 @@ def recover(
             statuses = [one.status for one in results.values()]
             is_refused = any(status not in (Status.READY, Status.NO_LOSS, *_WAITING) for status in statuses)
             is_done = member.has_agreed(results) and not any(status in _WAITING for status in statuses)
+            if is_refused or not is_done:  # Another chain needs this command again, so the node must stay off.
+                results = {name: replace(one, message=one.message.replace(_START, "")) for name, one in results.items()}
             is_last = is_done or is_refused or not wait
             lines = [*diagnostic_lines(unused, in_full=True)]
             lines += [] if is_last or quiet else [f"{name}: {one.message}" for name, one in results.items()]
@@ -163,7 +170,13 @@ class _Member:
         ids = {chain.chain_id for chain in self._chains}
         foreign = (path for path, one in reports.items() if one.report.final.chain_id not in ids)
         unused += [UNUSED_FILE(f"{path}: is for another chain", [str(path)]) for path in foreign]
-        return {chain.name: self._advance(chain, reports, unused) for chain in self._chains}, unused
+        results = {chain.name: self._advance(chain, reports, unused) for chain in self._chains}
+        if self.has_agreed(results):
+            # The lost disk also held seats on chains that tolerate the loss. Their validators run, and never report.
+            for chain in self._chains:
+                if results[chain.name].status is Status.NEEDS_REPORTS:
+                    results[chain.name] = self._advance(chain, reports, [], asks_nodes=True)
+        return results, unused
 
     @staticmethod
     def has_agreed(results: Mapping[str, Progress]) -> bool:
@@ -194,7 +207,9 @@ class _Member:
             write_report(self._folder / f"{chain.name}.{self._own_name}.json", filed, self._signer)
             self._published[chain.name] = filed
 
-    def _advance(self, chain: StoppedChain, reports: Mapping[Path, Filed], unused: list[Diagnostic]) -> Progress:
+    def _advance(
+        self, chain: StoppedChain, reports: Mapping[Path, Filed], unused: list[Diagnostic], *, asks_nodes: bool = False
+    ) -> Progress:
         others = {}
         wanted_ms = 0
         for path, filed in reports.items():
@@ -217,6 +232,10 @@ class _Member:
             if step.record is None:
                 break
             chain.write(step.record)
+        if asks_nodes and step.status is Status.NEEDS_REPORTS:
+            voters = (*recovery.voters, *self._running_voters(chain, step.keys))
+            if len(voters) >= recovery.validators.quorum:
+                step = Step(Status.READY, voters)
         for path, report in others.items():
             if report.key in recovery.refused:
                 unused.append(
@@ -228,11 +247,25 @@ class _Member:
         facts = {"chain": chain.name, "height": height, "quorum": recovery.validators.quorum}
         message = _TEXTS[step.status].format(names=", ".join(names) or "none", **facts)
         if step.status is Status.READY and header is not None:
-            message = f"agreed to go on from block {height}; start the node"
+            message = f"agreed to go on from block {height}{_START}"
         elif step.status is Status.READY and own.report.pledge and own.final_round < own.report.pledge.plan.round:
             message += "; it has signed for a recovery that was not finished, and votes again in the next epoch"
         block = None if header is None else header.digest.hex()
         return Progress(step.status, names, height, block, message, self._losses.get(chain.name, ()))
+
+    def _running_voters(self, chain: StoppedChain, keys: Collection[bytes]) -> list[bytes]:
+        """Return those of these validators whose nodes say that they vote. Nothing is signed because of an answer."""
+        peers = [peer for peer in self._home.settings.peers if bytes.fromhex(peer.public_key) in keys]
+        try:
+            statuses = asyncio.run(statuses_of(peers, Trust(self._home)))
+        except GridAccordError:  # An old backup may lack usable certificates, which reports do not need.
+            return []
+        return [
+            key
+            for key in keys
+            if key in statuses
+            and any(seat.chain_id == chain.chain_id and seat.may_vote for seat in statuses[key].chains)
+        ]
 
     def _known(self, reports: Collection[Filed]) -> list[Filed]:
         return [one for one in reports if one.report.key in self._names and one.report.key not in self._without]

@@ -94,6 +94,11 @@ class Recovery:
         self._seated = [self._reports[key] for key in self._taking_part if key in self._reports]
         self._witnesses = [report for report in self._seated if report.loss is None]
 
+    @property
+    def voters(self) -> tuple[bytes, ...]:
+        """The validators that can vote, according to their reports."""
+        return tuple(report.key for report in self._seated if self._can_vote(report))
+
     def next_step(self, accepts_loss: bool) -> Step:
         """Return the next step. With `accepts_loss`, pledge also against D1, D2 or the assumption of safety."""
         validators = self.validators
@@ -102,7 +107,7 @@ class Recovery:
             return Step(Status.FORKED, rivals)
         if self._agreement is not None and self._own.final_round < self._agreement[0].round:
             return self._join(*self._agreement, accepts_loss)
-        voters = tuple(report.key for report in self._seated if self._can_vote(report))
+        voters = self.voters
         if len(voters) >= validators.quorum:
             return Step(Status.READY, voters, self._current_agreement())
         if len(self._taking_part) < validators.quorum:
