@@ -3,6 +3,7 @@
 money            debts and free money, for status, metrics and alerts
 alerts           conditions that an operator must act on
 gateway_alerts   the file through which a gateway passes its alerts to its node
+causes           traces a suspended market to its cause, so that one cause gives one alert
 member_alerts    absent nodes, uncoupled regions, refused offers and convicted validators
 exchange_alerts  disagreeing tie-line meters, and rent that becomes an adjustment
 clock_alerts     a clock that contradicts the peers or the ledgers

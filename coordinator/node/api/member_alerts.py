@@ -23,6 +23,7 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.api.causes import Causes, Suspended
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.interval_files import missing_terms, terms_folder
 from coordinator.node.setup.members import validator_of
@@ -150,17 +151,26 @@ def _reason_of(transaction: Transaction, receipt: Receipt) -> str:
     return ""
 
 
-def uncoupled_alerts(hub: View, own_chains: Collection[str], absent: Collection[bytes] = ()) -> Iterator[Alert]:
+def uncoupled_alerts(
+    hub: View, own_chains: Collection[str], absent: Collection[bytes] = (), causes: Causes | None = None
+) -> Iterator[Alert]:
     """Yield an alert for each region that the hub's last interval excluded. The node's own regions have their own.
 
     `absent` has the keys of the peers without a connection. If a region is off, the others may have failed without it,
-    so only that region gets an alert.
+    so only that region gets an alert. Nor does a region get one that `causes` knows as a bystander.
     """
     books = HubIntervals.of(hub)
-    excluded = [books.parameters.regions[number] for number in (books.ended.excluded if books.ended else ())]
+    ended = books.ended
+    if ended is None:
+        return
+    suspended = causes.suspended(ended.interval) if causes else Suspended()
+    names = books.parameters.regions
+    excluded = [names[number] for number in ended.excluded if names[number] not in suspended.bystanders]
     for region in [region for region in excluded if _is_off(books, region, absent)] or excluded:
         if region not in own_chains:
-            remedy = "ask its operator to check its nodes and its collateral"
+            remedy = "ask its operator to check its nodes, its gateways and its collateral"
+            if region in suspended.lacking_offers:
+                remedy = "ask its operator to check its gateways, because offers are missing there"
             yield Alert(Kind.UNCOUPLED, f"region {region} was not coupled in the hub's last interval: {remedy}", region)
 
 

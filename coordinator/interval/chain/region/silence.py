@@ -34,10 +34,14 @@ def silent_power(books: RegionIntervals, gate: Interval) -> SilentPower:
     return SilentPower(sum(power.supply_w for power in powers), sum(power.demand_w for power in powers))
 
 
+def silent_resources(books: RegionIntervals) -> dict[str, SilentPower]:
+    """Return the last power of each resource that has no offer in the last schedule."""
+    return {key[len(_SILENT) :].decode(): LastOffer.decode(value).power for key, value in books.records.items(_SILENT)}
+
+
 def silent_loads_w(books: RegionIntervals) -> dict[str, int]:
     """Return the last scheduled withdrawal of each resource that has no offer in the last schedule."""
-    offers = {key[len(_SILENT) :].decode(): LastOffer.decode(value) for key, value in books.records.items(_SILENT)}
-    return {name: offer.power.demand_w for name, offer in offers.items() if offer.power.demand_w}
+    return {name: power.demand_w for name, power in silent_resources(books).items() if power.demand_w}
 
 
 def note_silent(books: RegionIntervals, gate: Interval) -> None:
