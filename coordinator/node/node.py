@@ -37,6 +37,7 @@ from coordinator.node.api.alerts import (
     money_alerts,
 )
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.causes import Causes
 from coordinator.node.api.clock_alerts import with_clock_alert
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.gateway_alerts import gateway_alerts
@@ -222,11 +223,13 @@ class Node:
             commitments = OwnTransactions(host, self._signer, participant, _READINGS_VALID_BLOCKS)
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
             self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
+        self._causes = Causes(settings.organization)
         self._fallbacks: list[ExchangeFallbacks] = []
         known: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
         for hub in (one for one in known if one.genesis.has_module(INTERVAL_HUB.name)):
             self._fallbacks.append(ExchangeFallbacks(partial(read_terms, home.chain_folder(hub.genesis.name))))
             hub.followers.append(self._fallbacks[-1].follow)
+            hub.followers.append(self._causes.follow)
         self._interregional = Interregional(
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent, scheme
         )
@@ -477,6 +480,7 @@ class Node:
             *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]
+        current = self._causes.without_consequences(current, self._hosts.values())
         return with_clock_alert(current, self._clock_check, self._hosts.values(), now)
 
     def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
@@ -493,7 +497,9 @@ class Node:
             yield from fallbacks.alerts(own_chains, now)
         for chain in chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
-            yield from uncoupled_alerts(chain.durable_state.view, own_chains, {link.key for link in absent})
+            yield from uncoupled_alerts(
+                chain.durable_state.view, own_chains, {link.key for link in absent}, self._causes
+            )
             yield from terms_alerts(chain.durable_state.view, self._home.chain_folder(chain.genesis.name))
             yield from frozen_alerts(chain.durable_state) if is_hub(chain.genesis) else ()
 

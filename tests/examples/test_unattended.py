@@ -155,7 +155,7 @@ def test_the_neighbours_learn_that_their_positions_have_lapsed(example):
 def test_the_readme_announces_every_alert_and_warning(example):
     assert not [second for second, kinds in example.alerts.items() if kinds and not STOPPED_S < second < CALM_AGAIN_S]
     kinds = set().union(*example.alerts.values())
-    assert kinds == {"peer", "excluded", "uncoupled", "offers"}
+    assert kinds == {"peer", "uncoupled", "offers"}
     warnings = [event for event in example.events if event["level"] != "info"]
     assert min(event["time"] for event in warnings) >= OPENS_S + STOPPED_S
     for name in kinds | {event["kind"] if event["event"] == "alert" else event["event"] for event in warnings}:
