@@ -1,7 +1,7 @@
 """Simulated batteries with the points that their makers implement, and with their reported behaviour.
 
 A device with a maker's name has only values from a public scan, for the points that the gateway reads.
-FranklinWH aGate X, firmware V10R01B04D00: `docs/SUNSPEC_DEVICE_SNAPSHOT.md` of `david2069/franklinwh-modbus`.
+FranklinWH aGate X, firmware V10R01B04D00: the page `SUNSPEC_DEVICE_SNAPSHOT` of `david2069/franklinwh-modbus`.
 Kostal PLENTICORE plus: issue 10912 of `evcc-io/evcc`. It has model 802, but we lack the values.
 
 `HYBRID` is no real device, and its values are made up. Its points follow the register map of the Fronius Symo GEN24,
