@@ -5,7 +5,7 @@ from gridaccord_base.diagnostics import MARKET, Code, Figure, Kind
 _GRID: tuple[Figure, ...] = (*MARKET, "flows")
 _SECURE: tuple[Figure, ...] = (*MARKET, "security")
 _AC: tuple[Figure, ...] = ("flows", "voltages")
-_PLAN = "use `clear`, or a study with `plan: true` and without `changes`"
+_PLAN = "use `clear`, or a study with `plan: true`, without options that change the market"
 _IN_PYPSA = "add the true constraint to the model in PyPSA"
 
 UNUSED_FILE = Code(
@@ -54,6 +54,33 @@ IGNORED_ACTIVE_POWER = Code(
     "a record that changes active power cannot be read, and `allow_unread` leaves it out",
     "remove the record, or replace it by elements that can be read",
     _GRID,
+)
+MISNAMED_COLUMN = Code(
+    "misnamed-column",
+    Kind.SUSPECT_INPUT,
+    "an unknown column probably stands for one that its table lacks",
+    "correct its name, or call it notes",
+    (*_GRID, "emissions"),
+)
+MISNAMED_FILE = Code(
+    "misnamed-file",
+    Kind.SUSPECT_INPUT,
+    "an unknown file probably stands for one that the case lacks",
+    "save it as a CSV file with the right name, or move it out of the folder",
+    _GRID,
+)
+MISNAMED_COMMITMENT_FILE = Code(
+    "misnamed-commitment-file",
+    Kind.SUSPECT_INPUT,
+    "an unknown file in the folder `commitment` probably stands for one that it lacks",
+    "save it as a CSV file with the right name, or move it out of the folder",
+    MARKET,
+)
+LOST_IN_COPY = Code(
+    "lost-in-copy",
+    Kind.EVENT,
+    "a converted case lacks what the reader has left out, and no longer warns of it",
+    "keep the original case",
 )
 ENCODING_ASSUMED = Code(
     "encoding-assumed",
@@ -216,7 +243,7 @@ PHASE_SHIFTER_FIXED = Code(
 NAMEPLATE_RATING_IGNORED = Code(
     "nameplate-rating-ignored",
     Kind.INEXACT_RESULT,
-    "a line of pandapower has max_i_ka, which is no limit without max_loading_percent",
+    "pandapower's max_i_ka of a line, or sn_mva of a transformer, is no limit without max_loading_percent",
     "set max_loading_percent, for example to 100",
     (*_GRID, "security"),
 )
@@ -467,6 +494,13 @@ PICKUP_SHARES_ASSUMED = Code(
     "give pickup_share",
     _SECURE,
 )
+EMERGENCY_RATING_BELOW_NORMAL = Code(
+    "emergency-rating-below-normal",
+    Kind.SUSPECT_INPUT,
+    "a branch may carry less after an outage than before it",
+    "correct or remove its rating C, or its rating B if it has no C",
+    _SECURE,
+)
 NO_EMERGENCY_RATING = Code(
     "no-emergency-rating",
     Kind.EVENT,
@@ -575,6 +609,18 @@ DEMAND_PARTS_MERGED = Code(
     "a series of demand replaces the power of batteries and roofs at its bus",
     "to keep their reactive power apart, give their share in ac/part_series.csv",
     _AC,
+)
+LOADING_NOT_CHECKED = Code(
+    "loading-not-checked",
+    Kind.EVENT,
+    "a line or transformer has no rating, so the AC check cannot say that all limits hold",
+    "give it a rating",
+)
+OUTAGES_NOT_CHECKED = Code(
+    "outages-not-checked",
+    Kind.EVENT,
+    "the market has `security`, but the AC check covers only the intact grid",
+    "check the dispatch after each outage in a tool for AC power flows",
 )
 AC_ASSUMPTION = Code(
     "ac-assumption",

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise
@@ -770,17 +770,20 @@ class ReactiveData:
         )
         yield from map(codes.VOLTAGE_DATA_UNMODELLED, self.unmodelled)
 
-    def assumptions(self, grid: Grid) -> Iterator[Diagnostic]:
+    def assumptions(self, grid: Grid, rated_by_series: Container[str] = ()) -> Iterator[Diagnostic]:
         """Yield the `guesses`, and a line for each kind of data that may be missing on purpose."""
         branches = _electric_branches(grid)
+        unrated = {line.id: line.ratings.normal_mw is None and line.id not in rated_by_series for line in branches}
+        are_couplers = not any(line.reactance_pu or line.resistance_pu for line in branches if unrated[line.id])
         yield from self.guesses(grid)
         yield from _gaps(
             codes.AC_ASSUMPTION,
             {
                 "branches: no resistance, so no losses": {line.id: not line.resistance_pu for line in branches},
-                "branches: no rating, so no overload": {line.id: line.ratings.normal_mw is None for line in branches},
             },
         )
+        code = codes.AC_ASSUMPTION if are_couplers else codes.LOADING_NOT_CHECKED
+        yield from _gaps(code, {"branches: no rating, so no overload": unrated})
         yield from map(restored, self.warnings)
 
 
@@ -842,6 +845,10 @@ class Case:
     """The stores whose first energy is free, and differs from that in the file."""
     budgets: tuple[Budget, ...] = field(default=(), compare=False, repr=False)
     """The ignored limits against which a result can be checked (see `topology.budgets`)."""
+    planned_by_pypsa: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    """The elements that follow PyPSA's plan (see `topology.pypsa.plan`)."""
+    omits_zero_costs: bool = field(default=False, compare=False, repr=False)
+    """Whether the file's format cannot tell a cost of 0 from a missing one."""
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:

@@ -7,13 +7,14 @@ The checks repair rounding errors in costs. They also report powers that seem to
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import compress
 
 import numpy as np
 
-from gridaccord_base.diagnostics import Diagnostic, restored, without
+from gridaccord_base.diagnostics import Diagnostic, Kind, restored, without
 from gridaccord_base.text import counted
 from topology import codes
 from topology.budgets import without_kept_budgets
@@ -26,18 +27,26 @@ from topology.dc import (
     splitting_sets,
 )
 from topology.errors import GridError
-from topology.grid import ELECTRICITY, INSIDE, LINK_LOSSES, Case, CostRow, Grid
+from topology.grid import ELECTRICITY, INSIDE, LINK_LOSSES, Branch, Case, CostRow, Grid
 from topology.terminals import Pickup, injection_outages
 from topology.varying import COSTS, check_series, series_warnings
 
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
 _SMALLEST_MONEY = 1e-6
-_OF_RESERVES = (codes.RESERVES_UNREADABLE, codes.RESERVE_WITHOUT_REQUIREMENT, codes.RESERVE_SERIES_INCOMPLETE)
+_OF_COMMITMENT = (
+    codes.MISNAMED_COMMITMENT_FILE,
+    codes.RESERVES_UNREADABLE,
+    codes.RESERVE_WITHOUT_REQUIREMENT,
+    codes.RESERVE_SERIES_INCOMPLETE,
+)
+_KEPT_IN_COPY = (codes.COMMITMENT_IGNORED, codes.BATTERY_IN_ONE_INTERVAL)
+"""The case has the data that these codes are about, although a market may not use it."""
 _FAR = 100
 """A power that is too high or too low by this factor is probably in another unit, such as kW."""
-_WITHOUT_FUEL = ("wind", "solar", "pv", "csp", "hydro", "ror")
-"""A unit whose kind contains one of these words needs no cost."""
+_WITHOUT_FUEL = re.compile(r"(?i)wind(?!ow|ing)|solar|pv|csp|hydro|(?<![a-z])ror")
+"""A unit of such a kind needs no cost, unless the kind also names a fuel. Kinds join words, as in onwind and RTPV."""
+_FUEL = re.compile(r"(?i)hydrogen(?!erat)|hydrocarbon|diesel|(?<![a-z])(h2|gas|biogas|biomass|coal|oil)(?![a-z])")
 
 Point = tuple[float, float]
 """(MW, cost per hour)."""
@@ -120,6 +129,10 @@ def _outage_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
         problem = "links and units whose outage `n-1` leaves out, because it secures only branches"
         yield codes.N_1_ONLY_BRANCHES.counted(problem, _unsecured(grid))
     monitored = monitored_branches(grid)
+    yield codes.EMERGENCY_RATING_BELOW_NORMAL.counted(
+        "branches whose emergency rating is below their normal one",
+        [line.id for line in grid.branches if line.in_service and line.id in monitored and _falls_after_outage(line)],
+    )
     if grid.monitoring.emergency_factor is None:
         rated = (line for line in grid.branches if line.in_service and line.ratings.normal_mw is not None)
         yield codes.NO_EMERGENCY_RATING.counted(
@@ -131,6 +144,11 @@ def _outage_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
             "branches at buses without `base_kv`, which stay monitored",
             [name for name, kv in branch_levels_kv(grid).items() if not kv],
         )
+
+
+def _falls_after_outage(branch: Branch) -> bool:
+    directions = (branch.ratings, branch.reverse or branch.ratings)
+    return any((ratings.emergency_mw or 0.0) < (ratings.normal_mw or 0.0) for ratings in directions)
 
 
 def _loss_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
@@ -181,12 +199,12 @@ def _cost_warnings(case: Case) -> Iterator[Diagnostic]:
         unit.id
         for unit in case.grid.resources
         if unit.in_service and unit.bus in case.grid.bus_position and unit.max_mw > max(unit.min_mw, 0)
-        if unit.id not in priced and not any(word in unit.kind.lower() for word in _WITHOUT_FUEL)
+        if unit.id not in priced and (_FUEL.search(unit.kind) or not _WITHOUT_FUEL.search(unit.kind))
     ]
     if free:
-        yield codes.UNIT_WITHOUT_COST.counted(
-            "units without a cost, which produce for free", free, "give each a cost, even if it is 0"
-        )
+        in_pypsa = "PyPSA cannot tell 0 from no cost, so give each a marginal_cost such as 0.001, or accept this code"
+        remedy = in_pypsa if case.omits_zero_costs else "give each a cost, even if it is 0"
+        yield codes.UNIT_WITHOUT_COST.counted("units without a cost, which produce for free", free, remedy)
 
 
 def lower_convex_envelope(points: Sequence[Point]) -> list[Point]:
@@ -237,11 +255,20 @@ def warnings_with_commitment(warnings: Iterable[Diagnostic], *, is_committed: bo
     """Return the warnings of a case for a market with or without unit commitment, which also holds the reserves."""
     if is_committed:
         return without(warnings, codes.COMMITMENT_IGNORED)
-    of_reserves = {code.name for code in _OF_RESERVES}
+    of_commitment = {code.name for code in _OF_COMMITMENT}
     return tuple(
-        codes.UNUSED_RECORD(warning, warning.subjects) if warning.code in of_reserves else warning
+        codes.UNUSED_RECORD(warning, warning.subjects) if warning.code in of_commitment else warning
         for warning in warnings
     )
+
+
+def copy_warnings(case: Case) -> list[Diagnostic]:
+    """Return a warning if the reader has left out something. A copy of the case has no trace of that."""
+    misnamed = {code.name for code in (codes.MISNAMED_COLUMN, codes.MISNAMED_FILE, codes.MISNAMED_COMMITMENT_FILE)}
+    doubts = without(case.diagnostics, *_KEPT_IN_COPY)
+    lost = sorted({doubt.code for doubt in doubts if doubt.kind is Kind.INEXACT_RESULT or doubt.code in misnamed})
+    problem = f"the copy loses for good what was left out, and its results will not warn of it: {', '.join(lost)}"
+    return [codes.LOST_IN_COPY(problem, lost, codes.LOST_IN_COPY.remedy)] if lost else []
 
 
 def _unserved_warnings(case: Case, source: str, added_mw: float = 0.0) -> Iterator[Diagnostic]:

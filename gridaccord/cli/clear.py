@@ -58,7 +58,7 @@ from topology.case_files import BY_AREA, actual_files, commitment_files, input_f
 from topology.codes import UNUSED_KEY
 from topology.csv_folder import write_csv_folder
 from topology.grid import Case, branch_list, outage_list
-from topology.plausibility import convention_warnings
+from topology.plausibility import convention_warnings, copy_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
 from topology.varying import extreme_intervals
@@ -610,7 +610,7 @@ def convert(
     """Write a case as a folder of CSV files, or as a PyPSA network."""
     content, keys = _case_with_series(case, allow_unread, quiet)
     strictness = strictness_of(strict, accept, keys)
-    warnings = list(content.diagnostics)
+    warnings = [*content.diagnostics, *copy_warnings(content)]
     stop_if_refused(strictness, warnings)
     if target.suffix == NETCDF:
         if target.exists():

@@ -5,6 +5,7 @@ packing        turns the numbers and classes of a Python program into values of 
 clock          the local time of each interval, and the entry that it has in the lists of devices
 parties        the YAML keys for households, communities and events
 stores         the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
+pypsa_plan     warns if a market differs from the one for which PyPSA has planned
 scenario       the keys of a scenario file
 cases          the intervals of a case, with the demand and the offers in each
 horizon        fits the intervals of a case to devices and to chains, and gives the network of each

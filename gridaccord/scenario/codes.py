@@ -68,6 +68,19 @@ QUADRATIC_COST_STEPS = Code(
     "give piecewise linear costs, or use a study without `segments`, strategies and agents",
     MARKET,
 )
+FINE_COST_STEPS = Code(
+    "fine-cost-steps",
+    Kind.EVENT,
+    "quadratic costs are offered in steps, with an error of at most 0.1 % in each offer and 0.01 % in cost",
+    "for exact prices, use a study without `segments`, strategies and agents",
+)
+PLAN_OF_OTHER_MARKET = Code(
+    "plan-of-other-market",
+    Kind.INEXACT_RESULT,
+    "elements follow PyPSA's plan, but the market differs from the one that PyPSA has solved",
+    "make the change in the PyPSA network instead, or give --no-plan or `plan: false`",
+    (*MARKET, "flows", "emissions"),
+)
 RAISED_VALUE_OF_LOST_LOAD = Code(
     "raised-value-of-lost-load",
     Kind.EVENT,

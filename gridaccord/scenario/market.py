@@ -47,6 +47,7 @@ from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.market_checks import check_devices_fit, check_keys, checked_rules, warnings_about
 from gridaccord.scenario.market_model import Planning
 from gridaccord.scenario.market_model import ScenarioMarket as ScenarioMarket
+from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
 from gridaccord.scenario.scenario import (
     STORE_KEYS,
@@ -207,6 +208,7 @@ def _market(
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     notes = tuple(warnings_about(scenario, case, network, parameters, intervals))
+    notes = with_plan_doubt(notes, case, scenario.keys_unknown_to_pypsa())
     if central:
         problem = "outages that a coupling cannot carry, so the grid is solved centrally"
         notes += (codes.SOLVED_CENTRALLY.counted(problem, central),)

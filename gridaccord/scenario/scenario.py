@@ -18,10 +18,11 @@ from __future__ import annotations
 import hashlib
 import json
 import math
-from collections.abc import Callable, Container, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Container, Iterator, Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property, lru_cache
+from operator import attrgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Annotated, Literal, TypeVar
@@ -51,6 +52,7 @@ from gridaccord.inputs.variants.cases import with_changes
 from gridaccord.inputs.variants.keys import Change
 from gridaccord.scenario import codes
 from gridaccord.scenario.parties import Community, Event, HouseholdGroup
+from gridaccord.scenario.pypsa_plan import KEYS_THAT_KEEP_PLAN, PYPSA_VALUES, with_plan_doubt
 from gridaccord.scenario.stores import (
     Battery,
     ChpPlant,
@@ -613,7 +615,19 @@ class Scenario(Strict):
         late = {number: change for number, change in enumerate(self.changes) if number not in early}
         period = Period(self.start, self.intervals, hours)
         case = with_series_files(with_changes(case, early), self.series, period, self.market.asset)
-        return with_changes(case, late)
+        case = with_changes(case, late)
+        if not case.planned_by_pypsa:
+            return case
+        keys = (key for key in ("series", "changes") if getattr(self, key))
+        return replace(case, warnings=with_plan_doubt(case.diagnostics, case, keys))
+
+    def keys_unknown_to_pypsa(self) -> Iterator[str]:
+        """Yield the keys that make the market differ from the one that PyPSA solves."""
+        usual = Scenario(name=self.name, case=self.case)
+        for key in MARKET_KEYS:
+            value_in = attrgetter(key)
+            if key not in KEYS_THAT_KEEP_PLAN and value_in(self) not in PYPSA_VALUES.get(key, (value_in(usual),)):
+                yield key
 
     @property
     def file_states(self) -> dict[str, JsonValue]:

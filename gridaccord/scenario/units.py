@@ -19,7 +19,7 @@ import numpy as np
 
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve, check_curve
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.direct.refinement import focused, step_error
+from coordinator.market.direct.refinement import StepError, focused, step_error
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MICRO, PRICE_LIMIT_MICRO_PER_MWH, MarketRules, Offer, Step, check_offer
 from coordinator.market.quadratic import MOST_EXTRA_STEPS
@@ -34,6 +34,8 @@ HIGHEST_COST_PER_MWH = 1_000_000
 """The integers of the market can hold only slightly higher prices."""
 _HIGHEST_LOST_LOAD_PER_MWH = 1_050_000
 _LOST_LOAD_PER_CAP, _VIOLATION_PER_LOST_LOAD = 4, 10
+_NEGLIGIBLE_PRICE_SHARE = 1e-3
+_NEGLIGIBLE_COST_SHARE = 1e-4
 _SHARED_STEPS = 4096
 """The units of an interval share this many equal steps. More would slow the chains down."""
 
@@ -128,11 +130,26 @@ def error_warnings(offers: Iterable[Sequence[Offer]]) -> tuple[Diagnostic, ...]:
     """Return a warning with the bound of the error that steps cause, given the offers of each interval."""
     cost = price = 0.0
     stepped: set[str] = set()
+    is_negligible = True
     for of_interval in offers:
         errors = [step_error(offer) for offer in of_interval]
+        is_negligible = is_negligible and all(map(_is_negligible, of_interval, errors))
         stepped.update(offer.id for offer, error in zip(of_interval, errors, strict=True) if error.cost_per_h)
         cost = max(cost, sum(one.cost_per_h for one in errors))
         price = max([price, *(one.price_per_mwh for one in errors)])
     bound = f"the error is at most {cost:,.4g} per hour in total cost, and {price:,.4g} per MWh in a unit's offer"
     problem = f"quadratic costs are offered in a limited number of steps: {bound}"
-    return (codes.QUADRATIC_COST_STEPS(problem, sorted(stepped)),) if cost else ()
+    code = codes.FINE_COST_STEPS if is_negligible else codes.QUADRATIC_COST_STEPS
+    return (code(problem, sorted(stepped)),) if cost else ()
+
+
+def _is_negligible(offer: Offer, error: StepError) -> bool:
+    """Compare the errors with the unit's mean marginal cost, and with the cost of its whole range of power."""
+    cost = offer.true_cost
+    if cost is None:
+        return True
+    mean_per_mwh = abs(cost.linear + cost.quadratic * (cost.low_mw + cost.high_mw))
+    return (
+        error.price_per_mwh <= _NEGLIGIBLE_PRICE_SHARE * mean_per_mwh
+        and error.cost_per_h <= _NEGLIGIBLE_COST_SHARE * mean_per_mwh * (cost.high_mw - cost.low_mw)
+    )

@@ -153,8 +153,8 @@ CONNECTION_BELOW_FLOOR = Code(
 PICKUP_WITHOUT_HEADROOM = Code(
     "pickup-without-headroom",
     Kind.INEXACT_RESULT,
-    "units lack the room to pick up their share of an outage",
-    "give the `pickup_share` to units that have room",
+    "units are stopped, or lack the room to pick up their share of an outage",
+    "give the `pickup_share` to units that run and have room",
     ("costs", "prices", "dispatch", "security"),
 )
 EPISODE_INSIDE_DAY = Code(

@@ -29,6 +29,7 @@ class Headroom:
         self._planned_max_w = np.array(
             [watts(units[one].max_mw) if one in planned else 0 for one in setting.tables.names]
         )
+        self._min_w = np.array([watts(units[name].min_mw) if name in units else 0 for name in setting.tables.names])
         self._holders = [
             (grid.bus_position[unit.bus], unit.id) for unit in grid.producers if (unit.pickup_share or 0) > 0
         ]
@@ -53,7 +54,9 @@ class Headroom:
         """Return the units that could not raise their power by their share of some outage."""
         # A plan narrows the offer of a running unit, which can still go up to its maximum.
         highest_w = np.maximum(book.fixed_w + book.offered_w, self._planned_max_w * (cleared.power_w > 0))
-        own_w = (highest_w - cleared.power_w).clip(min=0) * self._setting.is_unit
+        # With relaxed minimums, a stopped unit offers all its power, but could not start in time.
+        is_stopped = (self._min_w > 0) & (cleared.power_w < self._min_w.clip(max=_TOLERANCE_W))
+        own_w = (highest_w - cleared.power_w).clip(min=0) * (self._setting.is_unit & ~is_stopped)
         room_w = np.bincount(self._setting.site, own_w, self._network.bus_count)
         needed_w = np.asarray(self._picked_up @ cleared.flow_w).reshape(self._outages, -1).max(axis=0)
         pairs = zip(self._holders, needed_w.tolist(), strict=True)

@@ -5,7 +5,7 @@ Plans depend on what strategies are expected to offer. If that changes, the simu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from functools import cached_property
@@ -30,6 +30,7 @@ from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario, tree_of
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation import codes
@@ -346,11 +347,23 @@ class Setting:
         stepped = self.units if self.scenario.segments else (*self._strategic, *self.steered)
         keys = [key for key in SETTLEMENT_KEYS if getattr(self.scenario, key)]
         return (
-            *self.market.notes,
+            *with_plan_doubt(self.market.notes, self.market.case, self._changes_beside_keys()),
             *pricing_warnings(unused_inputs(self.rule, self.market.case.grid, self.scenario.min_margin)),
             *self.market.step_warnings(self.units[one] for one in stepped if one in self.units),
             *(UNUSED_KEY(f"`{key}` have no effect without chains", [key], "use `run`") for key in keys),
         )
+
+    def _changes_beside_keys(self) -> Iterator[str]:
+        """Yield what changes the market, although the scenario need not state it."""
+        market = self._unplanned
+        grid = market.case.grid
+        changes = {
+            "strategies": self._strategic,
+            "agents": self.steered,
+            "pricing": self.rule is not nodal,
+            "study": any(reshape(grid, market.region_of_site) != grid for reshape in market.reshapes),
+        }
+        yield from (name for name, applies in changes.items() if applies)
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:

@@ -4,12 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+import gridaccord as ga
 from gridaccord_base.verdicts import doubts
 from tests.gridaccord.support import JANUARY, ROOT
 from tests.support.diagnostics import codes_of, raised
 from tests.topology.pypsa.support import WITHOUT_ADVICE
 from topology.ac.feeders import feeder_warnings, loss_warnings, market_network
 from topology.case_files import read_case
+from topology.csv_folder.reading import with_files_used
 from topology.grid import CostRow, Monitoring, outage_list
 from topology.plausibility import (
     check_plausibility,
@@ -106,6 +108,12 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
         ("outage-splits-grid", "ab", {"security": "n-1"}, {}),
         ("n-1-only-branches", "gas", {"security": "n-1"}, {}),
         ("no-emergency-rating", "ab", {"security": "n-1"}, {}),
+        (
+            "emergency-rating-below-normal",
+            "ab",
+            {"security": "n-1"},
+            {"branches": f"{LINES},rating_c_mw\nab,a,b,0,0.1,100,1"},
+        ),
         ("monitored-without-base-kv", "ab", {"security": "n-1", "from_kv": 100}, {}),
         ("named-outage-splits-grid", "ab", {"security": "ab"}, {}),
         (
@@ -180,7 +188,11 @@ def test_a_faulty_reserve_casts_doubt_only_with_commitment(read):
 
 def test_a_missing_rating_is_an_assumption_of_the_ac_check(read):
     case = read({"branches": f"{LINES}\nab,a,b,0.01,0.1,"})
-    assert raised("ac-assumption", case.reactive.assumptions(case.grid)).subjects == ("ab",)
+    assert raised("loading-not-checked", case.reactive.assumptions(case.grid)).subjects == ("ab",)
+    coupled = read({"branches": f"{LINES}\nab,a,b,0,0,"})
+    assumptions = [*coupled.reactive.assumptions(coupled.grid)]
+    assert raised("ac-assumption", assumptions).subjects == ("ab",)
+    assert "loading-not-checked" not in codes_of(assumptions)
 
 
 @pytest.mark.slow
@@ -204,3 +216,60 @@ def test_an_export_names_what_it_loses(read, tmp_path):
     assert raised("export-without-reserves", lost).subjects == ("spin",)
     assert raised("export-without-interfaces", lost).subjects == ("west",)
     assert raised("export-without-emissions", lost).subjects == ("boiler",)
+
+
+@pytest.mark.parametrize(
+    ("code", "meant", "files"),
+    [
+        ("misnamed-column", "demand_mw", {"buses": "id,Pd\na,0\nb,50"}),
+        ("misnamed-column", "rating_a_mw", {"branches": FILES["branches"].replace("rating_a_mw", "Limit (MVA)")}),
+        ("misnamed-column", "in_service", {"units": f"{UNITS},status\ngas,a,0,300,0"}),
+        ("misnamed-file", "series.csv", {"TimeSeries_2030": f"time,b\n{DAY}00:00Z,9"}),
+        ("misnamed-file", "stores.csv", {"storage": "id\nhill", "stores": "id,bus,max_mwh,charge_mw,discharge_mw"}),
+        ("misnamed-commitment-file", "starts.csv", {"commitment/startups": "unit,cost\ngas,9"}),
+    ],
+)
+def test_a_name_that_stands_for_a_lacking_one_is_suspect(read, code, meant, files):
+    diagnostics = read(files).diagnostics
+    assert f"did you mean {meant}?" in raised(code, diagnostics)
+    assert {"unused-file", "unused-column"}.isdisjoint(codes_of(diagnostics))
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"buses": "id,demand_mw,Pd\na,0,0\nb,50,50"},
+        {"buses": "id,Qd,q_load\na,0,0\nb,5,5"},
+        {"units": f"{UNITS},status\ngas,a,0,300,1"},
+        {"storage": "id", "contingencies_old": "id\n1", "lines": "id\n1", "prices": "id\n1", "gencost": "id\n1"},
+    ],
+)
+def test_other_unknown_names_cast_no_doubt(read, files):
+    assert doubts(read(files).diagnostics) == []
+
+
+def test_a_file_that_a_scenario_reads_is_not_misnamed(read, tmp_path):
+    case = read({"timeseries": f"time,b\n{DAY}00:00Z,9", "storage": "id\nhill"})
+    (doubt,) = with_files_used(case, tmp_path, {"timeseries.csv"}).diagnostics
+    assert (doubt.code, doubt.subjects) == ("misnamed-file", ("storage.csv",))
+
+
+def test_only_kinds_without_fuel_need_no_cost(read):
+    with_fuel = ("hydrogen", "wind-diesel", "error")
+    kinds = (*with_fuel, "offwind-ac", "RTPV", "hydropower", "hydrogenerator", "ROR", "gas")
+    case = read({"units": "\n".join([f"{UNITS},kind", *(f"{kind},a,0,99,{kind}" for kind in kinds)])})
+    assert raised("unit-without-cost", case.diagnostics).subjects == with_fuel
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+def test_the_ac_verdict_claims_only_what_was_checked(read):
+    complete = HELD | {
+        "ac/buses": "id,demand_mvar,min_voltage_pu,max_voltage_pu\na,0,0.9,1.1\nb,0,0.9,1.1",
+        "ac/branches": "id,charging_pu\nab,0",
+    }
+    assert ga.Study(read(complete)).simulate(ac=True).ac.verdict == "within all limits"
+    secured = ga.Study(read(complete), security="n-1").simulate(ac=True)
+    assert (secured.ac.within_limits, secured.ac.verdict) == (True, "within all limits of the intact grid")
+    assert raised("outages-not-checked", secured.diagnostics)
+    unrated = ga.Study(read(complete | {"branches": f"{LINES}\nab,a,b,0.01,0.1,"})).simulate(ac=True).ac
+    assert (unrated.within_limits, unrated.verdict) == (False, "no verdict, because data is missing")

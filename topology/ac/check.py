@@ -22,7 +22,7 @@ from topology.varying import Values, is_off, varied_grid, varied_reactive
 _TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
 """A voltage and a loading may exceed their limits by this much, per unit."""
 _NO_VERDICT = "no verdict, because data is missing"
-_GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name)
+_GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name, codes.LOADING_NOT_CHECKED.name)
 _METHOD = "ratings limit the current, {taps}, and the slack or the units that hold a voltage supply the losses"
 
 
@@ -126,9 +126,12 @@ def summary(
         findings.append(f"losses of {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
     guesses = [str(line) for line, is_guess in assumptions.items() if is_guess]
     is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded
+    diagnostics = [_with_code(line, is_guess) for line, is_guess in assumptions.items()]
+    has_outages = any(diagnostic.code == codes.OUTAGES_NOT_CHECKED.name for diagnostic in diagnostics)
+    passed = "within all limits of the intact grid" if has_outages else "within all limits"
     return {
         "within_limits": is_clean and not guesses,
-        "verdict": _NO_VERDICT if is_clean and guesses else "within all limits" if is_clean else "NOT passed",
+        "verdict": _NO_VERDICT if is_clean and guesses else passed if is_clean else "NOT passed",
         "guesses": guesses,
         "converged": len(solved),
         "not_converged": len(failed),
@@ -138,7 +141,7 @@ def summary(
         "highest_loading": loading,
         "findings": findings,
         "assumptions": [*map(str, assumptions)],
-        "diagnostics": records(_with_code(line, is_guess) for line, is_guess in assumptions.items()),
+        "diagnostics": records(diagnostics),
     }
 
 
@@ -153,7 +156,11 @@ def _assumptions(case: Case, data: ReactiveData) -> dict[Diagnostic, bool]:
     """Return what the case leaves open, and whether each line is a guess."""
     method = _METHOD.format(taps="only taps with a controller move" if data.taps else "taps stay fixed")
     unapplied = map(codes.VOLTAGE_DATA_NOT_APPLIED, data.beside_model)
-    assumptions = (*data.assumptions(case.grid), *unapplied, codes.AC_ASSUMPTION(method))
+    gaps = data.assumptions(case.grid, case.table.of_element("rating"))
+    assumptions = [*gaps, *unapplied, codes.AC_ASSUMPTION(method)]
+    if case.grid.security:
+        scope = "the AC check covers only the intact grid: after an outage, voltages and currents may break limits"
+        assumptions.append(codes.OUTAGES_NOT_CHECKED(scope, ["security"]))
     return {assumption: assumption.code in _GUESSES for assumption in assumptions}
 
 

@@ -1,6 +1,7 @@
 """Reads and writes a case as a folder of CSV files. The documentation of the input formats describes the columns.
 
 layout      the files and their columns
+misnamed    the column or the file for which an unknown name probably stands
 rows        opens the files, checks their columns, and converts cells
 series      time series, with a row for each value or a column for each element
 costs       piecewise and polynomial costs

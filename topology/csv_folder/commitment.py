@@ -11,6 +11,7 @@ import numpy as np
 
 from topology import codes
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
+from topology.csv_folder.misnamed import OTHER_COMMITMENT_NAMES, file_warning, meant_files
 from topology.csv_folder.reserves import OFFERS, RESERVE_LAYOUTS, RESERVES, offers_of, reserve_rows, reserves_of
 from topology.csv_folder.rows import Folder, Row, rows_of
 from topology.csv_folder.series import series_of
@@ -39,7 +40,10 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
     folder = Folder(path / FOLDER, notation or Notation())
     if not folder.files:
         return case
-    for name in folder.files.keys() - COMMITMENT_LAYOUTS.keys():
+    misnamed = meant_files(folder.path, COMMITMENT_LAYOUTS, OTHER_COMMITMENT_NAMES)
+    for name, meant in misnamed.items():
+        folder.warnings.append(file_warning(codes.MISNAMED_COMMITMENT_FILE, f"{FOLDER}/{name}", meant))
+    for name in folder.files.keys() - {*COMMITMENT_LAYOUTS, *map(str.lower, misnamed)}:
         remedy = f"the folder can have {', '.join(COMMITMENT_LAYOUTS)}"
         folder.warnings.append(codes.UNUSED_FILE(f"{FOLDER}/{name} is not read", [f"{FOLDER}/{name}"], remedy))
     units, found = {unit.id: unit for unit in case.grid.resources}, dict[str, UnitRules]()

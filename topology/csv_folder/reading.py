@@ -10,6 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar, get_args
 
+from gridaccord_base.diagnostics import without
+from topology import codes
 from topology.account import OTHER_FILES, Account, Entry, Use, reported
 from topology.composites import Mix, lossy_link, mix
 from topology.csv_folder.batteries import with_batteries_settled
@@ -24,6 +26,7 @@ from topology.csv_folder.layout import (
     SHIFT_KEYS,
     WH_PER_KWH,
 )
+from topology.csv_folder.misnamed import file_warning, meant_files
 from topology.csv_folder.reactive import with_reactive
 from topology.csv_folder.rows import Choice, Folder, Row, csv_files
 from topology.csv_folder.series import series_in, with_actual
@@ -67,6 +70,8 @@ _KEYS = (
     "store_names",
 )
 _READ_APART = ("system.csv", "carriers.csv", SERIES)
+_KNOWN_FILES = (*LAYOUTS, ACTUAL)
+_MISNAMED_FILES = "misnamed files"
 _Key = TypeVar("_Key")
 
 
@@ -126,26 +131,37 @@ def read_csv_folder(path: Path, *, verbatim: bool = False, ignored: Container[st
         batteries = tuple(UnitStore(*store) for store in stores if store.id in grid.resource_names)
         others = tuple(UnitStore(*store) for store in stores if store.id not in grid.resource_names)
         case = with_batteries_settled(replace(case, stores=others, batteries=batteries))
-    case = folder.entered(case.with_account(_other_files(folder.files)))
+    case = folder.entered(_with_other_files(case, path, meant_files(path, _KNOWN_FILES)))
     case = with_actual(replace(case, warnings=(*case.warnings, *problems)), path, folder.notation)
     return with_reactive(with_commitment(case, path, folder.notation), path)
 
 
-def _other_files(files: Mapping[str, Path], used: Container[str] = ()) -> tuple[Entry, ...]:
+def _with_other_files(case: Case, path: Path, misnamed: Mapping[str, str], used: Container[str] = ()) -> Case:
+    """Return the case with the account of the files that nothing reads, and with the warnings about them."""
+    unknown = (file.name for name, file in csv_files(path).items() if name not in _KNOWN_FILES)
     account = Account()
-    names = (file.name for name, file in files.items() if name not in (*LAYOUTS, ACTUAL) and file.name not in used)
-    account.add(Use.UNUSED, OTHER_FILES, "", names)
-    return account.entries
+    account.add(Use.UNUSED, OTHER_FILES, "", (name for name in unknown if name not in used and name not in misnamed))
+    entries = (Entry(_MISNAMED_FILES, "", Use.UNUSED, 1, (name,)) for name in misnamed)
+    doubts = (file_warning(codes.MISNAMED_FILE, name, meant) for name, meant in misnamed.items())
+    case = replace(case, account=(*case.account, *entries), warnings=(*case.warnings, *doubts))
+    return case.with_account(account.entries)
 
 
 def with_files_used(case: Case, path: Path, names: Container[str]) -> Case:
-    """Return the case of a folder without the warning that it ignores these files, which a scenario reads."""
-    if not (outdated := [entry for entry in case.account if entry.kind == OTHER_FILES]):
+    """Return the case of a folder without the warning that it ignores these files, whose series a scenario reads."""
+    if not (outdated := [entry for entry in case.account if entry.kind in (OTHER_FILES, _MISNAMED_FILES)]):
         return case
     account = tuple(entry for entry in case.account if entry not in outdated)
     stale = {(warning.code, warning.subjects) for warning in reported(outdated)}
-    warnings = tuple(warning for warning in case.diagnostics if (warning.code, warning.subjects) not in stale)
-    return replace(case, account=account, warnings=warnings).with_account(_other_files(csv_files(path), names))
+    warnings = (warning for warning in case.diagnostics if (warning.code, warning.subjects) not in stale)
+    suspects = {entry.examples[0] for entry in outdated if entry.kind == _MISNAMED_FILES}
+    misnamed = {
+        name: meant
+        for name, meant in meant_files(path, _KNOWN_FILES).items()
+        if name in suspects and name not in names and meant != SERIES
+    }
+    case = replace(case, account=account, warnings=without(warnings, codes.MISNAMED_FILE))
+    return _with_other_files(case, path, misnamed, names)
 
 
 def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface, Row]:

@@ -23,6 +23,7 @@ from topology.csv_folder.layout import (
     UNLIMITED,
     Layout,
 )
+from topology.csv_folder.misnamed import meant_column
 from topology.errors import GridError
 from topology.grid import (
     Case,
@@ -203,8 +204,20 @@ class Folder:
         given = {name: [line for row, line in enumerate(lines) if table.row(row)[at]] for name, at in others.items()}
         account.add_table(name := Path(table.source).name, (), given, Known())
         self.entries += (one for one in (Entry(name, "", Use.USED, len(table.lines)), *account.entries) if one.records)
-        self.warnings += reported(account.entries)
+        misnamed = dict(_misnamed_columns(table, others, layout, found))
+        self.warnings += misnamed.values()
+        self.warnings += reported(entry for entry in account.entries if entry.part not in misnamed)
         return found
+
+
+def _misnamed_columns(
+    table: Table, unknown: Mapping[str, int], layout: Layout, given: Container[str]
+) -> Iterator[tuple[str, Diagnostic]]:
+    for name, place in unknown.items():
+        cells = (table.row(row)[place] for row in range(len(table.lines)))
+        if (meant := meant_column(name, cells, layout.columns)) and meant not in given:
+            problem = f"{Path(table.source).name}: column {name!r} is ignored"
+            yield name, codes.MISNAMED_COLUMN(problem, [name], f"did you mean {meant}? If not, call it notes")
 
 
 def _names_that_look_alike(rows: Sequence[Row], columns: Iterable[str]) -> Iterator[Diagnostic]:

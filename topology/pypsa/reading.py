@@ -171,6 +171,8 @@ class _Reader:
         derived = {store_id: self._stores.derived_powers(store) for store_id, store in self._bidding.items()}
         budgets = () if self._plan else tuple(budgets_of(self._elements))
         case = replace(case, usable_shares=self._usable_shares(), derived_powers=derived, budgets=budgets)
+        planned = tuple(element for _, element in self._reasons) if self._plan else ()
+        case = replace(case, planned_by_pypsa=planned, omits_zero_costs=True)
         return case.with_account(reader.account.entries)
 
     def _usable_shares(self) -> dict[str, float]:

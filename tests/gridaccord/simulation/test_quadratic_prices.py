@@ -38,6 +38,12 @@ def test_a_ramp_between_two_hours_has_its_price():
     assert result.totals["forecast_error_cost"] == pytest.approx(0, abs=0.01)
 
 
+def test_a_negligible_error_of_steps_casts_no_doubt():
+    with pytest.warns(StudyWarning, match="limited number of steps"):
+        result = ga.Study(curved(), segments=1000, **INFLEXIBLE).simulate()
+    assert not raised("fine-cost-steps", result.diagnostics).kind.casts_doubt
+
+
 def test_segments_keep_equal_steps():
     with pytest.warns(StudyWarning, match="limited number of steps"):
         result = ga.Study(curved(), day_ahead=True, segments=1, **INFLEXIBLE).simulate()

@@ -149,7 +149,7 @@ def test_the_outage_of_a_unit_at_the_head_keeps_the_feeder(tmp_path):
         (case / name).write_text(f"{(case / name).read_text().rstrip()}\n{row}\n")
     plain, secured = (ga.Study(case, voltage=True, security=one).simulate(ac=True) for one in ([], "units"))
     assert secured.dispatch["solar"][2:].tolist() == pytest.approx([4.8, 4.8], abs=0.1)
-    assert secured.ac.verdict == "within all limits"
+    assert secured.ac.verdict == "within all limits of the intact grid"
     pd.testing.assert_frame_equal(secured.payments, plain.payments, atol=0.5)
     pd.testing.assert_frame_equal(secured.taps, plain.taps)
 
@@ -172,6 +172,12 @@ def test_a_unit_without_room_for_its_share_is_named(tmp_path, gas_mw, is_short):
     if is_short:
         result = ga.Study(case, security=["unit-coal"]).simulate()
         assert raised("pickup-without-headroom", result.diagnostics).subjects == ("gas",)
+
+
+def test_a_stopped_unit_has_no_room(tmp_path):
+    units = "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,900,1\ncoal,south,0,200,\ngas,south,100,400,3"
+    result = cleared(written(tmp_path / "city", CITY | {"units": units}), "unit-coal", "--relax-minimum")
+    assert raised("pickup-without-headroom", result["diagnostics"]).subjects == ("gas",)
 
 
 def test_remaining_overloads_name_their_unit_once(tmp_path):

@@ -4,7 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+import gridaccord as ga
+from gridaccord.scenario.pypsa_plan import KEYS_THAT_KEEP_PLAN, PYPSA_VALUES
+from gridaccord.scenario.scenario import MARKET_KEYS
+from gridaccord.simulation.setting import Setting
+from gridaccord.studies.clearing.study import Settings
 from gridaccord_base.verdicts import doubts
+from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import codes_of, raised
 from tests.topology.pypsa.support import WITHOUT_ADVICE
 from tests.topology.pypsa.test_reading import saved
@@ -71,7 +77,51 @@ def test_a_budget_casts_doubt_only_if_it_may_be_broken(tmp_path):
     assert "loose" in in_doubt(replace(case, series=())), "another period says nothing about the budget"
 
 
-def test_a_plan_keeps_the_budgets(tmp_path):
-    diagnostics = read_case(saved(tmp_path, **LIMITED), plan=True).diagnostics
+@pytest.fixture(scope="module")
+def planned(tmp_path_factory):
+    return read_case(saved(tmp_path_factory.mktemp("network"), **LIMITED), plan=True)
+
+
+def test_a_plan_keeps_the_budgets(planned):
+    diagnostics = planned.diagnostics
     assert raised("pypsa-results-used", diagnostics).subjects == ("coal",)
     assert doubts(diagnostics) == []
+
+
+@pytest.mark.parametrize(
+    ("causes", "keys", "options"),
+    [
+        ("security", {"security": "n-1"}, {}),
+        ("devices.flexible_share", {"devices": {"flexible_share": 0.05}}, {}),
+        ("pricing", {"pricing": "pay-as-bid"}, {}),
+        (
+            "changes losses strategies",
+            {"losses": True, "changes": [{"remove": "unit", "id": "gas"}]},
+            {"strategic": ["coal"]},
+        ),
+        ("study", {}, {"reshapes": [lambda grid, _: replace(grid, branches=())]}),
+    ],
+)
+def test_a_plan_is_inexact_in_another_market(planned, causes, keys, options):
+    study = ga.Study(planned, **keys)
+    diagnostics = Setting(study.scenario, study.case, **options).diagnostics
+    assert raised("plan-of-other-market", diagnostics).subjects == tuple(causes.split())
+
+
+def test_a_plan_is_exact_in_the_same_market(planned):
+    assert {*KEYS_THAT_KEEP_PLAN, *PYPSA_VALUES} <= set(MARKET_KEYS)
+    study = ga.Study(planned, plan=True, seed=3, intervals=1, convention="matpower")
+    for scenario in (study.scenario, Settings().scenario("clear")):
+        assert doubts(Setting(scenario, planned, reshapes=[lambda grid, _: replace(grid)]).diagnostics) == []
+
+
+def test_convert_says_what_the_copy_loses(tmp_path):
+    ran = gridaccord("convert", saved(tmp_path, **LIMITED), tmp_path / "copy", "--quiet")
+    assert "global-constraint-ignored" in raised("lost-in-copy", ran.err)
+
+
+def test_the_remedy_for_a_cost_of_zero_works_in_pypsa(tmp_path):
+    generators = "name,bus,p_nom,marginal_cost\ncoal,north,200,0\ngas,south,200,0.001\n"
+    doubt = raised("unit-without-cost", read_case(saved(tmp_path, generators=generators)).diagnostics)
+    assert doubt.subjects == ("coal",)
+    assert "such as 0.001" in doubt.remedy
