@@ -18,6 +18,6 @@ def test_a_study_follows_the_advice_about_a_phase_shifter():
     network.add("Transformer", "shifter", x=0.2, s_nom=1000, phase_shift_min=-20, phase_shift_max=20, **ends)
     network.add("Generator", ["wind", "gas"], bus=["north", "south"], p_nom=1000, marginal_cost=[5, 80])
     network.add("Load", "city", bus="south", p_set=900)
-    with pytest.warns(StudyWarning, match=r"costs may be too high .*`plan: true`.*: 1 \(shifter\)"):
+    with pytest.warns(StudyWarning, match=r"costs may be too high: 1 \(shifter\); .*`plan: true`"):
         assert ga.Study(network).simulate().totals["production_cost"] == pytest.approx(400 * 5 + 500 * 80)
     assert ga.Study(network, plan=True).simulate().totals["production_cost"] == pytest.approx(900 * 5, abs=0.1)
