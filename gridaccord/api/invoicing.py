@@ -33,7 +33,9 @@ from gridaccord.billing.invoices.ledger import (
 )
 from gridaccord.billing.invoices.month import MonthInvoices, Wishes, invoice_month
 from gridaccord.billing.invoices.payments import unconfirmed
+from gridaccord.billing.invoices.scope import Scope
 from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
+from gridaccord.billing.readings.boundaries import affects_boundary
 from gridaccord.billing.readings.folders import import_meters
 from gridaccord.billing.readings.own_meters import Progress
 from gridaccord.strictness import strictness_of
@@ -142,7 +144,8 @@ class _Invoicing:
         result = await invoice_month(
             folder, ledger, tariffs, self._month, self._wishes, importing, self._warnings, self._progress
         )
-        self._warnings += unconfirmed(paid_although_cancelled(outbox, ledger), tariffs)
+        scope = Scope(ledger, self._month, self._wishes.customers)
+        self._warnings += scope.relevant(unconfirmed(paid_although_cancelled(outbox, ledger), tariffs))
         return result
 
     def _draft(self, ledger: Ledger, result: MonthInvoices) -> dict[str, Any]:
@@ -199,21 +202,31 @@ async def _write_pages(
 
 
 async def _import(
-    folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, progress: Progress, meters: Collection[str]
+    folder: Path,
+    ledger: Ledger,
+    tariffs: TariffFile,
+    month: Month,
+    progress: Progress,
+    meters: Collection[str],
+    scope: Scope,
 ) -> tuple[list[Diagnostic], list[Diagnostic]]:
-    """Import the files of some meters. Return all warnings, and those about refused values of the month."""
-    found = await import_meters(folder, ledger, tariffs, meters, progress, (month.from_s, month.until_s))
+    """Import the files of some meters. Return the scope's warnings, and all about refused values of the month."""
+    found = await import_meters(
+        folder, ledger, tariffs, meters, progress, (month.from_s, month.until_s), scope.has_device
+    )
     if not tariffs.needs_parts:
         found.left_out = [values for values in found.left_out if not meter_of_part(values.device)]
     warnings = list(found.warnings)
     refused = []
     for values in found.left_out:
         warning = values.diagnostic
-        if not values.touches(month.from_s, month.until_s):
+        if values.touches(month.from_s, month.until_s):
+            if values.is_error:
+                refused.append(warning)
+        elif not (warning.kind.casts_doubt and affects_boundary(values, ledger, month)):
             warning = codes.LEFT_OUT_OF_OTHER_PERIOD(warning.message, warning.subjects, warning.remedy)
-        elif values.is_error:
-            refused.append(warning)
-        warnings.append(warning)
+        if scope.has_device(values.register):
+            warnings.append(warning)
     return warnings, refused
 
 

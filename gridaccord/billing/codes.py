@@ -90,6 +90,13 @@ LOW_FIXED_SHARES = Code(
     "correct `share_percent`",
     ("invoices",),
 )
+COLUMN_MISNAMED = Code(
+    "column-misnamed",
+    Kind.SUSPECT_INPUT,
+    "an unknown column of customers.csv or payments.csv probably stands for one that the file lacks",
+    "give it the known name, or `note` if it is for people",
+    ("invoices",),
+)
 VACANT_METER = Code(
     "vacant-meter",
     Kind.SUSPECT_INPUT,
@@ -146,7 +153,7 @@ PREVIEW_WOULD_STOP = Code(
     "preview-would-stop",
     Kind.EVENT,
     "a preview has passed over an error that stops final invoices",
-    "correct the meter files, or give --estimate",
+    "correct the meter files, or give the options that the message names",
 )
 SOLE_INVOICE_VALIDATOR = Code(
     "sole-invoice-validator",
@@ -332,6 +339,13 @@ INVOICES_UNCHECKED = Code(
     "`send` cannot tell whether the invoices of a period are in doubt or out of date",
     "run `gridaccord invoice` for that period",
     ("invoices",),
+)
+FILES_CHANGED_SINCE_INVOICE = Code(
+    "files-changed-since-invoice",
+    Kind.SUSPECT_INPUT,
+    "today's meter files or contracts give other invoices than those that `send` passes on",
+    "run `gridaccord invoice` for that period",
+    ("invoices", "payments"),
 )
 PAYMENT_CORRECTED = Code(
     "payment-corrected",

@@ -23,7 +23,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.ledger import Ledger, is_invoice_folder, ledger_path, node_calls, open_ledger, place_of
 from gridaccord.billing.invoices.month import customers_of, operated_meters
-from gridaccord.billing.invoices.tariffs import read_tariffs
+from gridaccord.billing.invoices.tariffs import read_strictness, read_tariffs
 from gridaccord.billing.readings.combining import span_of
 from gridaccord.billing.readings.folders import import_meters
 from gridaccord.billing.readings.importing import Imported, foreseen, import_series, is_explained
@@ -42,7 +42,7 @@ from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import GridAccordError
-from gridaccord_base.verdicts import StrictError, Strictness
+from gridaccord_base.verdicts import StrictError
 from topology.tables.text import DateOrder, DecimalMark
 
 _T = TypeVar("_T")
@@ -133,7 +133,7 @@ def import_file(
     Doubtful values are left out and listed. All others are imported, and the exit code is then 1. The node's folder
     remembers the options for later files with the same columns.
     """
-    strictness = strictness_of(strict, accept, _strictness_in(home))
+    strictness = strictness_of(strict, accept, read_strictness(home) if is_invoice_folder(home) else None)
     formats, columns = Formats(state_folder(*_place(home, chain))), (column, time_column, meter_column)
     given = MeterFormat(
         kind, unit, time_zone, decimal, date_order, encoding, *columns, interval_s, stamp,
@@ -187,14 +187,6 @@ def import_file(
 def _show_import(result: Imported) -> None:
     left_out = sum(one.values for one in result.left_out)
     echo(f"values: {result.imported:,} imported, {result.unchanged:,} unchanged, {left_out:,} left out")
-
-
-def _strictness_in(folder: Path) -> Strictness | None:
-    """Return the keys of a folder of invoices. A faulty file of tariffs does not stop an import, which warns of it."""
-    with suppress(GridAccordError):
-        if is_invoice_folder(folder):
-            return read_tariffs(folder).strictness
-    return None
 
 
 def _unexplained(

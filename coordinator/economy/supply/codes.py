@@ -51,6 +51,13 @@ ENERGY_SHARED_EVENLY = Code(
     "give hourly values",
     ("invoices",),
 )
+READING_INTERPOLATED = Code(
+    "reading-interpolated",
+    Kind.EVENT,
+    "a meter has no reading where the period, the customer or a price changes, so its energy is divided by time",
+    "add a reading of that time if you have one",
+    is_note=True,
+)
 SHARED_ENERGY_IGNORED = Code(
     "shared-energy-ignored",
     Kind.SUSPECT_INPUT,

@@ -24,6 +24,10 @@ from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import BoolArray, IntArray
 
 _FREE = -1
+_INTERPOLATED = codes.READING_INTERPOLATED(
+    "there is no reading where the period, the customer or a price changes,"
+    " so the measured energy is divided by time, and marked as estimated"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +97,8 @@ class Measuring:
                     changes = timetable.changes[part.steps.start : part.steps.stop - 1]
                     is_guess = _estimated(part.total, needs_each_step | changes) & (places != _FREE)
                     is_estimated |= is_guess
+                    if (is_guess & ~part.total.is_unknown & ~part.total.is_substitute).any():
+                        self.warn(part.meter, _INTERPOLATED)
                 for place in np.flatnonzero(np.bincount(places - _FREE)[1:]).tolist():
                     empty = Quantity(item, part.meter, basis.terms, place, 0, 0, tariff=basis.tariff)
                     yield self._measured(empty, part, timetable, places == place, is_guess)

@@ -16,5 +16,6 @@ prices       the transactions that give a period its prices
 outdated     finds the periods whose invoices do not follow from the files
 auditing     checks that a ledger's invoices follow from its readings
 findings     stores the diagnostics of each period
+scope        tells which doubts concern chosen customers
 month        all steps from the files to the invoices of a month
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -43,6 +44,24 @@ _OPTIONAL_COLUMNS = (
 )
 _PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
 _SYNONYMS = {"to": "until", "end": "until", "share": "share_percent", "share_%": "share_percent"}
+_OTHER_NAMES = {
+    "until": r"till?|end(s|ed|ing|date)?|(valid|date|supply|supplied)_?to|to_?date|mov(e|ed|ing)_?out|last_day|left"
+    r"|leav(es?|ing)|exit|stop|(terminat|cancel|expir|auszug)[a-z]*|bis|(vertrags|liefer)?ende|enddatum|fin",
+    "tariff": r"tarif|plan|product",
+    "community": r"(energie)?gemeinschaft",
+    "share_percent": r"shares?|allocation|anteil",
+    "operator": r"dso|(netz|messstellen)betreiber",
+    "only_exports": r"exports?_only|producer",
+    "instalment": r"install?ments?|advance|prepayment|on_account|abschlag",
+    "email": r"mail",
+    "iban": r"bank_account",
+    "mandate_date": r"mandate_signed|date_of_mandate|mandatsdatum",
+    "mandate": r"mandat|mandatsreferenz",
+    "language": r"lang|locale|sprache",
+    "address": r"street|adresse|anschrift",
+    "name": r"surname|nachname",
+}
+"""Patterns for the words by which other programs name our optional columns. The first that fits counts."""
 _REFERENCE_BYTES, _AMOUNT_MAX = 140, 10**9
 _ALL_SHARES_PPM = PPM - PPM // 100
 """Rounded shares may miss 100 % by a little."""
@@ -267,7 +286,18 @@ def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) ->
             raise table.error(None, f"column {key!r} is not known", f"name it {meant!r}, or `note` if it is for people")
     for name in required:
         table.position(name)
-    return table, [*table.warnings, *(UNUSED_COLUMN(f"{path.name}: column {key!r} is not used", key) for key in unused)]
+    return table, [*table.warnings, *(_unused_column(table, key, optional).at(path.name) for key in unused)]
+
+
+def _unused_column(table: Table, key: str, optional: Sequence[str]) -> Diagnostic:
+    """Return a doubt if a column with values seems to stand for one without any, and otherwise a note."""
+    problem = f"column {key!r} is not used"
+    alike = (name for name, words in _OTHER_NAMES.items() if re.search(f"(^|_)({name}|{words})(_|$)", key))
+    meant = next(alike, None) or nearest(_SYNONYMS.get(key, key), optional, 0.8)
+    if meant and meant in optional and any(_column(table, key, str)) and not any(_column(table, meant, str)):
+        remedy = f"put its values into a column {meant!r}, or name it `note` if it is for people"
+        return codes.COLUMN_MISNAMED(f"{problem}, but seems to stand for {meant!r}", key, remedy)
+    return UNUSED_COLUMN(problem, key)
 
 
 def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:

@@ -16,6 +16,7 @@ from gridaccord_base.diagnostics import Diagnostic
 
 METERS = "meters"
 _ADD = f"add the files to {METERS}/"
+_CORRECT_LATER = f"{_ADD} once you have them, and invoice the period again"
 
 
 def local_text(at_s: int, zone: str) -> str:
@@ -23,7 +24,7 @@ def local_text(at_s: int, zone: str) -> str:
 
 
 def judge_gaps(
-    gaps: Sequence[Gap], ledger: Ledger, customers: Customers, zone: str
+    gaps: Sequence[Gap], ledger: Ledger, customers: Customers, zone: str, *, may_estimate: bool
 ) -> tuple[list[Diagnostic], list[str]]:
     """Return a warning for each gap, and an error for each one that only `--estimate` accepts."""
     warnings = []
@@ -37,7 +38,8 @@ def judge_gaps(
             warnings.append(codes.SUBSTITUTE_VALUES(problem, gap.meter))
         elif gap.lack in (Lack.READINGS, Lack.SOME_EXPORT, Lack.ALL_EXPORT):
             problem = f"{gap.meter} lacks {'readings' if gap.lack is Lack.READINGS else 'its export'} {span}"
-            warnings.append(codes.MISSING_READINGS(f"{problem}; this energy is estimated", gap.meter))
+            warning = codes.MISSING_READINGS(f"{problem}; this energy is estimated", gap.meter)
+            warnings.append(warning.changed(remedy=_CORRECT_LATER) if may_estimate else warning)
             if is_long and gap.lack is not Lack.SOME_EXPORT:
                 errors.append(f"{problem}; {_ADD}, or give --estimate and correct the invoices later")
         elif is_long and gap.meter in customers.supplies and gap.meter not in customers.producers:

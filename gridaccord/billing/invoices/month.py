@@ -28,6 +28,7 @@ from gridaccord.billing.invoices.outdated import (
 )
 from gridaccord.billing.invoices.payments import record_payments
 from gridaccord.billing.invoices.prices import price_changes
+from gridaccord.billing.invoices.scope import Scope
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.invoices.terms import (
     Request,
@@ -39,8 +40,8 @@ from gridaccord.billing.invoices.terms import (
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.verdicts import Strictness
 
-ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[Diagnostic], list[Diagnostic]]]]
-"""Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
+ImportMeters = Callable[[Collection[str], Scope], Awaitable[tuple[list[Diagnostic], list[Diagnostic]]]]
+"""Imports the files of some meters. Returns the scope's warnings, and all about refused values of the month."""
 _ONE_VALIDATOR = codes.SOLE_INVOICE_VALIDATOR(
     "this ledger has one validator. A proof shows any later change to an invoice that somebody has kept."
     " It does not protect against whoever holds the folder, who can sign wrong readings or write the ledger anew."
@@ -96,14 +97,18 @@ async def invoice_month(
     me, books = ledger.supplier, ledger.books
     await ledger.until_idle()
     customers = await _send_terms(folder, ledger, tariffs, month, wishes, warnings)
-    notes, refused = await import_meters(operated_meters(ledger, customers))
+    scope = Scope(ledger, month, wishes.customers)
+    warnings[:] = scope.relevant(warnings)
+    notes, refused = await import_meters(operated_meters(ledger, customers), scope)
     warnings += notes
     progress(f"computing the energy of {month.name}")
     first_new = books.last_number(me) + 1
     height = ledger.last_block()[0]
-    errors = [f"{values}. Or give --estimate to invoice without them" for values in refused]
+    errors = _refusal_errors(refused, scope, wishes.strictness)
     due, usage = due_documents(ledger, month, wishes.customers)
-    gap_warnings, gap_errors = judge_gaps(usage.gaps, ledger, customers, tariffs.time_zone)
+    gap_warnings, gap_errors = judge_gaps(
+        usage.gaps, ledger, customers, tariffs.time_zone, may_estimate=wishes.estimate
+    )
     errors += gap_errors if due else ()
     warnings += usage.warnings
     if errors and not wishes.estimate:
@@ -143,6 +148,15 @@ async def invoice_month(
     warnings[:0] = outdated_warnings(outdated)
     result.outdated = outdated
     return result
+
+
+def _refusal_errors(refused: Sequence[Diagnostic], scope: Scope, strictness: Strictness) -> list[str]:
+    """Return the errors about refused values, with all options that let the invoices do without them."""
+    if strictness.strict:
+        refused = [values for values in refused if any(map(scope.has_device, values.subjects))]
+    unaccepted = sorted({doubt.code for doubt in strictness.refused(refused)})
+    options = " --accept ".join(["--estimate", *unaccepted])
+    return [f"{values}. Or give {options} to invoice without them" for values in refused]
 
 
 def customers_of(folder: Path, ledger: Ledger, tariffs: TariffFile) -> Customers:

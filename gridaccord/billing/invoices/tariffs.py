@@ -56,6 +56,7 @@ from gridaccord.billing.invoices.pages import (
     checked_iban,
 )
 from gridaccord.strictness import AcceptedCodes
+from gridaccord_base.errors import GridAccordError
 from gridaccord_base.settings import Strict, read_settings
 from gridaccord_base.verdicts import Strictness
 from topology.tables.text import cleaned
@@ -64,6 +65,7 @@ TARIFFS = "tariffs.yaml"
 _WEB_ADDRESS = re.compile(r"(https://[^\s/#?]+|http://(127\.0\.0\.1|localhost)(:\d+)?)(/[^\s#?]*)?")
 _ADDRESS_MAX = 200
 _HOLIDAYS_OF = re.compile(r"([A-Za-z]{2})(?:-(.+))?")
+_SAYS_STRICT = re.compile(rb"(?im)^([^#\n]*[{,])?[^\w#\n]*strict[\"' ]*:(?![\s\"']*(false|no|off|f|n|0)\b)")
 NO_TARIFF = "-"
 """The tariff of all members, if the file has only communities."""
 
@@ -262,3 +264,15 @@ class TariffFile(Strict):
 def read_tariffs(folder: Path) -> TariffFile:
     """Read a folder's `tariffs.yaml`. Raises ConfigurationError."""
     return read_settings(folder / TARIFFS, TariffFile, refuse_repeats=True)
+
+
+def read_strictness(folder: Path) -> Strictness:
+    """Return a folder's `strict` and `accept`. A faulty file raises its error only if it asks to be strict."""
+    try:
+        return read_tariffs(folder).strictness
+    except GridAccordError:
+        with suppress(OSError):
+            # The file may not even be YAML. Without its zero bytes, UTF-16 reads as ASCII.
+            if _SAYS_STRICT.search((folder / TARIFFS).read_bytes().replace(b"\0", b"")):
+                raise
+    return Strictness()

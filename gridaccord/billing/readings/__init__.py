@@ -9,6 +9,7 @@ combining     combines the files of a register into the course that invoices sho
 folder_files  finds the meter files below a folder, and decides whose values they have
 inventory     remembers which file gave which values
 folders       makes the ledger match all files below a folder
+boundaries    tells whether values beyond a period cast doubt on its registers
 recording     checks an event against the readings next to it, and records it
 showing       lists meters, and one meter's readings and events
 """

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import tempfile
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import zip_longest
@@ -82,6 +82,7 @@ async def import_meters(
     names: Collection[str],
     progress: Progress,
     period: Span | None = None,
+    is_wanted: Callable[[str], bool] = lambda device: True,
 ) -> Imported:
     """Import the files that a folder of invoices has for some meters. Raises GridAccordError."""
     if not (folder / METERS).is_dir():
@@ -94,7 +95,9 @@ async def import_meters(
     until_s = max((tariffs.month(name).until_s for name in ledger.books.periods(ledger.supplier)), default=0)
     files = FolderFiles(folder / METERS, names, tariffs.time_zone)
     scratch = ledger.view if ledger.is_scratch else None
-    return await import_folder(meters, files, progress, invoiced_until_s=until_s, scratch=scratch, period=period)
+    return await import_folder(
+        meters, files, progress, invoiced_until_s=until_s, scratch=scratch, period=period, is_wanted=is_wanted
+    )
 
 
 async def import_folder(
@@ -105,11 +108,12 @@ async def import_folder(
     invoiced_until_s: int = FOREVER_S,
     scratch: View | None = None,
     period: Span | None = None,
+    is_wanted: Callable[[str], bool] = lambda device: True,
 ) -> Imported:
     """Register the devices of the files, and make their values final. Raises GridAccordError.
 
     The values of a deleted file stay if they begin before `invoiced_until_s`. With `scratch`, only that state changes.
-    With a `period`, the result has only the warnings about its files.
+    With a `period`, the result has only the warnings about its files. `is_wanted` narrows them to some devices.
     """
     with tempfile.TemporaryFile() as spool:
         inventory = Inventory(files, meters.state, spool, partial(_punctual, first_interval(meters)))
@@ -139,7 +143,7 @@ async def import_folder(
             progress(f"{result.meters:,} of {len(tasks):,} registers match their files")
         save(unfinished)
     with meters.ledger.meters() as (_, facts):
-        result.warnings[:0] = inventory.warnings(facts.view, period or (0, FOREVER_S))
+        result.warnings[:0] = inventory.warnings(facts.view, period or (0, FOREVER_S), is_wanted)
     if period:
         result.left_out = list(dict.fromkeys((*result.left_out, *inventory.superseded(period))))
     return result

@@ -116,6 +116,11 @@ class LeftOut:
     last: str
 
     @property
+    def register(self) -> str:
+        """The name of the device, without those of files that may follow it."""
+        return self.device.split()[0]
+
+    @property
     def is_error(self) -> bool:
         return self.code not in (ESTIMATED, SUMMED, OVERRULED, NO_SUBSTITUTES)
 
@@ -131,8 +136,7 @@ class LeftOut:
             f"the value at {self.first}" if self.values == 1 else f"{self.values:,} values, {self.first} to {self.last}"
         )
         code, problem, remedy = _ADVICE.get(self.code, _OTHER_TIMES)
-        # The names of files may follow that of the device, which has no spaces.
-        return code(f"{self.device}: left out {which}: {problem}", self.device.split()[0], remedy)
+        return code(f"{self.device}: left out {which}: {problem}", self.register, remedy)
 
 
 @dataclass

@@ -128,15 +128,18 @@ class Inventory:
             is_accepted = not any(part.arrival for part in file.parts.values())
             self._of_names[name] = list(self._files.remarks(name, file.targets, is_accepted=is_accepted))
 
-    def warnings(self, view: View, period: Span) -> Iterator[Diagnostic]:
-        """Yield the diagnostics about a period's files and new meters, whichever run has imported them."""
+    def warnings(self, view: View, period: Span, is_wanted: Callable[[str], bool]) -> Iterator[Diagnostic]:
+        """Yield the diagnostics about the wanted devices' files and exchanges in a period, also of earlier runs."""
         for name, file in self._today.items():
             if not file.parts or any(_touches(part.span, period) for part in file.parts.values()):
-                of_file = *self._of_content[name], *self._of_names[name]
-                yield from (entry for entry in of_file if not is_explained(entry, view, file.spans_of(entry.subjects)))
+                for entry in (*self._of_content[name], *self._of_names[name]):
+                    spans = file.spans_of(entry.subjects)
+                    if any(map(is_wanted, spans or file.parts or [""])) and not is_explained(entry, view, spans):
+                        yield entry
         yield from self._archived
         for device, times_s in self._exchanges_s.items():
-            yield from (exchange_warning(device, at_s) for at_s in times_s if period[0] <= at_s < period[1])
+            if is_wanted(device):
+                yield from (exchange_warning(device, at_s) for at_s in times_s if period[0] <= at_s < period[1])
 
     def superseded(self, period: Span) -> list[LeftOut]:
         return [values for of_device in self._superseded.values() for values in of_device if values.touches(*period)]

@@ -20,15 +20,17 @@ from gridaccord.billing.documents.language import Languages
 from gridaccord.billing.documents.ordered import bank_orders
 from gridaccord.billing.documents.outbox import EXPECTED, JOURNAL, Batch, Order, Outbox
 from gridaccord.billing.documents.writing import file_safe, page_file, write_documents
-from gridaccord.billing.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
+from gridaccord.billing.invoices.customers import CUSTOMERS, PAYMENTS, Address, Customers, read_addresses
 from gridaccord.billing.invoices.findings import Findings
 from gridaccord.billing.invoices.ledger import RESTORED, InvoiceError, Ledger
-from gridaccord.billing.invoices.month import customers_of
-from gridaccord.billing.invoices.outdated import Requests, other_periods
+from gridaccord.billing.invoices.month import customers_of, operated_meters
+from gridaccord.billing.invoices.outdated import Outdated, Requests, other_periods
 from gridaccord.billing.invoices.pages import checked_email, checked_mandate, checked_sepa_iban
 from gridaccord.billing.invoices.payments import payment_doubt, unconfirmed
 from gridaccord.billing.invoices.prices import price_changes
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
+from gridaccord.billing.invoices.terms import changed_connections, send_connections
+from gridaccord.billing.readings.folders import import_meters
 from gridaccord.billing.sending.bank import bank_file
 from gridaccord.billing.sending.mail import Letter
 from gridaccord.billing.sending.orders import (
@@ -42,6 +44,7 @@ from gridaccord.billing.sending.orders import (
 )
 from gridaccord.ledgers.verify import SLOT, money
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.errors import GridAccordError
 from gridaccord_base.verdicts import Strictness
 
 _LEAD_DAYS = 4
@@ -222,6 +225,32 @@ class Sender:
             if concerned[period.month] & period.changes.keys():
                 raise InvoiceError(f"{warning}, and then this command again")
             self._warnings.append(warning)
+        for period in await self._outdated_by_files(customers, concerned, prices):
+            if not period.changes or concerned[period.month] & period.changes.keys():
+                code = codes.FILES_CHANGED_SINCE_INVOICE if period.changes else codes.INVOICES_UNCHECKED
+                remedy = f"{_INVOICE_AGAIN} {period.month}"
+                self._warnings.append(code(f"{period.month} {period.problem}", period.month, remedy))
+
+    async def _outdated_by_files(
+        self, customers: Customers, periods: Collection[str], prices: Callable[[Month], Requests]
+    ) -> list[Outdated]:
+        """Try today's contracts and meter files on a scratch ledger, and return the periods that they change."""
+        settings = self._settings
+        with self._ledger.scratch() as scratch:
+            try:
+                if connections := changed_connections(scratch.books, scratch.supplier, customers):
+                    # A new contract may name a new tariff or community.
+                    for latest in scratch.books.periods(scratch.supplier)[-1:]:
+                        await scratch.submit(prices(settings.month(latest)))
+                    await send_connections(scratch, connections)
+                meters = operated_meters(scratch, customers)
+                imported = await import_meters(self._folder, scratch, settings, meters, lambda text: None)
+            except GridAccordError as error:
+                return [Outdated(period, f"cannot be checked ({error})") for period in periods]
+            if not connections and not imported.meters:
+                return []
+            height = scratch.last_block()[0]
+            return await other_periods(scratch, settings, None, height, prices, lambda text: None, periods)
 
     def _check_doubts(self, invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> None:
         """Add the stored doubts of the invoices, and check all. A doubt that `invoice` has accepted stays accepted."""

@@ -58,7 +58,7 @@ def invoice(
             echo(json.dumps(result, indent=1))
         else:
             show_caution(diagnostics)
-            _show(result, folder)
+            _show(result, folder, is_preview=preview)
 
     try:
         result = invoicing.invoice(
@@ -85,7 +85,7 @@ def invoice(
         show_diagnostics(diagnostics)
 
 
-def _show(result: Mapping[str, Any], folder: Path) -> None:
+def _show(result: Mapping[str, Any], folder: Path, *, is_preview: bool) -> None:
     """Print the new invoices and credit notes, or else the valid invoices."""
     invoices, notes = ([one for one in result[name] if one["new"]] for name in ("invoices", "credit_notes"))
     shown = sorted((*invoices, *notes), key=lambda one: one["number"]) or result["invoices"]
@@ -101,7 +101,8 @@ def _show(result: Mapping[str, Any], folder: Path) -> None:
     table_console(160).print(table)
     if more := len(shown[_LINES_SHOWN:]):
         echo(f"and {more:,} more; --json lists all")
-    where = f"see {folder / INVOICES}" if result["final"] else "this preview has issued none"
+    unissued = "this preview has issued none" if is_preview else "the strict check has failed, so none is issued"
+    where = f"see {folder / INVOICES}" if result["final"] else unissued
     if not result["final"] and (invoices or notes):
         where += f"; see {folder / DRAFTS}"
     echo(f"{result['month']}: new invoices: {len(invoices):,}, new credit notes: {len(notes):,}; {where}")

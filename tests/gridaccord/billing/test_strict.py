@@ -10,6 +10,8 @@ from datetime import date
 import pytest
 
 import gridaccord as ga
+from gridaccord.billing.invoices.customers import read_customers
+from gridaccord.billing.invoices.tariffs import read_strictness, read_tariffs
 from gridaccord_base.verdicts import StrictError
 from tests.gridaccord.billing.invoices.priced import table
 from tests.gridaccord.billing.invoices.support import edit, invoice, kept_files, totals
@@ -70,6 +72,7 @@ def test_a_misplaced_payment_is_shown_until_somebody_answers(folder, ending):
     assert stored(folder, FEBRUARY)["runs"][0]["diagnostics"] == diagnostics
     if ending == "correct":
         assert refused(ga.send, folder, since=1) == (doubt,)
+        assert refused(ga.invoice, folder, FEBRUARY, customers=["A"]) == (doubt,)
         pay(folder, "A,2025-02-10,100.00,Invoice 1")
         assert [order["amount"] for order in ga.send(folder, since=1, strict=True)["orders"]] == [100]
     elif ending == "accept":
@@ -90,6 +93,7 @@ def test_a_change_that_a_failed_try_has_recorded_is_in_the_later_results(folder)
     first, second = (invoice(folder, FEBRUARY, "--estimate", "--strict").json["diagnostics"] for _ in range(2))
     assert raised("payment-corrected", first).subjects == ("A",)
     assert raised("missing-readings", first).subjects == ("MB",)
+    assert "--estimate" not in raised("missing-readings", first).remedy
     assert first == second
 
 
@@ -101,6 +105,7 @@ def test_strict_invoices_stay_drafts_until_the_price_is_corrected(folder):
         assert (ran.code, kept_files(folder), len([*folder.glob("drafts/*.html")])) == (1, before, 2)
         assert ran.out.startswith("CAUTION: invoices may be wrong")
         assert raised("high-daily-price", ran.err)
+        assert "preview" not in ran.out
     assert "high-daily-price" in (folder / "drafts/diagnostics.json").read_text()
     edit(folder / "tariffs.yaml", "per_day: 45", "per_day: 0.45")
     ran = invoice(folder, JANUARY)
@@ -218,7 +223,7 @@ def test_each_doubt_about_meters_has_its_code(folder, monkeypatch):
     write_registers(folder, "MZ", 1000, 1100)
     diagnostics = invoice(folder, JANUARY, "--preview").json["diagnostics"]
     assert raised("register-leap", diagnostics).subjects == ("MA",)
-    assert raised("left-out-of-other-period", diagnostics).subjects == ("MA.withdrawn",)
+    assert raised("falling-register", diagnostics).subjects == ("MA.withdrawn",)
     assert raised("rate-registers-assumed", diagnostics).subjects == ("MB", "MH")
     assert raised("shared-energy-too-high", diagnostics).subjects == ("MC",)
     assert raised("shared-energy-ignored", diagnostics).subjects == ("MD",)
@@ -261,3 +266,81 @@ def test_events_do_not_stop_a_strict_folder(folder):
     ran = gridaccord("readings", "remove", folder, "MA.withdrawn")
     assert ran.code == 0
     assert raised("meter-files-not-imported", ran.err)
+
+
+def test_values_beyond_the_period_are_a_doubt_if_they_contradict_its_registers(folder):
+    write_registers(folder, "MA", 1000, 14000, 1800)
+    write_registers(folder, "MB_2", 900, 1200)
+    assert raised("falling-register", refused(ga.invoice, folder, JANUARY))
+    assert raised("conflicting-readings", refused(ga.invoice, folder, JANUARY))
+    assert totals(invoice(folder, JANUARY))["A"] == 3250
+    assert raised("falling-register", refused(ga.send, folder))
+    write_registers(folder, "MA", 1000, 1400, 18000, 2200)
+    assert raised("left-out-of-other-period", invoice(folder, JANUARY, "--preview").err)
+
+
+@pytest.mark.parametrize(
+    ("columns", "cells", "code"),
+    [
+        ("move_out", "2025-01-16", "column-misnamed"),
+        ("until,Contract End", ",2025-01-16", "column-misnamed"),
+        ("E-Mail", "a@example.org", "column-misnamed"),
+        ("move_out", "", "unused-column"),
+        ("until,move_out", "2025-01-16,2025-01-15", "unused-column"),
+        ("gender", "f", "unused-column"),
+    ],
+)
+def test_a_column_that_stands_for_a_missing_one_is_a_doubt(folder, columns, cells, code):
+    (folder / "customers.csv").write_text(f"customer,meter,tariff,from,{columns}\nA,MA,home,2025-01-01,{cells}\n")
+    warnings = read_customers(folder, read_tariffs(folder), "supplier").warnings
+    assert codes_of(warnings) == [code]
+    if columns == "move_out" and cells:
+        assert raised("column-misnamed", warnings).subjects == ("move_out",)
+
+
+def test_an_interpolated_reading_is_named_and_stops_nothing(folder):
+    edit(folder / "meters/MA.csv", "2025-02-01", "2025-02-03")
+    edit(folder / "customers.csv", "2025-03-01", "2025-01-16")
+    add(folder / "customers.csv", "C,Cem,MB,home,2025-01-16,,,,")
+    result = ga.invoice(folder, JANUARY, strict=True, preview=True)
+    assert raised("reading-interpolated", result["diagnostics"]).subjects == ("MA", "MB")
+
+
+def test_send_doubts_only_the_edits_that_change_its_invoices(folder):
+    invoice(folder, JANUARY)
+    for file, old, new in (("meters/MA.csv", "1400", "1300"), ("customers.csv", "2025-03-01", "2025-01-16")):
+        edit(folder / file, old, new)
+        assert raised("files-changed-since-invoice", refused(ga.send, folder)).subjects == (JANUARY,)
+        edit(folder / file, new, old)
+    add(folder / "meters/MC.csv", "broken")
+    assert raised("invoices-unchecked", refused(ga.send, folder))
+    write_registers(folder, "MC", 0, 100, first_month=2)
+    add(folder / "meters/MB.csv", "2025-03-01 00:00,1400")
+    edit(folder / "tariffs.yaml", "  home:", "  new: {per_kwh: 0.3}\n  home:")
+    add(folder / "customers.csv", "C,Cem,MC,new,2025-02-01,,,,")
+    assert ga.send(folder, strict=True)["diagnostics"] == []
+
+
+def test_doubts_about_others_do_not_reach_a_chosen_customer(folder):
+    edit(folder / "tariffs.yaml", "  home:", "  dear: {per_kwh: 0.3, per_day: 45}\n  home:")
+    edit(folder / "customers.csv", "MA,home,2025-01-01,", "MA,dear,2025-01-01,2025-01-16")
+    write_registers(folder, "MA", "MA,1,1000", "MA,2,400", columns="meter,serial number,import register kWh")
+    assert ga.invoice(folder, JANUARY, strict=True, customers=["B"])["warnings"] == []
+    assert ga.send(folder, strict=True)["warnings"] == []
+    doubts = refused(ga.invoice, folder, JANUARY, customers=["A"], estimate=True)
+    assert {*codes_of(doubts)} == {"high-daily-price", "vacant-meter", "serial-number-changes", "falling-register"}
+
+
+def test_the_advised_options_work_in_a_strict_folder(folder):
+    write_registers(folder, "MA", 1000, 400)
+    options = re.search("Or give (.*) to invoice", invoice(folder, JANUARY, "--strict").err)[1]
+    assert invoice(folder, JANUARY, "--strict", *options.split()).code == 0
+
+
+@pytest.mark.parametrize(("fault", "encoding"), [("colour: red", "utf-8"), ("a: [", "utf-16")])
+def test_faulty_tariffs_stop_an_import_only_in_a_strict_folder(folder, fault, encoding):
+    (folder / "tariffs.yaml").write_text(f"strict: true\n{TARIFFS}\n{fault}", encoding)
+    ran = gridaccord("readings", "import", folder, folder / "meters/MA.csv")
+    assert (ran.code, "tariffs.yaml" in ran.err, (folder / "ledger").exists()) == (1, True, False)
+    (folder / "tariffs.yaml").write_text(f"# strict: true\nstrict: false\n{fault}", encoding)
+    assert not read_strictness(folder).strict
