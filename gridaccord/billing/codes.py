@@ -90,8 +90,8 @@ LOW_FIXED_SHARES = Code(
     "correct `share_percent`",
     ("invoices",),
 )
-COLUMN_MISNAMED = Code(
-    "column-misnamed",
+MISNAMED_BILLING_COLUMN = Code(
+    "misnamed-billing-column",
     Kind.SUSPECT_INPUT,
     "an unknown column of customers.csv or payments.csv probably stands for one that the file lacks",
     "give it the known name, or `note` if it is for people",

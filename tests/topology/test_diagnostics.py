@@ -269,7 +269,8 @@ def test_the_ac_verdict_claims_only_what_was_checked(read):
     }
     assert ga.Study(read(complete)).simulate(ac=True).ac.verdict == "within all limits"
     secured = ga.Study(read(complete), security="n-1").simulate(ac=True)
+    assert ga.Study(read(complete), security="n-1").simulate(ac=True, workers=1).ac.verdict == secured.ac.verdict
     assert (secured.ac.within_limits, secured.ac.verdict) == (True, "within all limits of the intact grid")
     assert raised("outages-not-checked", secured.diagnostics)
     unrated = ga.Study(read(complete | {"branches": f"{LINES}\nab,a,b,0.01,0.1,"})).simulate(ac=True).ac
-    assert (unrated.within_limits, unrated.verdict) == (False, "no verdict, because data is missing")
+    assert (unrated.within_limits, unrated.verdict) == (True, "within all stated limits")

@@ -22,7 +22,7 @@ from topology.varying import Values, is_off, varied_grid, varied_reactive
 _TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
 """A voltage and a loading may exceed their limits by this much, per unit."""
 _NO_VERDICT = "no verdict, because data is missing"
-_GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name, codes.LOADING_NOT_CHECKED.name)
+_GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name)
 _METHOD = "ratings limit the current, {taps}, and the slack or the units that hold a voltage supply the losses"
 
 
@@ -127,11 +127,9 @@ def summary(
     guesses = [str(line) for line, is_guess in assumptions.items() if is_guess]
     is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded
     diagnostics = [_with_code(line, is_guess) for line, is_guess in assumptions.items()]
-    has_outages = any(diagnostic.code == codes.OUTAGES_NOT_CHECKED.name for diagnostic in diagnostics)
-    passed = "within all limits of the intact grid" if has_outages else "within all limits"
     return {
         "within_limits": is_clean and not guesses,
-        "verdict": _NO_VERDICT if is_clean and guesses else passed if is_clean else "NOT passed",
+        "verdict": _NO_VERDICT if is_clean and guesses else _passed(diagnostics) if is_clean else "NOT passed",
         "guesses": guesses,
         "converged": len(solved),
         "not_converged": len(failed),
@@ -143,6 +141,13 @@ def summary(
         "assumptions": [*map(str, assumptions)],
         "diagnostics": records(diagnostics),
     }
+
+
+def _passed(assumptions: Sequence[Diagnostic]) -> str:
+    """Return the verdict of a check without a finding. It claims no more than the check has covered."""
+    gaps = {assumption.code for assumption in assumptions}
+    limits = "all stated limits" if codes.LOADING_NOT_CHECKED.name in gaps else "all limits"
+    return f"within {limits}{' of the intact grid' if codes.OUTAGES_NOT_CHECKED.name in gaps else ''}"
 
 
 def _with_code(assumption: str, is_guess: bool) -> Diagnostic:

@@ -296,7 +296,7 @@ def _unused_column(table: Table, key: str, optional: Sequence[str]) -> Diagnosti
     meant = next(alike, None) or nearest(_SYNONYMS.get(key, key), optional, 0.8)
     if meant and meant in optional and any(_column(table, key, str)) and not any(_column(table, meant, str)):
         remedy = f"put its values into a column {meant!r}, or name it `note` if it is for people"
-        return codes.COLUMN_MISNAMED(f"{problem}, but seems to stand for {meant!r}", key, remedy)
+        return codes.MISNAMED_BILLING_COLUMN(f"{problem}, but seems to stand for {meant!r}", key, remedy)
     return UNUSED_COLUMN(problem, key)
 
 

@@ -35,7 +35,7 @@ from gridaccord.studies.clearing.summary import RunSummary, commitment_note
 from gridaccord.terminal import show_caution, show_diagnostics, table_console
 from gridaccord_base.diagnostics import Diagnostic, restored, without
 from topology.account import Entry, Use
-from topology.codes import AC_ASSUMPTION
+from topology.codes import AC_ASSUMPTION, LOADING_NOT_CHECKED, OUTAGES_NOT_CHECKED
 from topology.grid import Measure
 from topology.validation import counted
 
@@ -393,7 +393,9 @@ def _show_pairs(console: Console, pairs: Mapping[str, str]) -> None:
 
 def _show_warnings(warnings: Sequence[Diagnostic]) -> None:
     """The lines of the AC check follow, and have its assumptions."""
-    show_diagnostics(without(map(restored, warnings), AC_ASSUMPTION), err=False)
+    show_diagnostics(
+        without(map(restored, warnings), AC_ASSUMPTION, LOADING_NOT_CHECKED, OUTAGES_NOT_CHECKED), err=False
+    )
 
 
 def _line(console: Console, text: str) -> None:

@@ -67,7 +67,7 @@ def joined(parts: Sequence[Part], seams: Iterable[Seam] = (), diagnostics: Seque
         totals=pd.Series(joined_totals(part.totals for part in parts), dtype=float),
         strategies={},
         seams=seam_table(seams),
-        ac=_ac_result(parts, tables),
+        ac=_ac_result(parts, tables, diagnostics),
         _parts=tables["price_parts"].copy,
         currency=parts[0].currency,
         notes=tuple(note_texts(without(diagnostics, AC_ASSUMPTION))),
@@ -89,12 +89,17 @@ def seam_table(seams: Iterable[Seam]) -> pd.DataFrame:
     return table.set_index(pd.DatetimeIndex(starts, name="interval").as_unit("us"))
 
 
-def _ac_result(parts: Sequence[Part], tables: Mapping[str, pd.DataFrame]) -> AcResult | None:
+def _ac_result(
+    parts: Sequence[Part], tables: Mapping[str, pd.DataFrame], diagnostics: Iterable[Diagnostic]
+) -> AcResult | None:
     if parts[0].ac_assumptions is None:
         return None
     checked = tables["ac_intervals"].reset_index().astype(object)
     rows: list[Any] = checked.where(checked.notna(), None).to_dict("records")
     hours: dict[Any, float] = tables["intervals"]["hours"].to_dict()
-    assumptions = {text: is_guess for part in parts for text, is_guess in (part.ac_assumptions or {}).items()}
+    with_codes = {str(diagnostic): diagnostic for diagnostic in diagnostics}
+    assumptions = {
+        with_codes.get(text, text): is_guess for part in parts for text, is_guess in (part.ac_assumptions or {}).items()
+    }
     values = summary(rows, hours, assumptions) | {name: tables[f"ac_{name}"] for name in _AC_FRAMES}
     return AcResult(**{field.name: values[field.name] for field in fields(AcResult)})

@@ -282,9 +282,9 @@ def test_values_beyond_the_period_are_a_doubt_if_they_contradict_its_registers(f
 @pytest.mark.parametrize(
     ("columns", "cells", "code"),
     [
-        ("move_out", "2025-01-16", "column-misnamed"),
-        ("until,Contract End", ",2025-01-16", "column-misnamed"),
-        ("E-Mail", "a@example.org", "column-misnamed"),
+        ("move_out", "2025-01-16", "misnamed-billing-column"),
+        ("until,Contract End", ",2025-01-16", "misnamed-billing-column"),
+        ("E-Mail", "a@example.org", "misnamed-billing-column"),
         ("move_out", "", "unused-column"),
         ("until,move_out", "2025-01-16,2025-01-15", "unused-column"),
         ("gender", "f", "unused-column"),
@@ -295,7 +295,7 @@ def test_a_column_that_stands_for_a_missing_one_is_a_doubt(folder, columns, cell
     warnings = read_customers(folder, read_tariffs(folder), "supplier").warnings
     assert codes_of(warnings) == [code]
     if columns == "move_out" and cells:
-        assert raised("column-misnamed", warnings).subjects == ("move_out",)
+        assert raised("misnamed-billing-column", warnings).subjects == ("move_out",)
 
 
 def test_an_interpolated_reading_is_named_and_stops_nothing(folder):

@@ -77,7 +77,8 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
         # The user may complete the data for this check after the run.
         case = replace(case, reactive=scenario.read_case().reactive)
     case = without_series(with_parts_apart(case) if scenario.splits_loads else case, scenario.ignore_series)
-    grid = case.grid
+    grid = replace(case.grid, security=scenario.security)
+    case = replace(case, grid=grid)
     if record.folder.hub.is_format_2:
         closed = {one.id for one in grid.branches if one.in_service}
         is_same = {*network.bus_ids} == {*grid.bus_position} and {*network.branch_ids} == closed
