@@ -37,6 +37,7 @@ PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/")
 
 WALKS = [
     ["README"],
+    ["reference/diagnostics"],
     ["guides/secure-dispatch"],
     ["guides/zones"],
     ["guides/own-grid"],

@@ -65,7 +65,7 @@ def test_every_fault_names_what_it_is_about() -> None:
 
 def test_the_checks_of_a_run_are_there() -> None:
     text = (ROOT / "gridaccord" / "report" / "agreement.js").read_text(encoding="utf-8")
-    known = re.findall(r"^  (\w+): \"", text.partition("CHECK_MEANINGS")[2].partition("};")[0], re.MULTILINE)
+    known = re.findall(r"^  (\w+): ", text.partition("CHECK_MEANINGS")[2].partition("};")[0], re.MULTILINE)
     assert sorted(known) == sorted(row[0].strip("`") for row in rows("reference/tables", "Check"))
 
 
