@@ -359,7 +359,7 @@ COMMITMENT_IGNORED = Code(
     "commitment-ignored",
     Kind.INEXACT_RESULT,
     "generators of PyPSA have rules of commitment or ramp limits, but each interval clears alone",
-    "set `commitment`, or `day_ahead` in a run",
+    "set `commitment` or `day_ahead`",
     MARKET,
 )
 COMMITMENT_UNSUPPORTED = Code(
