@@ -14,7 +14,7 @@ from tests.examples.support import EXAMPLES, proves, simulated, text_of
 pytestmark = pytest.mark.slow
 
 WALK = ["guides/flexibility"]
-ANNOUNCED = {"stored.value": "The sweep warns that these costs are estimates"}
+ANNOUNCED = {"stored.value|first-energy-in-saving": "The sweep warns that these costs are estimates"}
 WEEK = yaml.safe_load((EXAMPLES / "flexibility/week.yaml").read_text(encoding="utf-8"))
 
 
