@@ -100,7 +100,7 @@ def study(
         "folder": str(folder.path),
     }
     diagnostics = folder.diagnostics()
-    show_diagnostics(diagnostics)
+    show_diagnostics(diagnostic for diagnostic in diagnostics if not diagnostic.is_note)
     if as_json:
         seams = [seam._asdict() for seam in folder.seams()]
         results = {"totals": totals, "seams": seams, **diagnostics_json(diagnostics), "notes": note_texts(diagnostics)}
@@ -109,6 +109,7 @@ def study(
         show_caution(diagnostics)
         for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN}).items():
             echo(f"{name:<18} {value}")
+        show_diagnostics((diagnostic for diagnostic in diagnostics if diagnostic.is_note), err=False)
     settings.strictness.check(diagnostics, folder)
 
 

@@ -119,13 +119,14 @@ def sweep(
     if plan.chains:
         del summary["worst_coupled_gap"], summary["commitment"]
         summary["unverified"] = progress.unverified
-    show_diagnostics(diagnostics)
+    show_diagnostics(diagnostic for diagnostic in diagnostics if not diagnostic.is_note)
     if as_json:
         about_trust = {"warnings": warning_texts(row_diagnostics(table)), "diagnostics": records(diagnostics)}
         echo(json.dumps(summary | about_trust, indent=2, allow_nan=False))
     else:
         show_caution(diagnostics)
         _show(summary)
+        show_diagnostics((diagnostic for diagnostic in diagnostics if diagnostic.is_note), err=False)
         echo("\n".join(["", *(_measurements if plan.chains else comparison)(plan.keys, table.to_pylist())]))
     if refusal:
         raise refusal

@@ -57,14 +57,19 @@ class Sender:
     """Writes the next batch of a folder. All methods raise GridAccordError, and then leave the journal as it was."""
 
     def __init__(
-        self, folder: Path, ledger: Ledger, settings: TariffFile, warnings: list[Diagnostic], strictness: Strictness
+        self,
+        folder: Path,
+        ledger: Ledger,
+        settings: TariffFile,
+        warnings: list[Diagnostic],
+        strictness: Strictness | None = None,
     ) -> None:
         self.outbox = Outbox(folder)
         self._folder = folder
         self._ledger = ledger
         self._settings = settings
         self._warnings = warnings
-        self._strictness = strictness
+        self._strictness = strictness or Strictness()
         self._addresses = read_addresses(folder)
         self._to_repeat = defaultdict[str, set[str]](set)
         self._today = datetime.now(ZoneInfo(settings.time_zone)).date()

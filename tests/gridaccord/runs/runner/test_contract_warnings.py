@@ -1,5 +1,7 @@
 """A run says so if a contract does not pay what its parties expect, or if a community's payments do not cancel."""
 
+import re
+
 import pandas as pd
 import pytest
 import yaml
@@ -162,7 +164,9 @@ def test_the_warnings_of_runs_reach_the_user_of_a_quiet_sweep_and_of_compare(tmp
     out, page = tmp_path / "out", tmp_path / "page.html"
     swept = gridaccord("sweep", tmp_path / "sweep.yaml", "-o", out, "--in-process", "--workers", "1", "--quiet")
     of_community = "the account of community club lacks"
-    for text in (swept.err, gridaccord("compare", out, "-o", page).err, page.read_text()):
+    compared = gridaccord("compare", out, "-o", page)
+    on_page = " ".join(re.findall(r'"message":"(.*?)"', page.read_text()))
+    for text in (swept.err, compared.err, on_page):
         assert text.count(of_community) == text.count("45 counts in millionths") == text.count("(row 1)") == 1
     assert gridaccord("compare", *(out / "runs").iterdir(), "-o", page).err.count(of_community) == 1
 

@@ -154,7 +154,7 @@ def test_simulated_runs_are_tasks_of_one_cpu_and_equal_those_in_this_process(mon
     monkeypatch.setattr(chains, "usable_cores", lambda: 2)
     ran = gridaccord("sweep", "sweep.yaml", "-o", "out", "--address", "local")
     assert ran.code == 0
-    assert "note: the network was simulated" in ran.err
+    assert "note: the network was simulated" in ran.out
     assert "transactions/s" not in ran.out
     assert results()[["cpus", "cpus_needed", "shared_cpus"]].to_numpy().tolist() == [[1, 1, False]] * 2
     measured = [column.name for column in MEASURED]
