@@ -163,7 +163,7 @@ def test_an_insecure_grid_gets_its_overloads_ranked_and_its_penalties_apart(tmp_
     for command, unit in (("clear", "EUR/h"), ("couple", "EUR")):
         text = gridaccord(command, case, "--security", "n-1", "--violation-price", "1000").out
         assert f"18,000.00 {unit} of the objective: violated 18,000.00" in text
-        assert ": the violation price. Give your own with --value-of-lost-load and --violation-price" in text
+        assert ": the violation price. Give your own with --value-of-lost-load\n" in text, "the other price is given"
         assert "--monitored-from-kv" in text
     assert "penalties" not in gridaccord("clear", case, "--time", "2030-01-01T01:00:00+00:00").out
 

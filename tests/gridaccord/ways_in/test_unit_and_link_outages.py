@@ -125,7 +125,9 @@ def test_outages_that_never_bind_leave_the_ac_check_as_it_is(tmp_path, efficienc
     (case / "ac/units.csv").write_text("id,voltage_pu\nhydro,1.06\ncoal,1.03\ngas,1.04\n")
     plain, secured = (ga.Study(case, security=one, **RIGID).simulate(ac=True).ac for one in ([], ["units", "links"]))
     assert secured.intervals["violated_buses"].tolist() == [1]
-    assert secured.assumptions == plain.assumptions
+    *assumptions, scope = secured.assumptions
+    assert assumptions == plain.assumptions
+    assert "covers only the intact grid" in scope
     for table in ("intervals", "buses", "branches"):
         pd.testing.assert_frame_equal(getattr(secured, table), getattr(plain, table), atol=1e-3)
 
