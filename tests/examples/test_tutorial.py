@@ -19,7 +19,10 @@ from tests.examples.surprises import surprises_in
 pytestmark = pytest.mark.slow
 
 WALK = ["tutorial", "guides/compare-variants", "guides/python"]
-ANNOUNCED = {r"rest on only \d+ samples": "With only 50 samples, the commands warn"}
+ANNOUNCED = {
+    r"rest on only \d+ samples": "With only 50 samples, the commands warn",
+    r"trust\.py.*stored-value-estimate": "an inexact result gives a `StudyWarning`",
+}
 TEXT = text_of(*WALK)
 
 
