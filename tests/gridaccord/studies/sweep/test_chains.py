@@ -159,7 +159,7 @@ def test_simulated_runs_are_tasks_of_one_cpu_and_equal_those_in_this_process(mon
     assert results()[["cpus", "cpus_needed", "shared_cpus"]].to_numpy().tolist() == [[1, 1, False]] * 2
     measured = [column.name for column in MEASURED]
     assert ga.sweep("sweep.yaml", "here", workers=1).to_pandas()[measured].equals(results()[measured])
-    assert "computing takes no time" in gridaccord("compare", "out", "--json").json["notes"][0]
+    assert "computing takes no time" in " ".join(gridaccord("compare", "out", "--json").json["notes"])
 
 
 @pytest.mark.slow
