@@ -51,7 +51,7 @@ class Kind(StrEnum):
 
     @property
     def casts_doubt(self) -> bool:
-        """Whether a figure may be wrong."""
+        """True if a figure may be wrong."""
         return self in (Kind.SUSPECT_INPUT, Kind.INEXACT_RESULT)
 
 
@@ -67,7 +67,7 @@ class Code:
     affects: tuple[Figure, ...] = ()
     """The figures that may be wrong. Only a kind that casts doubt has any."""
     is_note: bool = False
-    """Whether this event only states a default or a method. Results list it under `notes`, not `warnings`."""
+    """True if this event only states a default or a method. Results list it under `notes`, not `warnings`."""
 
     def __call__(self, message: str, subjects: Iterable[str] = (), remedy: str = "") -> Diagnostic:
         """Return a diagnostic. A `remedy` for this very case replaces the general remedy, and ends the text."""

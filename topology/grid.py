@@ -848,7 +848,7 @@ class Case:
     planned_by_pypsa: tuple[str, ...] = field(default=(), compare=False, repr=False)
     """The elements that follow PyPSA's plan (see `topology.pypsa.plan`)."""
     omits_zero_costs: bool = field(default=False, compare=False, repr=False)
-    """Whether the file's format cannot tell a cost of 0 from a missing one."""
+    """True if the file's format cannot tell a cost of 0 from a missing one."""
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:
