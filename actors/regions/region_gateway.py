@@ -19,6 +19,7 @@ from actors.fleet.day_offers import DayOffers
 from actors.fleet.orders import Reason, Refusal, make_order
 from actors.fleet.roles import registered_identities
 from actors.regions.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
@@ -37,7 +38,7 @@ from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.market.sites import electric_shares
-from coordinator.node.network.day_ahead_calls import instruct, read_day_ahead, register, set_plan, sign_result
+from coordinator.node.network.day_ahead_calls import declare, instruct, read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls, event_proof
 from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
@@ -205,8 +206,10 @@ class RegionGateway:
         """Give the offers of a planned day to the fleets."""
         await asyncio.gather(*(fleet.follow(day) for fleet in self._fleets))
 
-    async def set_plan(self, planned: DayPlan, instructions: tuple[Instruction, ...] = ()) -> None:
-        """Register the resources of a day, and set their plan and instructions. Raises DayAheadRefused, CallFailed."""
+    async def set_plan(
+        self, planned: DayPlan, instructions: tuple[Instruction, ...] = (), derates: tuple[Derate, ...] = ()
+    ) -> None:
+        """Send the resources, plan, instructions and derates of a day. Raises DayAheadRefused, CallFailed."""
         if (await read_day_ahead(self._calls)).plan(planned.day) != planned:
             await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
             await set_plan(self._calls, planned)
@@ -217,6 +220,8 @@ class RegionGateway:
             if order.resource in units and planned.day.start_s <= order.start_s < planned.day.end_s
         ):
             await instruct(self._calls, instructions, harmless="gate_closed")
+        today = (derate for derate in derates if planned.day.start_s <= derate.start_s < planned.day.end_s)
+        await declare(self._calls, [derate for derate in today if derate.resource in units], harmless="gate_closed")
         if planned.priced is not None:
             hub = NodeCalls(self._hub_home, _hub_name(Home(self._hub_home)), _STANDSTILL_S)
             try:

@@ -5,6 +5,7 @@ results   the hub accepts the shared result of the day-ahead market
 newer_records  refuses records that are too new for a chain's version
 board     the hub's module: rounds in which regions exchange their messages
 planning  accepts the models of units, and the region's plan
+reserve   keeps awarded reserve free, and notes the available power of its holders
 settling  pays positions and reserves
 fitting   fits the offers of each interval to the plan
 uplift    the credits and debits at the end of a day, also for studies

@@ -8,6 +8,8 @@ plan/<day>              DayPlan; kept until its side payments are made and no la
 released/<day><name>    the first interval in which the resource no longer follows the plan
 rules/<day>             PlanRules, for a plan that was set under protocol version 4 or later
 orders/<day><number>    Instructions, in the order of their arrival
+derate/<day><start><unit>  the available power that an owner has declared; a unit has its place in the plan
+ranges/<day><start>     the lowest and highest power in the final offers of the holders of reserve
 fitted                  the last interval whose offers were fitted to a plan
 due/<interval>          present from its schedule to its first bill, if the interval's positions count; has its refund
 billed/<interval>       Deliveries; kept until the side payments of the day are made
@@ -23,6 +25,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.commitment.bands import begun, state_after
 from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Directive, Output, Plan, Powers, Store, Unit
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid, Priced
 from coordinator.commitment.reserves import Holder
 from coordinator.commitment.storage import energies_wh
@@ -42,6 +45,9 @@ OTHER_WITHDRAWN_KEY = b"other/"
 SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
 INSTRUCT = "day_ahead_instructions"
 INSTRUCTIONS_KEY = b"orders/"
+DERATES = "day_ahead_derates"
+DERATE_KEY = b"derate/"
+RANGES_KEY = b"ranges/"
 RULES_EVENT = "plan_rules"
 RULES_KEY = b"rules/"
 
@@ -148,6 +154,13 @@ class Instructions(Record):
     """The transaction `day_ahead_instructions`: the operator starts, stops or holds units in real time."""
 
     instructions: tuple[Instruction, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Derates(Record):
+    """The transaction `day_ahead_derates`: an owner declares the available power of units that hold reserve."""
+
+    derates: tuple[Derate, ...]
 
 
 def names_of(assets: Assets) -> list[str]:

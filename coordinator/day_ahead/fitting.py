@@ -4,16 +4,19 @@ An owner keeps its own prices, but only for the power within the unit's band. If
 the band, the unit offers the band at its registered costs. A store may offer any power within its limits, and
 otherwise offers its planned power. Before protocol version 4, it always offered that.
 
-A plan with day-ahead prices changes no offer. Its positions bind by what it costs to deviate from them.
+A plan with day-ahead prices changes only the prices of awarded reserve (`reserve`).
+Its positions bind by what it costs to deviate from them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
 from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
+from coordinator.day_ahead.reserve import hold_reserve
 from coordinator.day_ahead.settling import note_refunds
 from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import OFFER_KEY
@@ -42,14 +45,38 @@ def fit_offers(context: Context) -> None:
     if planned is None or gate is None or not are_offers_final(context.view, gate):
         return
     context.records.put(FITTED_KEY, gate.encode())
-    note_refunds(region, planned, gate)
-    if planned.priced is not None or region.is_suspended(gate):
-        return
     given = region.offers(gate)
+    held = hold_reserve(DayAhead(context.records), planned, gate, given)
+    note_refunds(region, planned, gate)
+    if region.is_suspended(gate):
+        return
+    offers = _with_owners(region, gate, held) if planned.priced else _within_plan(context, planned, gate, given)
+    fitted = []
+    for name, offer in offers:
+        if offer.curve != given.get(name):
+            region.records.put(OFFER_KEY + gate.encode() + name.encode(), offer.encode())
+            fitted.append((name, offer.curve))
+    per_event = 1 + len(fitted) // EVENTS_MAX
+    for first in range(0, len(fitted), per_event):
+        context.emit(FITTED_EVENT, Offers(gate, tuple(sorted(fitted[first : first + per_event]))).encode())
+
+
+def _with_owners(
+    region: RegionIntervals, gate: Interval, curves: Mapping[str, Curve]
+) -> Iterator[tuple[str, OwnOffer]]:
+    for name, curve in curves.items():
+        if offer := region.records.find(OFFER_KEY + gate.encode() + name.encode(), OwnOffer):
+            yield name, replace(offer, curve=curve)
+
+
+def _within_plan(
+    context: Context, planned: DayPlan, gate: Interval, given: Mapping[str, Curve]
+) -> Iterator[tuple[str, OwnOffer]]:
+    """Yield the offers of the units and stores in a plan without prices."""
+    region = RegionIntervals(context)
     number = planned.intervals.index(gate)
     bidding = planned.assets.stores if DayAhead(context.records).rules(planned.day).has(Rule.PLANNED_STORES_BID) else ()
     store_limits = {store.name: Band(-store.charge_w[number], store.discharge_w[number]) for store in bidding}
-    fitted = []
     for name, output in _planned_offers(planned, number):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
         if resource is None or (released is not None and released <= gate):
@@ -60,12 +87,7 @@ def fit_offers(context: Context) -> None:
         if curve is None and band.low_w > band.high_w:
             continue
         curve = curve or _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
-        if curve != given.get(name):
-            region.records.put(OFFER_KEY + gate.encode() + name.encode(), OwnOffer(resource.owner, curve).encode())
-            fitted.append((name, curve))
-    per_event = 1 + len(fitted) // EVENTS_MAX
-    for first in range(0, len(fitted), per_event):
-        context.emit(FITTED_EVENT, Offers(gate, tuple(sorted(fitted[first : first + per_event]))).encode())
+        yield name, OwnOffer(resource.owner, curve)
 
 
 def _planned_offers(planned: DayPlan, number: int) -> Iterator[tuple[str, Output]]:

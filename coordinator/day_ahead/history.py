@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from coordinator.commitment.model import Store, Unit
 from coordinator.day_ahead.books import (
+    DERATES,
     INSTRUCT,
     MODELS,
     PAID_EVENT,
@@ -14,6 +15,7 @@ from coordinator.day_ahead.books import (
     RULES_EVENT,
     SETTLED_EVENT,
     DayPlan,
+    Derates,
     Instruction,
     Instructions,
     Models,
@@ -47,6 +49,8 @@ class PlannedDay:
     instructions: list[Instruction] = field(default_factory=list)
     grid_changes: int = 0
     """The number of changes of the grid that had been announced when the plan was set."""
+    derates_w: dict[tuple[int, str], int] = field(default_factory=dict)
+    """The available power that owners have declared, by the start of the interval and the unit."""
 
     def binds(self, name: str, interval: Interval) -> bool:
         """Return whether a resource had to follow the plan in an interval."""
@@ -75,6 +79,10 @@ class DayAheadHistory:
             instructions = Instructions.decode(transaction.content).instructions
             day = max(day for day in self.days if day.start_s <= instructions[0].start_s)
             self.days[day].instructions += instructions
+        elif transaction.kind == DERATES:
+            derates = Derates.decode(transaction.content).derates
+            day = max(day for day in self.days if day.start_s <= derates[0].start_s)
+            self.days[day].derates_w |= {(derate.start_s, derate.resource): derate.available_w for derate in derates}
         for event in receipt.events:
             if event.kind == RULES_EVENT:
                 self.days[max(self.days)].rules = PlanRules.decode(event.payload)

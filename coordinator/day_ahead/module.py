@@ -5,6 +5,7 @@ day_ahead_models   `Models`, from the owner or agent of the resources
 day_ahead_plan     `DayPlan`, from the region's operator, before the gate of its first interval closes
 day_ahead_release  `Release`, from the owner, the agent or the operator
 day_ahead_instructions  `Instructions` for one day, from the operator
+day_ahead_derates  `Derates` for one day, from the owner or agent of the units
 
 Events
 plan_rules         `PlanRules`
@@ -20,10 +21,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from coordinator.day_ahead.books import INSTRUCT, MODELS, NAME, PLAN, RELEASE
+from coordinator.day_ahead.books import DERATES, INSTRUCT, MODELS, NAME, PLAN, RELEASE
 from coordinator.day_ahead.fitting import fit_offers, guard_schedule
 from coordinator.day_ahead.paying import on_billed
 from coordinator.day_ahead.planning import on_instructions, on_models, on_plan, on_release
+from coordinator.day_ahead.reserve import on_derates
 from coordinator.day_ahead.settling import on_dispatch
 from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTERVAL_REGION
 from coordinator.interval.statements.signed import STATEMENT
@@ -40,8 +42,8 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 
 DAY_AHEAD = Module(
     name=NAME,
-    handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release, INSTRUCT: on_instructions},
-    since={INSTRUCT: Rule.UPLIFT_FOR_FOLLOWING.since},
+    handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release, INSTRUCT: on_instructions, DERATES: on_derates},
+    since={INSTRUCT: Rule.UPLIFT_FOR_FOLLOWING.since, DERATES: Rule.FREE_RESERVE.since},
     guards={STATEMENT: guard_schedule},
     listeners={DISPATCH_EVENT: on_dispatch, BILLED_EVENT: on_billed},
     end_of_block=fit_offers,

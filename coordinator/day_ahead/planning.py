@@ -10,10 +10,12 @@ from coordinator.commitment.pricing.certificate import check_bid, check_region, 
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.reserves import Reserves, check_reserves
 from coordinator.day_ahead.books import (
+    DERATE_KEY,
     INSTRUCTIONS_KEY,
     MODEL_KEY,
     PAID_KEY,
     PLAN_KEY,
+    RANGES_KEY,
     RELEASED_EVENT,
     RELEASED_KEY,
     RULES_EVENT,
@@ -197,7 +199,7 @@ def _check_registered(given: DayPlan, books: DayAhead) -> None:
 
 
 def _forget(context: Context, day: Interval) -> None:
-    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY, RULES_KEY, INSTRUCTIONS_KEY):
+    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY, RULES_KEY, INSTRUCTIONS_KEY, DERATE_KEY, RANGES_KEY):
         for key, _ in context.records.items(prefix + day.encode()):
             context.records.delete(key)
 

@@ -15,6 +15,7 @@ from functools import cache, lru_cache, partial
 from coordinator.commitment.pricing.availability import missing_reserve_w
 from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments, reserve_refunds_micro
 from coordinator.day_ahead.books import DUE_KEY, PLAN_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
+from coordinator.day_ahead.reserve import declared_w, offered_ranges
 from coordinator.interval.chain.region import RegionIntervals, pay
 from coordinator.interval.chain.region.books import REFUNDS_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note
@@ -36,16 +37,26 @@ def _missing_w(
 ) -> dict[str, tuple[int, int]]:
     """Return the upward and downward reserve that is not paid. `highest_w` has the highest power of each offer."""
     assert planned.priced is not None
-    if not DayAhead.of(region.context.view).rules(planned.day).has(Rule.DELIVERABLE_RESERVE):
+    books = DayAhead.of(region.context.view)
+    rules = books.rules(planned.day)
+    if not rules.has(Rule.DELIVERABLE_RESERVE):
         return {}
+    ranges = offered_ranges(books, planned, interval.start_s)
+    # The highest power of a schedule is never negative, but that of a load's steps is.
+    high_w = {
+        name: min(power_w, ranges[name].high_w) if name in ranges else power_w for name, power_w in highest_w.items()
+    }
+    low_w = {name: offered.low_w for name, offered in ranges.items() if name in high_w}
     before = cache(partial(region.positions, Interval(interval.start_s - interval.duration_s, interval.duration_s)))
     return missing_reserve_w(
         planned.assets,
         planned.priced,
         interval.start_s - planned.day.start_s,
         interval.duration_s,
-        lambda name: highest_w.get(name, 0),
+        lambda name: high_w.get(name, 0),
         lambda name: before()[name].power_w if name in before() else 0,
+        (lambda name: low_w.get(name, 0)) if rules.has(Rule.FREE_RESERVE) else None,
+        declared_w(books, planned, interval.start_s),
     )
 
 

@@ -82,6 +82,7 @@ BEFORE = {
     Rule.SCALED_PRICES: "The chain refuses a rate with `scale`.",
     Rule.TAPS_STAY: "They begin each interval at the positions of the grid's file.",
     Rule.REPLAY: "Its nodes alert with the amount, and apply it once the chain has this version.",
+    Rule.FREE_RESERVE: "Only the gateways of planned units keep it free. The highest offered power decides its pay.",
 }
 """The behaviour of a chain without the rule. Each rule needs an entry."""
 

@@ -197,18 +197,23 @@ class DayAccounts:
         highest_w: FloatArray | None = None,
         offers: Mapping[str, Output] = MappingProxyType({}),
         zonal_day: PlannedDay | None = None,
+        lowest_w: IntArray | None = None,
+        declared_w: Mapping[str, int] = MappingProxyType({}),
     ) -> Due:
         """Settle an interval. `price` is the LMP of each resource, in the unit of schedules.
 
         If units can leave their plan, give `operated` and `instructions` with the last interval of a day.
-        Without the `highest_w` that each resource offers, all reserve counts as deliverable.
+        Each resource offers from `lowest_w` to `highest_w`; without these, all reserve counts as deliverable.
+        `declared_w` has the derates of units that hold reserve.
         Uplift covers no more than these final `offers`. `zonal_day` is the plan of the market before redispatch.
         """
         due = Due(np.zeros(len(self._place)), np.zeros(len(self._place)))
         if not self._days:
             return due
         day = next(day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s)
-        paid, refunds_micro = self._positions_paid(day, timed, price, highest_w) if day.priced else ({}, {})
+        paid, refunds_micro = (
+            self._positions_paid(day, timed, price, highest_w, lowest_w, declared_w) if day.priced else ({}, {})
+        )
         self._last_power_w = {timed.end_s: power_w}
         for_energy = paid_per_h * timed.hours
         if day.priced:
@@ -257,7 +262,13 @@ class DayAccounts:
         return last._replace(deliveries=deliveries), amounts
 
     def _positions_paid(
-        self, day: PlannedDay, timed: MarketInterval, price: FloatArray, highest_w: FloatArray | None
+        self,
+        day: PlannedDay,
+        timed: MarketInterval,
+        price: FloatArray,
+        highest_w: FloatArray | None,
+        lowest_w: IntArray | None,
+        declared_w: Mapping[str, int],
     ) -> tuple[dict[str, Payment], dict[str, int]]:
         """Return the payment of each resource, and each region's net refund for undeliverable reserve."""
         price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
@@ -275,6 +286,8 @@ class DayAccounts:
                     timed.duration_s,
                     lambda name: round(highest_w[self._place[name]]),
                     lambda name: round(last_w[self._place[name]]),
+                    None if lowest_w is None else lambda name: int(lowest_w[self._place[name]]),
+                    declared_w,
                 )
                 given_micro[region] = reserve_refunds_micro(priced, after_s, timed.duration_s, missing_w[region])
         refunds_micro = net_refunds_micro(priced.terms.regions, given_micro)

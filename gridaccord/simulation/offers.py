@@ -25,6 +25,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
 from gridaccord.scenario.cases import Row
+from gridaccord.scenario.day_ahead.reserves import named_holders
 from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.units import has_quadratic_costs
@@ -75,6 +76,9 @@ class OfferTables:
         """
         self.market, self._is_repeated = market, is_repeated
         case, parameters, first = market.case, market.parameters, market.intervals[0]
+        if market.ahead:
+            # Awards change the offers of holders, so these fit no table either.
+            strategic = {*strategic, *named_holders(case)}
         at_first = {offer.id: offer for offer in parameters.unit_offers(case, first)}
         planned, names = parameters.planned_in(first), case.grid.resource_names
         self._series: dict[str, set[str]] = {}
@@ -288,11 +292,14 @@ class Bidders:
         committed: Mapping[str, Bidder] = MappingProxyType({}),
         target_of: Callable[[str, int], Target] | None = None,
         store_class: type[Store] = Store,
+        fitted: Callable[[str, int, Curve], Curve] | None = None,
     ) -> None:
         """The bidders that have sold a day ahead are keyed by resource. Raises FleetError.
 
         `target_of` returns the target of a store in an interval, if it is not that of the tables' outlook.
+        `fitted` turns the offer of a resource in an interval into the offer that the market clears.
         """
+        self._fitted = fitted
         market, site_of = tables.market, dict(zip(tables.names, tables.sites, strict=True))
         classes = _with_shared_objects(strategies.classes)
         has_state = bool(classes or market.parameters.stores)
@@ -361,6 +368,8 @@ class Bidders:
         return self._book(number, [*curves.values()])
 
     def _book(self, number: int, curves: Sequence[Curve]) -> Book:
+        if self._fitted:
+            curves = [self._fitted(name, number, curve) for name, curve in zip(self._honest, curves, strict=True)]
         # The steps keep their places from one interval to the next, so that the solver can keep its program.
         self._slots = [max(count, len(curve.steps)) for count, curve in zip(self._slots, curves, strict=True)]
         return self._tables.book(number, curves, self._slots)

@@ -22,7 +22,7 @@ from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.direct.refinement import Refiner
+from coordinator.market.direct.refinement import Refiner, focused
 from coordinator.market.errors import (
     CertificateError,
     FixedPointRangeError,
@@ -149,7 +149,8 @@ class Simulation:
         committed = self.stages.bidders if self.stages else {}
         target_of = self.stages.stores.target if self.stages else self._target
         store_class = Store if setting.pays_lmps else Asking
-        self._bidders = Bidders(setting.tables, strategic, committed, target_of, store_class)
+        fitted = self.stages.reserve.fitted if self.stages else None
+        self._bidders = Bidders(setting.tables, strategic, committed, target_of, store_class, fitted)
         if self.stages:
             self.stages.stores.bidders = self._bidders.stores
         stores = (site.store for site in setting.market.parameters.stores)
@@ -385,7 +386,8 @@ class Simulation:
         due = Due(nothing, nothing)
         if self.days:
             lmp = auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS)
-            due = self.days.close(power_w, lmp, paid_per_h, book.fixed_w + book.offered_w)
+            reach_w = honest.fixed_w + honest.offered_w
+            due = self.days.close(power_w, lmp, paid_per_h, book.fixed_w + book.offered_w, book.fixed_w, reach_w)
         switching_cost, side_payment, sold = due[:3]
         refund = nothing
         extra_payment = extra * hours + due.redispatch_payment
@@ -523,6 +525,14 @@ class Simulation:
                 curved.pop(name, None)
         if parameters.segments or not curved:
             return book, honest
+        awards = self.stages.reserve.awards(self.number) if self.stages else {}
+        if holders := [name for name in awards if name in curved]:
+            # Refining knows no reserve. So a holder keeps the narrowest steps at its position, as a planned unit does.
+            kept = {name: focused(curved.pop(name), parameters.rules, awards[name].position_w) for name in holders}
+            plan = {**plan, **kept}
+            book, honest = self._bidders.books(self.number, plan)
+            if not curved:
+                return book, honest
         named = zip(tables.names, tables.sites, book.curves(), strict=True)
         offers = [curved.get(name) or curve.offer(name, site) for name, site, curve in named]
         focus_w = (parameters.focus_w or {}).get(self.setting.market.intervals[self.number].start_s)

@@ -6,6 +6,7 @@ result       what a region offers, and what it gets
 blocks       the variables and constraints of one resource, in integers
 last_resort  the steps that shed fixed demand and curtail fixed injection
 certificate  proves the optimum: each resource does its best at the prices, and only limits that bind have a price
+awards       keeps reserve free in real time until the market calls it
 availability  the reserve that holders could not deliver in real time
 settlement   the payments that follow
 solving      finds the optimum for all regions

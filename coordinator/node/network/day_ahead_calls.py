@@ -8,11 +8,12 @@ from contextlib import suppress
 from typing import TypeVar
 
 from coordinator.commitment.model import Assets
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid
 from coordinator.commitment.reserves import Holder
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
-from coordinator.day_ahead.books import DayAhead, DayPlan, Instruction, Instructions, Models
+from coordinator.day_ahead.books import DayAhead, DayPlan, Derates, Instruction, Instructions, Models
 from coordinator.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
@@ -81,6 +82,13 @@ async def instruct(region: NodeCalls, instructions: Sequence[Instruction], harml
     for first in range(0, len(instructions), _INSTRUCTIONS_AT_ONCE):
         content = Instructions(tuple(instructions[first : first + _INSTRUCTIONS_AT_ONCE])).encode()
         await _submit(region, books.INSTRUCT, content, harmless)
+
+
+async def declare(region: NodeCalls, derates: Sequence[Derate], harmless: str = "") -> None:
+    """Tell the region's chain the available power of units on one day. Raises DayAheadRefused, CallFailed."""
+    for first in range(0, len(derates), _INSTRUCTIONS_AT_ONCE):
+        content = Derates(tuple(derates[first : first + _INSTRUCTIONS_AT_ONCE])).encode()
+        await _submit(region, books.DERATES, content, harmless)
 
 
 class HubRounds:

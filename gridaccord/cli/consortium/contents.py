@@ -11,7 +11,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.board import BoardChange
-from coordinator.day_ahead.books import Instructions, Release
+from coordinator.day_ahead.books import Derates, Instructions, Release
 from coordinator.economy.origin import Claim, Reissue, Transfer
 from coordinator.economy.remittances import Allowance
 from coordinator.escrow.ledger import handlers as escrow
@@ -52,6 +52,7 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "allow_debits": Allowance,
     "day_ahead_release": Release,
     "day_ahead_instructions": Instructions,
+    "day_ahead_derates": Derates,
     escrow.FORK: Fork,
     "escrow_suspense": escrow.Claim,
 }

@@ -13,6 +13,7 @@ from actors.backends.backend import Backend
 from actors.cluster.machines.homes import elsewhere, set_hosts
 from actors.regions.part import Part
 from actors.regions.region_gateway import RegionGateway, RegionInterval
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
@@ -62,6 +63,8 @@ class Run:
     instructions: tuple[Instruction, ...] = ()
     """What the operators of all regions tell their units in real time."""
     daily: DailyPlans | None = None
+    derates: tuple[Derate, ...] = ()
+    """The available power that the owners of all regions declare."""
 
 
 class Driver:
@@ -217,7 +220,10 @@ class Driver:
         """Put the plans that begin with this interval on the regions' chains."""
         plans = [pair for day in self._plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
         await asyncio.gather(
-            *(self._regions[region].set_plan(planned, self._run.instructions) for region, planned in plans)
+            *(
+                self._regions[region].set_plan(planned, self._run.instructions, self._run.derates)
+                for region, planned in plans
+            )
         )
 
     def _silent(self, number: int) -> list[str]:

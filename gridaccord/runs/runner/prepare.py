@@ -169,6 +169,7 @@ def prepare(
         store_diagnostics(folder.path, Origin.PLANS, plan_warnings(days))
     diagnostics = stored_diagnostics(folder.path, Origin.INPUT, Origin.PLANS)
     scenario.strictness.check(diagnostics)
+    real_time = stored_real_time(folder) if scenario.day_ahead else None
     return Run(
         scenario,
         folder,
@@ -179,7 +180,8 @@ def prepare(
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),
-        instructions=stored_real_time(folder).instructions if scenario.day_ahead else (),
+        instructions=real_time.instructions if real_time else (),
+        derates=real_time.derates if real_time else (),
         daily=daily,
     )
 

@@ -14,6 +14,7 @@ from pydantic import TypeAdapter, ValidationError
 from actors.fleet.bidders import ANCHOR_W
 from actors.fleet.plan import Course, Target
 from coordinator.commitment.model import Unit
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.stage import Say
 from coordinator.day_ahead.books import Instruction
 from coordinator.interval.connections.ratings import unit_ratings_w
@@ -47,6 +48,7 @@ class RealTime:
     courses: dict[str, Course]
     units: list[list[tuple[Unit, tuple[bool, ...]]]]
     instructions: tuple[Instruction, ...] = ()
+    derates: tuple[Derate, ...] = ()
 
     def applied_to(self, market: ScenarioMarket) -> ScenarioMarket:
         """Return the market whose devices follow these courses."""
@@ -73,6 +75,7 @@ def rehearse(
         {name: replace(one.course, ahead=stages.asked.get(name, {})) for name, one in stages.bidders.items()},
         [[(unit, real.on) for _, unit, real in day.units] for day in stages.accounts.passed],
         tuple(instruction for day in stages.accounts.passed for instruction in day.instructions),
+        tuple(stages.reserve.derates),
     )
     return list(stages.planned), real_time, stages.stores.targets
 

@@ -26,6 +26,12 @@ def reserve_rows(case: Case) -> list[ReserveRow]:
     return [ReserveRow(RESERVE[1]), *rows] if is_implied else list(rows)
 
 
+def named_holders(case: Case) -> set[str]:
+    """Return the ids of the resources that the case names for reserve. They may hold it without being planned."""
+    offering = (offer.id for offer in case.commitment.reserve_offers)
+    return {*offering, *(unit for row in case.commitment.reserves for unit in row.units)}
+
+
 def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[Diagnostic]:
     """Yield what a market without day-ahead prices leaves out. A plan still holds the upward reserve of all."""
     if names := [one.id for one in case.commitment.reserves if not (is_planned and one.id == RESERVE[1])]:
@@ -67,7 +73,7 @@ def region_reserves(
     """Return the reserves of each region. Planned units and stores hold them, and all that the case names for this."""
     rows, holders = reserve_rows(case), {region: list[Holder]() for region in offers}
     given = {one.id: one for one in case.commitment.reserve_offers}
-    named = {*given, *(unit for row in rows for unit in row.units)}
+    named = named_holders(case)
     offering = {one.id for own in offers.values() for each in own for one in each}
     most_w = {one.name: one.max_reserve_w for one in planned}
     ids = {CaseStore.of(row).resource: row.id for row in case.stores}

@@ -5,6 +5,7 @@ schedules    what a plan says about each unit, and the offers to expect from it
 operating    the planned units in real time: when they run, and what power they can have
 switching    the starts and stops that no plan has foreseen
 instructions  what real time has asked of units beyond their plan
+reserve      keeps awarded reserve free, and notes the derates of holders
 stores       the targets of stores: their positions, or a new look-ahead
 market_days  plans each day, and opens and closes its intervals
 """

@@ -20,6 +20,7 @@ from actors.fleet.previews import Previews
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import CommitmentError, Output, Unit
+from coordinator.commitment.pricing.availability import Derate, derated_w
 from coordinator.commitment.pricing.refinement import Focus, with_focus
 from coordinator.commitment.stage import Say, quiet
 from coordinator.commitment.unit_rows import is_possible
@@ -33,12 +34,14 @@ from gridaccord.scenario.day_ahead.inputs import committed_units, region_days
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
+from gridaccord.scenario.day_ahead.reserves import named_holders
 from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
 from gridaccord.simulation import codes
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import anchoring_units, planned_costs, positions
+from gridaccord.simulation.day.reserve import HeldReserve
 from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
 from gridaccord.simulation.day.stores import RunningStores
 from gridaccord.simulation.day.switching import (
@@ -50,7 +53,7 @@ from gridaccord.simulation.day.switching import (
 )
 from gridaccord.simulation.setting import Setting
 from gridaccord_base.diagnostics import Diagnostic
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 from topology.units import watts
 from topology.varying import Values
 
@@ -101,6 +104,7 @@ class MarketDays:
         self.previews: Previews | None = None
         self.units: dict[str, RunningUnit] = {}
         self.bidders: dict[str, Committed] = {}
+        self.reserve = HeldReserve(market.parameters.rules)
         if self.has_positions:
             self._add_bidders(strategic)
         self.planned: list[PlannedDay] = []
@@ -128,7 +132,10 @@ class MarketDays:
             if name in strategic:
                 self.units[name].as_offered = partial(self._previewed, name)
         self.stores = RunningStores(market)
-        self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
+        holders = sorted(market.case.grid.resource_names.get(holder, holder) for holder in named_holders(market.case))
+        self.bidders = {
+            name: Committed(tables.curves[name], Course()) for name in (*strategic, *holders) if name in tables.curves
+        }
         self.bidders |= {name: unit.bidder for name, unit in self.units.items()}
         forecast_mw, actual_mw = forecast_and_actual(market)
         self._error_mw = np.zeros(len(market.intervals))
@@ -300,6 +307,7 @@ class MarketDays:
             model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)
             self.units[unit.name].begin_day(first, model, plan, is_continued=is_continued)
         self.stores.begin_day(day, self._numbers)
+        self.reserve.begin_day(day, self._numbers)
 
     def _in_real_state(self, day: RegionDay) -> RegionDay:
         units = (begun(unit, self.units[unit.name].state_in_periods) for unit in day.assets.units)
@@ -362,13 +370,15 @@ class MarketDays:
         others = (at for at in offers if at.id in self.bidders and at.id not in curves)
         curves |= {at.id: self._previewed(at.id, Curve.of(at)) for at in others}
         now = [curves[at.id].offer(at.id, at.bus) if at.id in curves else at for at in offers]
+        now = [self.reserve.fitted_offer(number, offer) for offer in now]
         latest = self._latest
         market = real.ahead or real
         periods = range(number // self._parts + 1, latest.first + next(iter(latest.day.inputs.values())).horizon)
         for period in periods:
             if period not in latest.expected:
                 interval = with_outages(market.intervals[period], latest.outages)
-                latest.expected[period] = Expected(interval, list(self._expected_offers(period)))
+                fitted = partial(self.reserve.fitted_offer, period * self._parts)
+                latest.expected[period] = Expected(interval, [*map(fitted, self._expected_offers(period))])
         return [Expected(real.intervals[number], now), *(latest.expected[period] for period in periods)]
 
     def _expected_offers(self, period: int) -> Iterator[Offer]:
@@ -387,8 +397,20 @@ class MarketDays:
                 curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
             yield curve.offer(name, schedule.site)
 
-    def close(self, power_w: FloatArray, price: FloatArray, paid_per_h: FloatArray, highest_w: FloatArray) -> Due:
-        """End the interval, and settle it. The arguments are those of `DayAccounts.close`."""
+    def close(
+        self,
+        power_w: FloatArray,
+        price: FloatArray,
+        paid_per_h: FloatArray,
+        highest_w: FloatArray,
+        lowest_w: IntArray | None = None,
+        reach_w: FloatArray | None = None,
+    ) -> Due:
+        """End the interval, and settle it. `reach_w` is the highest power without strategies.
+
+        The other arguments are those of `DayAccounts.close`.
+        """
+        declared_w = {} if reach_w is None else self._declare_derates(reach_w, highest_w)
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
         timed = self._setting.market.intervals[self._opened]
         for name, unit in self.units.items():
@@ -405,8 +427,32 @@ class MarketDays:
                 instructed += instructions(self.units[offered.name], offered, sold, self._numbers, first)
         zonal_day = self._setting.zonal_day(timed)
         return self.accounts.close(
-            timed, power_w, price, paid_per_h, operated, instructed, highest_w, self._final_offers, zonal_day
+            timed,
+            power_w,
+            price,
+            paid_per_h,
+            operated,
+            instructed,
+            highest_w,
+            self._final_offers,
+            zonal_day,
+            lowest_w,
+            declared_w,
         )
+
+    def _declare_derates(self, reach_w: FloatArray, offered_w: FloatArray) -> dict[str, int]:
+        """Return the available power of the planned units that cannot cover their awards in the open interval."""
+        start_s = self._setting.market.intervals[self._opened].start_s
+        declared_w = {}
+        for name, award in self.reserve.awards(self._opened).items():
+            if unit := self.units.get(name):
+                place = self._place[name]
+                output = unit.model.output(self._opened - self._numbers.start)
+                available_w = derated_w(award, output, round(reach_w[place]), round(offered_w[place]))
+                if available_w is not None:
+                    declared_w[name] = available_w
+                    self.reserve.derates.append(Derate(name, start_s, available_w))
+        return declared_w
 
     def totals(self, real_cost: float) -> dict[str, float]:
         """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""

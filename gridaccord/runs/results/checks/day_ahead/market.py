@@ -14,6 +14,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
 from gridaccord.runs.results.checks.day_ahead.market_rules import given_refunds_micro, lines_micro, undeliverable_w
+from gridaccord.runs.results.checks.day_ahead.reserve_rules import sold_twice, uncovered_w
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.interval_outcome import RULES
@@ -113,8 +114,14 @@ class PositionChecks:
             electric_w = (
                 region.withdrawn_wh(interval, bought_w, ELECTRICITY) if day.rules.has(Rule.CHARGES_BY_CARRIER) else {}
             )
-            is_asked = day.rules.has(Rule.DELIVERABLE_RESERVE)
-            missing_w = undeliverable_w(region, planned, priced, interval) if is_asked else {}
+            missing_w = {}
+            if day.rules.has(Rule.FREE_RESERVE):
+                missing_w = uncovered_w(region, day, priced, interval)
+                is_cleared = region.schedules[interval].has_dispatch
+                for name in sold_twice(region, priced, number, interval) if is_cleared else ():
+                    self.positions.add_condition(False, interval, region.name, name, "its reserve was not kept free")
+            elif day.rules.has(Rule.DELIVERABLE_RESERVE):
+                missing_w = undeliverable_w(region, planned, priced, interval)
             refund_micro = schedule.for_positions.refund if schedule.for_positions else 0
             due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w, refund_micro)
             if priced.terms.borders:

@@ -16,7 +16,7 @@ from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.region_history import RegionHistory
 
-_AWARD_ROUNDING_W = 200
+AWARD_ROUNDING_W = 200
 
 
 def _micro(worth: Fraction | int, duration_s: int) -> int:
@@ -49,14 +49,14 @@ def undeliverable_w(
         offered_w = offers[held.name].highest_w if held.name in offers else 0
         sold_w = held.power_w[number]
         top_w = sold_w + held.up_w[number]
-        is_excused = offered_w >= top_w - _AWARD_ROUNDING_W
+        is_excused = offered_w >= top_w - AWARD_ROUNDING_W
         if (unit := units.get(held.name)) and offered_w > 0 and (output := unit.output(number)):
             is_slow = any(
                 ramp_w // parts < output.max_w - output.min_w for ramp_w in (unit.ramp_up_w, unit.ramp_down_w)
             )
             near_w = (power_w for period, power_w in enumerate(held.power_w) if power_w and abs(period - number) <= 1)
             sound_w = (last_w.get(held.name, 0) + unit.ramp_up_w // parts, *near_w)
-            is_excused |= is_slow and any(offered_w >= power_w - _AWARD_ROUNDING_W for power_w in sound_w)
+            is_excused |= is_slow and any(offered_w >= power_w - AWARD_ROUNDING_W for power_w in sound_w)
         if not is_excused:
             bottom_w = sold_w - held.down_w[number]
             missing_w[held.name] = top_w - max(offered_w, sold_w), sold_w - sorted((bottom_w, offered_w, sold_w))[1]
