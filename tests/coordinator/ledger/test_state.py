@@ -229,7 +229,9 @@ def test_a_quorum_schedules_a_version_that_older_software_refuses() -> None:
         chain.add()
     block, _ = chain.machine.build(chain.state, [], chain.state.header.time_ms + 1)
     assert block.header.version == NEWEST_VERSION + 1
-    with pytest.raises(InvalidBlock, match="protocol version 6, but this release knows only 1, 2, 3, 4, 5") as caught:
+    with pytest.raises(
+        InvalidBlock, match="protocol version 7, but this release knows only 1, 2, 3, 4, 5, 6"
+    ) as caught:
         chain.machine.apply(chain.state, block)
     assert caught.value.field == "version"
 
