@@ -54,7 +54,8 @@ MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 def unpack(release, folder):
     with tarfile.open(HERE / f"{release}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12's Python has no filters.
+        archive.extractall(folder)
     return folder
 
 
