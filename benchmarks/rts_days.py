@@ -49,6 +49,15 @@ def write_days(
     return source
 
 
+def keep_spinning_reserves(source: Path) -> None:
+    """Remove regulation and flexible ramping from written tables. Each area keeps its spinning reserve."""
+    reserves = pd.read_csv(source / "reserves.csv", index_col="Reserve Product")
+    removed = reserves.index[~reserves.index.str.startswith("Spin_Up")]
+    reserves.drop(removed).to_csv(source / "reserves.csv")
+    pointers = pd.read_csv(source / "timeseries_pointers.csv")
+    pointers[~pointers["Object"].isin(removed)].to_csv(source / "timeseries_pointers.csv", index=False)
+
+
 def _hours(table: pd.DataFrame, first_day: date, days: int) -> pd.DataFrame:
     dates = pd.to_datetime(table[_DATE]).dt.date
     table = table[(dates >= first_day) & (dates < first_day + timedelta(days))]

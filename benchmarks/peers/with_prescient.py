@@ -1,6 +1,8 @@
-"""Simulate the days that `benchmarks.stages` wrote, and print the result as JSON in the last line.
+"""Simulate the days that `benchmarks.rts_days` wrote, and print the result as JSON in the last line.
 
 python benchmarks/peers/with_prescient.py SOURCE_DATA FIRST_DAY DAYS OUTPUT
+
+OUTPUT gets Prescient's tables, and a JSON file with each day-ahead market.
 """
 
 from __future__ import annotations
@@ -40,6 +42,25 @@ class HighsForEgret(OptSolver):  # type: ignore[misc]
         return found
 
 
+def get_configuration(_: str) -> None:
+    """Tell Prescient that this plugin has no settings."""
+
+
+def register_plugins(context: Any, *_: object) -> None:
+    context.register_after_ruc_generation_callback(write_market)
+
+
+def write_market(options: Any, _simulator: object, plan: Any, day: str, _hour: int) -> None:
+    """Write Egret's solved model with the day-ahead prices. Prescient's tables lack the awards and the look-ahead."""
+    market = plan.ruc_market
+    prices: dict[str, list[float]] = {}
+    for (bus, _), price in sorted(market.day_ahead_prices.items()):
+        prices.setdefault(bus, []).append(price)
+    reserve_prices = [product._asdict() | {"prices": hourly} for product, hourly in market.DA_reserve_prices.items()]
+    content = plan.deterministic_ruc_instance.data | {"prices": prices, "reserve_prices": reserve_prices}
+    Path(options.output_directory, f"market-{day}.json").write_text(json.dumps(content, default=str))
+
+
 if __name__ == "__main__":
     source, first_day, days, output = sys.argv[1:]
     config.prescient_solvers.append(SOLVER)
@@ -55,6 +76,8 @@ if __name__ == "__main__":
         sced_horizon=1,
         sced_frequency_minutes=60,
         compute_market_settlements=True,
+        day_ahead_pricing="LMP",
+        plugin={"markets": {"module": sys.modules[__name__]}},
         disable_stackgraphs=True,
         deterministic_ruc_solver=SOLVER,
         deterministic_ruc_solver_options={"mip_rel_gap": 0.002},
