@@ -20,11 +20,15 @@ MILLION = 1_000_000
 SECONDS_PER_HOUR = 3600
 LARGE_FROM = 4000
 """A day is large if its units times its intervals exceed this."""
+SMALL_UP_TO = 240
+"""A day is small if its units times its intervals, with those of the look-ahead, are at most this."""
 DEFAULT_NODES = 200
 NODES_MAX = 10**9
 GAP_MAX = 0.2
 LARGE_GAP = 0.01
 """The gap that a large day is to reach if none is asked for."""
+UNSEEN_GAP = 5e-5
+"""A gap that is shown as 0.00%. The tolerances of the solver may cause it."""
 
 Powers = Annotated[tuple[Int64, ...], Size(1, INTERVALS_MAX)]
 """One power for each interval of the day."""
@@ -154,6 +158,10 @@ class Assets(Record):
 
 def is_large(regions: Iterable[Assets]) -> bool:
     return sum(len(assets.units) * assets.count for assets in regions) > LARGE_FROM
+
+
+def is_small(unit_intervals: int) -> bool:
+    return 0 < unit_intervals <= SMALL_UP_TO
 
 
 class Effort(NamedTuple):

@@ -30,6 +30,7 @@ from coordinator.commitment.turn import (
     Checks,
     MessageError,
     dispatch_again,
+    effort_for,
     headed,
     misses_gap,
     next_turn,
@@ -138,8 +139,9 @@ def region_stage(
         heard = yield said
         turn = checks.run(_checked_turn, leader, heard[leader], disclosures, before, ())
         is_dearer = turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(before.cost_micro)
+        effort = effort_for(disclosures, day.effort)
         # Regions in a consortium may ask for different gaps, and must still take the same steps.
-        has_lost_gap = checks.are_shared and misses_gap(turn, day.effort) and not misses_gap(before, day.effort)
+        has_lost_gap = checks.are_shared and misses_gap(turn, effort) and not misses_gap(before, effort)
         if turn.missing_w > before.missing_w or is_dearer or has_lost_gap:
             turn = yield from _turns(day, order, disclosures, turn, rules, say, is_plain, checks)
     if defers_bound and turn.bound_micro is None:
@@ -228,7 +230,16 @@ def _turns(
             step = "all areas decide which units run" if is_joint else f"area {region} decides which units run"
             say(step)
             later = () if is_plain else order[place + 1 :]
-            taken = next_turn(deciding, disclosures, turn, rules, later, day.effort, headed(f"{step}: ", say))
+            taken = next_turn(
+                deciding,
+                disclosures,
+                turn,
+                rules,
+                later,
+                day.effort,
+                headed(f"{step}: ", say),
+                trusts_bound=checks.are_shared,
+            )
             said = (replace(taken, bound_micro=None) if is_plain else taken).encode()
         turn = checks.run(_checked_turn, region, (yield said)[region], disclosures, turn, deciding)
     assert turn is not None

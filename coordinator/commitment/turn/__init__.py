@@ -17,6 +17,7 @@ from coordinator.commitment.turn.deciding import (
     with_new_bound,
 )
 from coordinator.commitment.turn.reading import OWN_CHECKS, Checks, MessageError, read_disclosures
+from coordinator.commitment.turn.search import effort_for
 
 __all__ = [
     "OWN_CHECKS",
@@ -24,6 +25,7 @@ __all__ = [
     "MessageError",
     "Say",
     "dispatch_again",
+    "effort_for",
     "headed",
     "misses_gap",
     "next_turn",

@@ -14,7 +14,9 @@ from coordinator.commitment.day_program import DayProgram, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
 from coordinator.commitment.horizon import binding_part
 from coordinator.commitment.model import (
+    LARGE_GAP,
     MILLION,
+    UNSEEN_GAP,
     USUAL_EFFORT,
     Effort,
     Plan,
@@ -25,7 +27,7 @@ from coordinator.commitment.model import (
 from coordinator.commitment.program import Solved, Terms
 from coordinator.commitment.rounding import store_plan, unit_plan, with_required_reserve
 from coordinator.commitment.turn.reading import read_disclosures
-from coordinator.commitment.turn.search import Search
+from coordinator.commitment.turn.search import Search, effort_for, is_small_day
 from coordinator.commitment.unit_rows import UnitColumns
 from coordinator.market.errors import InfeasibleError
 from coordinator.market.offers import MarketRules
@@ -63,18 +65,25 @@ def next_turn(
     later: Collection[str],
     effort: Effort = USUAL_EFFORT,
     say: Say = quiet,
+    *,
+    trusts_bound: bool = False,
 ) -> Turn:
-    """Return the turn of the regions `deciding`, as `take_turn` does for one."""
+    """Return the turn of the regions `deciding`, as `take_turn` does for one.
+
+    A region that `trusts_bound` does not prove again that the proposal for a small day is optimal.
+    """
     before = before or Turn((), (), 0, 0)
     decided = _by_region(before.decisions)
     free = {*deciding, *later}
     fixed = {name: on for name, on in decided.items() if name not in free}
     search = Search(disclosures, fixed, free, rules, effort, say)
+    if trusts_bound and fixed and before.bound_micro is not None and is_small_day(disclosures):
+        search.bound = max(search.bound, before.bound_micro / MILLION)
     solved = search.best(deciding[0], decided | _by_region(before.proposals))
     proposed = search.commitment(solved)
     decided |= {region: proposed.pop(region) for region in deciding}
     if len(decided) == len(disclosures):
-        turn = _dispatched(disclosures, decided, rules)
+        turn = _without_margins(_dispatched(disclosures, decided, rules), search)
     else:
         missing_w = round(search.day.missing_mw(solved) * MILLION)
         turn = Turn(_decisions(decided), (), round(solved.cost * MILLION), missing_w)
@@ -94,11 +103,13 @@ def dispatch_again(
     """Return a turn with the same decisions of all regions, and plans that fit newer disclosures.
 
     New limits leave a bound true, but other losses, steps or tangents of feeders need a new one.
+    A small day also gets a new bound if the old one no longer proves its gap.
     """
     disclosures = read_disclosures(messages, region, rules)
     before = Turn.decode(previous)
     turn = replace(_dispatched(disclosures, _by_region(before.decisions), rules), bound_micro=before.bound_micro)
-    if before.bound_micro is not None and (has_new_steps or is_in_doubt(disclosures)):
+    is_unproved = is_small_day(disclosures) and misses_gap(turn, effort_for(disclosures, effort))
+    if before.bound_micro is not None and (has_new_steps or is_in_doubt(disclosures) or is_unproved):
         turn = with_new_bound(turn, disclosures, rules, effort)
     return turn.encode()
 
@@ -107,16 +118,33 @@ def with_new_bound(turn: Turn, disclosures: Sequence[Disclosure], rules: MarketR
     """Return a last turn with the bound of the relaxation, or with that of a search if the gap asks for it."""
     decided = _by_region(turn.decisions)
     search = Search(disclosures, {}, decided, rules, effort, quiet)
-    if misses_gap(replace(turn, bound_micro=round(search.bound * MILLION)), effort):
+    turn = replace(turn, bound_micro=round(search.bound * MILLION))
+    wanted = effort_for(disclosures, effort)
+    if wanted.gap is None and not search.has_many_choices:
+        wanted = wanted._replace(gap=LARGE_GAP)
+    if wanted.gap is not None:
+        turn = _without_margins(turn, search)
+    if misses_gap(turn, wanted):
         search.best(disclosures[0].region, decided)
     return replace(turn, bound_micro=round(search.bound * MILLION))
+
+
+def _without_margins(turn: Turn, search: Search) -> Turn:
+    """Return a last turn whose cost lacks the margins for rounding, as its bound does.
+
+    If demand just fills the running units, the margin costs the value of lost load, which would look like a gap.
+    Coarse costs would understate the cost, so the turn then keeps its own.
+    """
+    if search.has_coarse_costs:
+        return turn
+    return replace(turn, cost_micro=round(search.cost_of(_by_region(turn.decisions)) * MILLION))
 
 
 def misses_gap(turn: Turn, effort: Effort) -> bool:
     """Return whether a gap is asked for, and the turn is further from its bound."""
     if effort.gap is None or turn.bound_micro is None:
         return False
-    return gap_between(turn.cost_micro, turn.bound_micro) > effort.gap
+    return gap_between(turn.cost_micro, turn.bound_micro) > effort.gap + UNSEEN_GAP
 
 
 def _by_region(decisions: Sequence[Decision]) -> dict[str, tuple[Running, ...]]:

@@ -12,7 +12,16 @@ import numpy as np
 from coordinator.commitment.costs import coarse
 from coordinator.commitment.day_program import DayProgram
 from coordinator.commitment.disclosure import Disclosure, Running
-from coordinator.commitment.model import LARGE_GAP, MILLION, SECONDS_PER_HOUR, Assets, Effort, gap_between, is_large
+from coordinator.commitment.model import (
+    LARGE_GAP,
+    MILLION,
+    SECONDS_PER_HOUR,
+    Assets,
+    Effort,
+    gap_between,
+    is_large,
+    is_small,
+)
 from coordinator.commitment.program import Solved
 from coordinator.commitment.unit_rows import UnitColumns
 from coordinator.market.errors import InfeasibleError
@@ -20,12 +29,14 @@ from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
 GAP, NODES = 0.002, 30
-"""Unless a gap is asked for, a search ends within this share of its optimum, or after this number of nodes.
+"""Unless its effort has a gap, a search ends within this share of its optimum, or after this number of nodes.
 
 A search among a part of the choices ends after its first node. More take a third of its time, and rarely gain.
 """
 _GOOD_GAP, _WIDE_GAP = 0.005, 0.02
 """A solution this close to the relaxation needs no further search, or none among all units."""
+_LEAST_GAP = 1e-7
+"""The solver cannot tell a smaller gap from 0."""
 _FEW_CHOICES = 600
 _NEAR, _SPARED_IDLE = 2, 3
 _WHOLE = 1e-6
@@ -38,6 +49,16 @@ _SEARCH_SHARE = 0.8
 
 Commitment = Mapping[str, Sequence[Running]]
 """When the units of some regions run."""
+
+
+def is_small_day(disclosures: Sequence[Disclosure]) -> bool:
+    spans = (span for region in disclosures for span in (region, region.ahead) if span)
+    return is_small(sum(len(span.assets.units) * span.assets.count for span in spans))
+
+
+def effort_for(disclosures: Sequence[Disclosure], asked: Effort) -> Effort:
+    """Return the effort for a day. Unless a gap is asked for, that of a small day is 0."""
+    return asked._replace(gap=0.0) if asked.gap is None and is_small_day(disclosures) else asked
 
 
 class Search:
@@ -55,17 +76,21 @@ class Search:
         effort: Effort,
         say: Callable[[str], None],
     ) -> None:
+        self.has_coarse_costs = False
         if is_large(region.assets for region in disclosures):
             share = _COARSE_SHARE * (LARGE_GAP if effort.gap is None else min(effort.gap, LARGE_GAP))
-            disclosures = [_with_coarse_costs(region, share) for region in disclosures]
+            coarser = [_with_coarse_costs(region, share) for region in disclosures]
+            self.has_coarse_costs = coarser != [*disclosures]
+            disclosures = coarser
         self.day = day = DayProgram(disclosures, fixed, rules, is_exact=True)
-        self._effort = effort
+        self._effort = effort_for(disclosures, effort)
         self._say = say
         self._used_nodes = 0
         regions = zip(disclosures, day.units, strict=True)
         self._units_of = {disclosure.region: units for disclosure, units in regions if disclosure.region in free}
         self._units = [unit for units in self._units_of.values() for unit in units]
         self._whole = np.array([column for unit in self._units for column in unit.on], dtype=np.int64)
+        self.has_many_choices = sum((unit.least != unit.most).sum() for unit in self._units) > _FEW_CHOICES
         self._relaxed = day.relaxed()
         self.bound = self._relaxed.cost
         self._scale = min(abs(day.production_cost(self._relaxed)), 2 * _full_cost(day.disclosures) or np.inf)
@@ -81,7 +106,7 @@ class Search:
             return relaxed
         rounded = self._rounded_up(relaxed.values)
         self._on[self._whole] = rounded
-        start = np.array([row for name in self._units_of for row in proposed.get(name, ())], dtype=np.float64).ravel()
+        start = self._values_of(proposed)
         if len(start) == len(self._whole):
             self._try(start)
         is_first = self._best is None
@@ -90,12 +115,12 @@ class Search:
             self._try(rounded)
         if is_large_day and self._effort.nodes and (self._goes_on(GAP) or self._excess() > GAP * self._scale):
             self._dive()
-        if has_many := sum((unit.least != unit.most).sum() for unit in self._units) > _FEW_CHOICES:
+        if self.has_many_choices:
             if is_first:
                 self._search_changes()
             self._improve(self._units if is_large_day else self._units_of[region])
-        may_search_all = self._effort.gap is not None or not (is_large_day and has_many)
-        if may_search_all and self._goes_on(_WIDE_GAP if has_many else GAP):
+        may_search_all = self._effort.gap is not None or not (is_large_day and self.has_many_choices)
+        if may_search_all and self._goes_on(_WIDE_GAP if self.has_many_choices else GAP):
             self._search(
                 {*self._whole.tolist()}, NODES if self._effort.gap is None else self._effort.nodes, is_all=True
             )
@@ -108,6 +133,13 @@ class Search:
             for region, units in self._units_of.items()
         }
 
+    def cost_of(self, commitment: Commitment) -> float:
+        """Return the cost of a commitment of all free units, in the program that gives the bound."""
+        return self._dispatch(self._values_of(commitment)).cost
+
+    def _values_of(self, commitment: Commitment) -> FloatArray:
+        return np.array([row for name in self._units_of for row in commitment.get(name, ())], dtype=np.float64).ravel()
+
     def _wanted_excess(self) -> float | None:
         """Return how far above the bound the search ends, or None if each of its parts has its own gap."""
         gap = self._effort.gap
@@ -115,7 +147,7 @@ class Search:
         if self.day.program.is_large:
             gap = LARGE_GAP if gap is None else gap
             scale += max(self.bound - self.day.production_cost(self._relaxed), 0)
-        return None if gap is None else _SEARCH_SHARE * gap * min(scale, abs(self.bound))
+        return None if gap is None else max(_SEARCH_SHARE * gap, _LEAST_GAP) * min(scale, abs(self.bound))
 
     def _excess(self) -> float:
         return np.inf if self._best is None else self._best.cost - self.bound

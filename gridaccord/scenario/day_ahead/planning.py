@@ -14,16 +14,16 @@ from coordinator.commitment.bands import Band, continued, state_after, within
 from coordinator.commitment.costs import day_cost_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import (
-    DEFAULT_NODES,
-    LARGE_FROM,
     LARGE_GAP,
     MILLION,
+    UNSEEN_GAP,
     Assets,
     Output,
     Plan,
     Unit,
     UnitPlan,
     gap_between,
+    is_small,
 )
 from coordinator.commitment.pricing.refinement import with_focus
 from coordinator.commitment.pricing.result import Priced
@@ -46,8 +46,9 @@ from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
 
-_UNSEEN_GAP = 5e-5
-"""A gap that is shown as 0.00%. The margins for rounding may cause it."""
+_SMALL_GAP = 0.002
+"""A small day is searched to its optimum. Later losses or finer steps can open a gap, and this much is accepted."""
+_UNSEEN_COST = 0.005
 Results = Mapping[int, Mapping[str, tuple[int, float]]]
 """The market's dispatch of each resource in W, and its price per MWh, by the start of the interval."""
 
@@ -86,22 +87,25 @@ class PlanCost(NamedTuple):
         bound_micro = min(turn.bound_micro, turn.cost_micro)
         return PlanCost(time, hours, (turn.cost_micro + lowest_micro) / MILLION, (bound_micro + lowest_micro) / MILLION)
 
-    def __str__(self) -> str:
+    @property
+    def gap(self) -> float:
+        """The share of the cost that a better plan could save at most. It is 0 if rounding explains it."""
         gap = gap_between(self.cost, self.bound)
+        return gap if gap > UNSEEN_GAP and self.cost - self.bound > _UNSEEN_COST else 0.0
+
+    def __str__(self) -> str:
         bound = f"with these offer steps, no plan costs less than {self.bound:,.2f}"
-        return f"{self.hours:g} hours cost {self.cost:,.2f}; {bound} (gap {gap:.2%})"
+        return f"{self.hours:g} hours cost {self.cost:,.2f}; {bound} (gap {self.gap:.2%})"
 
 
 def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) -> Diagnostic | None:
-    """Return a warning if a plan misses its gap. Unless one is asked for, only large days and cut searches have one."""
+    """Return a warning if a plan misses the gap that is asked for, or else the usual gap of a day of its size."""
     wanted = day.effort.gap
-    is_large = sum(len(plan.units) for plan in turn.plans) * day.assets.count > LARGE_FROM
-    if wanted is None and (is_large or day.effort.nodes < DEFAULT_NODES):
-        wanted = LARGE_GAP
-    if wanted is None or (figures := PlanCost.of("", day, turn, others)) is None:
-        return None
-    gap = gap_between(figures.cost, figures.bound)
-    if gap <= wanted + _UNSEEN_GAP:
+    if wanted is None:
+        unit_intervals = sum(len(running) for decision in turn.decisions for running in decision.on)
+        wanted = _SMALL_GAP if is_small(unit_intervals) else LARGE_GAP
+    figures = PlanCost.of("", day, turn, others)
+    if figures is None or (gap := figures.gap) <= wanted + UNSEEN_GAP:
         return None
     remedy = "give `plan_gap` and enough `plan_nodes`" if day.effort.gap is None else "raise `plan_nodes` or `plan_gap`"
     return codes.PLAN_GAP(f"the plan has a gap of {gap:.2%}, and misses that of {100 * wanted:g}%", remedy=remedy)
@@ -194,6 +198,12 @@ class PlannedDay:
         """The expected cost and its bound. The plans of earlier releases have none."""
         day, *others = self.inputs.values()
         return PlanCost.of(self.intervals[0].time, day, self.stage.planned[day.region].turn, others)
+
+    @cached_property
+    def gap_cost(self) -> float:
+        """The most that a better plan could save, counted as often as the day's intervals."""
+        figures = self.cost
+        return (figures.cost - figures.bound) * self.scale * MILLION if figures and figures.gap else 0.0
 
     @property
     def missed_gap(self) -> Diagnostic | None:

@@ -27,6 +27,7 @@ from tests.support.diagnostics import raised
 @pytest.fixture
 def all_days_are_large(monkeypatch):
     monkeypatch.setattr(model, "LARGE_FROM", 0)
+    monkeypatch.setattr(model, "SMALL_UP_TO", 0)
 
 
 @pytest.fixture(scope="module")
