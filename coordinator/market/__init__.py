@@ -9,6 +9,7 @@ costs              converts the cost curves of units into offers
 limits             the class of every kind of limit on a weighted sum of flows
 outages            limits that hold after the outage of a line
 losses             the losses of lines, as one more row for each zone
+last_mw            the rule that chooses among optimal prices
 linear_program     calls the solver HiGHS and checks its answer
 voltages           the limits on the voltages and currents of feeders
 clearing           the clearing problem, and its outcome in integers

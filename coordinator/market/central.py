@@ -20,10 +20,11 @@ from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
+from coordinator.market.last_mw import easings
 from coordinator.market.limits import Limits, Withdrawal
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import MAGNIFICATION, MICRO
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import (
     component_at_sites,
@@ -69,6 +70,8 @@ def solve_central(
     algorithm: Algorithm = "simplex",
     outages: OutageLimits = NO_OUTAGE_LIMITS,
     choose: Choice | None = None,
+    *,
+    prices_last_mw: bool = False,
 ) -> CentralSolution:
     """Solve the B-theta linear program.
 
@@ -77,11 +80,15 @@ def solve_central(
     limit, and the excess costs the line violation price. Raises SolverError if no optimum is proven.
 
     The program is solved again until it has the rows of all kinds of limits that matter, and produces its losses.
-    It begins with the limits in `outages`.
+    It begins with the limits in `outages`. Without `prices_last_mw`, the solver chooses among optimal prices.
     """
     started, needed = time.perf_counter(), NeededRows(problem, outages)
     for number in range(1, MAXIMUM_ROUNDS + 1):
-        solution, columns = _solve_angles(problem, needed.limits, algorithm)
+        program, optimum = _solve_angles(problem, needed.limits, algorithm)
+        if prices_last_mw:
+            optimum = replace(optimum, duals=program.last_mw_duals())
+        solution = program.result(optimum)
+        columns = optimum.columns
         if choose is not None:
             solution, columns = choose(problem, solution, columns)
         if not needed.extend(columns):
@@ -141,20 +148,17 @@ def _given_limits(problem: Problem, outages: OutageLimits) -> list[Limits]:
     return sorted(limits, key=lambda one: one.withdrawal is not None)
 
 
-def _solve_angles(
-    problem: Problem, limits: Sequence[Limits], algorithm: Algorithm
-) -> tuple[CentralSolution, FloatArray]:
-    """Return the optimum within these limits, and the program's columns."""
+def _solve_angles(problem: Problem, limits: Sequence[Limits], algorithm: Algorithm) -> tuple[_AngleProgram, Solution]:
+    """Return the program with these limits, and its optimum."""
     hard = _AngleProgram(problem, limits, elastic=False, algorithm=algorithm)
     try:
         solution = hard.program.solve()
         if hard.largest_shadow_price(solution) <= problem.rules.line_violation_micro_per_mwh:
-            return hard.result(solution), solution.columns
+            return hard, solution
     except InfeasibleError:
         pass
     elastic = _AngleProgram(problem, limits, elastic=True, algorithm=algorithm)
-    solution = elastic.program.solve()
-    return elastic.result(solution), solution.columns
+    return elastic, elastic.program.solve()
 
 
 def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO_OUTAGE_LIMITS) -> ProgramArrays:
@@ -257,7 +261,16 @@ class _AngleProgram:
         self._limited = np.flatnonzero(_is_limited(problem.network))
         buses, rows = problem.network.bus_count, sum(len(one) for one in limits if one.withdrawal is None)
         self._limit_rows = slice(buses, buses + len(self._limited) + rows)
-        self.program = LinearProgram(*_angle_program(problem, limits, elastic), algorithm=algorithm)
+        arrays = _angle_program(problem, limits, elastic)
+        self._range_w = (arrays.row_upper - arrays.row_lower) * POWER_UNIT_W
+        self.program = LinearProgram(*arrays, algorithm=algorithm)
+
+    def last_mw_duals(self) -> FloatArray:
+        """Return the duals of the price rule for the solved program. A component is eased at its reference bus."""
+        _, references = np.unique(self._problem.network.components, return_index=True)
+        easing_w = np.zeros_like(self._range_w)
+        easing_w[np.r_[references, self._limit_rows]] = easings(len(references), self._range_w[self._limit_rows])
+        return self.program.eased_duals(easing_w / POWER_UNIT_W, MAGNIFICATION)
 
     def largest_shadow_price(self, solution: Solution) -> float:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
@@ -340,6 +353,7 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
             unpublished_less_w=nothing,
             magnification=problem.rules.magnification,
             firm_micro_per_mwh=problem.rules.firm_micro_per_mwh,
+            prices_last_mw=problem.rules.prices_last_mw,
         )
         optimum = solve_flowgates(program, seed, likely)
         accepted, link = optimum.quantity_w[:step_count], optimum.quantity_w[step_count:]

@@ -16,17 +16,16 @@ less if there are converters. This penalty then sets the component's energy pric
 unpublished offer steps would be used at this extreme price, and publish them in the next round.
 
 The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
-solved again with each right-hand side shifted ("displaced") a little. `displacements_w` derives these shifts from a
-hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains this
-price rule and checks it.
+solved again with each right-hand side shifted ("displaced") a little. The module `last_mw` explains this price rule,
+and `coupling.price_rule` checks it.
 
 A displacement must stay below half a watt. A larger one could cross the bound of an offer or a limit, and give prices
 that are not optimal for the problem itself. The solver cannot resolve such amounts beside gigawatts. It therefore
 magnifies the surroundings of the optimum, where all that matters is near zero. Displacements are in magnified watts.
 
-A displacement always widens a line limit, so that a feasible dispatch stays feasible. In a balance row, it changes the
-demand, say by +20. If the supply cannot rise, -20 is used instead. If the supply cannot fall either, the demand stays
-as it is. `balance_sign` records this choice.
+Chains without `Rule.LAST_MW` draw the displacements from a hash (`displacements_w`). These widen each limit, and change
+the demand in a balance row, say by +20. If the supply cannot rise, -20 is used instead. If the supply cannot fall
+either, the demand stays as it is. `balance_sign` records this choice.
 """
 
 from __future__ import annotations
@@ -42,6 +41,7 @@ import scipy.sparse as sp
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError
+from coordinator.market.last_mw import easings
 from coordinator.market.limits import worst_rows
 from coordinator.market.linear_program import LinearProgram, Solution
 from coordinator.market.offers import MAGNIFICATION, MICRO
@@ -89,8 +89,19 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
 
 
+def easings_w(row_names: Sequence[str], range_w: FloatArray | IntArray) -> FloatArray:
+    """Return each row's easing in magnified W, given the range of each flowgate. Rows for losses and buses get none."""
+    balances = len(row_names) - len(range_w)
+    names = row_names[balances:]
+    limits = np.flatnonzero([not name.startswith((LOSS_ROW, BUS_ROW)) for name in names])
+    eased = np.append(np.arange(balances), balances + limits)
+    easing_w = np.zeros(len(row_names))
+    easing_w[eased] = easings(balances, range_w[limits], [names[gate] for gate in limits])
+    return easing_w
+
+
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
-    """Return each row's displacement in magnified W. A balance moves by 16 to 63; a limit widens by 64 to 111.
+    """Return each row's drawn displacement in magnified W. A balance moves by 16 to 63; a limit widens by 64 to 111.
 
     Displacing a balance can send up to 63 more over a line that is already full. Limits widen by more than that, to
     make room for this flow. The rows for losses and buses are equations, and stay as they are.
@@ -161,6 +172,8 @@ class FlowgateProgram:
     magnification: int = MAGNIFICATION
     firm_micro_per_mwh: int | None = None
     """As in `MarketRules`. By default, it is the line violation price."""
+    prices_last_mw: bool = False
+    """As in `MarketRules`. Otherwise, a seed draws the prices."""
 
     @property
     def component_count(self) -> int:
@@ -219,17 +232,22 @@ def solve_flowgates(
     overloaded flowgates and solves again, until no more are found. The result is therefore the optimum of the whole
     program. In the same way, the solver can begin with only the `first` columns. Zero must be a bound of all others.
     """
-    shift = displacements_w(seed, program.row_names, program.component_count).astype(np.float64)
     model = _LazyProgram(program, likely, first)
-    plain = model.solve_or_relax(np.zeros_like(shift))
+    plain = model.solve_or_relax(np.zeros(len(program.row_names)))
     balances = program.component_count
     short = np.sign(-plain.imbalance_w) * (np.abs(plain.imbalance_w) > LAZY_TOLERANCE_W)
     times, origin_w, seen = program.magnification, np.zeros_like(plain.quantity_w), program
     if times > 1:
         origin_w = np.rint(plain.quantity_w)
         model.change_bounds(seen := program.magnified(origin_w))
-    sign = _balance_sign(seen, times * (plain.quantity_w - origin_w), shift[:balances])
-    displaced, sign = _solve_displaced(seen, model, shift, sign, short)
+    if program.prices_last_mw:
+        easing_w = easings_w(program.row_names, program.gate_max_w - program.gate_min_w)
+        displaced = _solve_eased(model, easing_w, short)
+        sign = np.zeros(balances, dtype=np.int64)
+    else:
+        shift = displacements_w(seed, program.row_names, balances).astype(np.float64)
+        sign = _balance_sign(seen, times * (plain.quantity_w - origin_w), shift[:balances])
+        displaced, sign = _solve_displaced(seen, model, shift, sign, short)
     witness_w, quantity_w, violation_w = origin_w + displaced.quantity_w / times, plain.quantity_w, plain.violation_w
     displaced = replace(displaced, shadow_price=_denoised(displaced.shadow_price, program.line_violation_micro_per_mwh))
     if times > 1 and not short.any() and _gap_micro_per_h(program, plain, displaced) > _NEGLIGIBLE_GAP_MICRO_PER_H:
@@ -257,6 +275,14 @@ def _gap_micro_per_h(program: FlowgateProgram, plain: _LazySolution, displaced: 
     worth = displaced.energy_price @ program.balance.sums(move_w) + mu @ (program.factors @ move_w)
     penalty = program.line_violation_micro_per_mwh * np.abs(plain.violation_w).sum()
     return float(program.price_micro_per_mwh @ move_w - worth + mu @ slack_w + penalty) / MICRO
+
+
+def _solve_eased(model: _LazyProgram, easing_w: FloatArray, short: FloatArray) -> _LazySolution:
+    """Return the optimum of the eased problem. `short` is as in `_solve_displaced`."""
+    of_balances_w, of_gates_w = np.split(easing_w, [len(short)])
+    model.balance_easing_w = of_balances_w
+    # An imbalance must keep its price, so it grows by more than the easings can cover.
+    return model.solve_or_relax(np.append(short * (DISPLACEMENT_MAX_W + of_balances_w.sum()), of_gates_w))
 
 
 def _solve_displaced(
@@ -320,6 +346,7 @@ class _LazyProgram:
         """The solver's number for each of the program's `_columns`."""
         gates, components = len(program.gate_base_w), program.component_count
         self._rows = np.arange(gates) if likely is None or gates <= FEW_GATES else np.flatnonzero(likely)
+        self.balance_easing_w: FloatArray = np.zeros(components)
         firm_price = (program.firm_micro_per_mwh or program.line_violation_micro_per_mwh) / MICRO
         penalty = np.full(components, firm_price * imbalance_price_factor(program.balance))
         lower, upper = self._balance_bounds(np.zeros(components + gates))
@@ -363,7 +390,8 @@ class _LazyProgram:
 
     def _balance_bounds(self, shift: FloatArray) -> tuple[FloatArray, FloatArray]:
         right_hand_side = (shift[: self._program.component_count] - self._program.base_w) / POWER_UNIT_W
-        return right_hand_side, right_hand_side
+        easing = self.balance_easing_w / POWER_UNIT_W
+        return right_hand_side - easing, right_hand_side + easing
 
     def _gate_bounds(self, gates: IntArray, shift: FloatArray) -> tuple[FloatArray, FloatArray]:
         program = self._program

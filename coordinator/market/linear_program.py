@@ -66,6 +66,11 @@ def run_solver(highs: highspy.Highs) -> None:
         highspy.Highs.resetGlobalScheduler(True)
 
 
+def _room(bounds: FloatArray, values: list[float]) -> FloatArray:
+    """Return the lower and the upper bounds as seen from these values. A value beyond a bound counts as at it."""
+    return np.asarray(bounds - np.clip(values, bounds[0], bounds[1]))
+
+
 class LinearProgram:
     """Minimize cost @ x subject to row and column bounds. The solver keeps its basis, which makes the next solve fast.
 
@@ -265,6 +270,28 @@ class LinearProgram:
             _LOG.debug("HiGHS did not prove an optimum (%s)", tried[-1])
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
+
+    def eased_duals(self, easing: FloatArray, magnification: int) -> FloatArray:
+        """Return the duals if each row may miss its bounds by `easing / magnification`. Call `solve` first.
+
+        The solver resolves such amounts by magnifying the surroundings of its optimum. Raises SolverError.
+        """
+        model = self._highs.getLp()
+        optimum = self._highs.getSolution()
+        column_bounds = np.array([model.col_lower_, model.col_upper_])
+        row_bounds = np.array([model.row_lower_, model.row_upper_])
+        row_room = magnification * _room(row_bounds, optimum.row_value)
+        row_room[:, self._without_sums(np.arange(model.num_row_))] += [-easing, easing]
+        self._set_bounds(magnification * _room(column_bounds, optimum.col_value), row_room)
+        try:
+            return self.solve().duals
+        finally:
+            self._set_bounds(column_bounds, row_bounds)
+
+    def _set_bounds(self, of_columns: FloatArray, of_rows: FloatArray) -> None:
+        self.set_column_bounds(np.arange(of_columns.shape[1]), *of_columns)
+        count = of_rows.shape[1]
+        self._highs.changeRowsBounds(count, np.arange(count, dtype=np.int32), *of_rows)
 
     def search_whole(self, count: int) -> IntArray | None:
         """Search briefly for integer values of the first `count` columns. Return the best values found, or None."""

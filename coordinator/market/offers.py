@@ -55,6 +55,7 @@ class MarketRules:
     wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
     `keeps_apart` is False without `Rule.FEEDER_CONTROLS`. A roof may then get the slope of the load at its bus.
     `renews_slopes` is False without `Rule.RENEWED_LOSS_SLOPES`. Marginal losses may then belong to outdated flows.
+    `draws_prices` is True without `Rule.LAST_MW`. A hash then chooses among optimal prices.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -67,6 +68,7 @@ class MarketRules:
     is_exact: bool = True
     keeps_apart: bool = True
     renews_slopes: bool = True
+    draws_prices: bool = False
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh
@@ -113,6 +115,11 @@ class MarketRules:
     def overload_w(self, flows: int = 1) -> float:
         """Return the excess beyond which a limit on a sum of so many flows joins the clearing problem."""
         return flows * _ROUNDED_FLOW_W if self.is_exact else self.tolerance_w
+
+    @property
+    def prices_last_mw(self) -> bool:
+        """True if the rule of `last_mw` chooses among optimal prices. It needs exact limits."""
+        return self.is_exact and not self.draws_prices
 
     @property
     def magnification(self) -> int:

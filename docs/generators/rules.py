@@ -83,6 +83,7 @@ BEFORE = {
     Rule.TAPS_STAY: "They begin each interval at the positions of the grid's file.",
     Rule.REPLAY: "Its nodes alert with the amount, and apply it once the chain has this version.",
     Rule.FREE_RESERVE: "Only the gateways of planned units keep it free. The highest offered power decides its pay.",
+    Rule.LAST_MW: "A hash of the block that closes the gate draws a price, which may be the value of lost load.",
 }
 """The behaviour of a chain without the rule. Each rule needs an entry."""
 

@@ -19,13 +19,6 @@ from topology.dc import DcNetwork, build_dc_network
 from topology.grid import ELECTRICITY, Branch, ControllableLink, Grid, Interface
 from topology.units import W_PER_MW
 
-_LESS_DEMAND_W = 50.0
-"""Prices are those of slightly less demand. If several prices clear a zone, its last accepted offer then decides."""
-_LESS_BESIDE_NARROW_STEPS_W = 1.0
-"""A store sets its planned price with steps of a few watts. All zones together then lose only this much demand."""
-_ROUNDING_OF_DEMAND = 1e-5
-_ROUNDING_OF_STEP = 1e-3
-"""An idle unit sets no price by selling less than both of these shares. Plans with ramps leave such remainders."""
 _PREFERENCE_PER_MWH = 1e-5
 """Among equal offers, the market prefers those that need no redispatch, by this amount."""
 _AMPLE_MW, _SHORT_PU = 1e6, 1e-3
@@ -190,21 +183,8 @@ class ZonalMarket:
         columns = Columns.of(book, self._rules)
         site, width_w, price = self._site[columns.owner], columns.width_w, columns.price_per_mwh
         fixed_w = np.asarray(np.bincount(self._site, columns.lowest_w, self._sites), dtype=np.float64)
-        demand_w = np.bincount(self._zone, -fixed_w[: len(self._zone)])[self._zone]
-        lowered_w = fixed_w.copy()
-        has_narrow_steps = ((book.width_w > 0) & (book.width_w < _LESS_DEMAND_W)).any()
-        less_w = _LESS_BESIDE_NARROW_STEPS_W / len(self._zero) if has_narrow_steps else _LESS_DEMAND_W
-        lowered_w[: len(self._zone)] *= 1 - less_w / np.maximum(demand_w, less_w)
-        priced = self._solve(self._pricing, site, width_w, price, lowered_w)
-        rounding_w = np.minimum(_ROUNDING_OF_DEMAND * np.abs(fixed_w).sum(), _ROUNDING_OF_STEP * width_w)
-        is_idle = (book.fixed_w == 0)[columns.owner] & (columns.power_w(priced.accepted_w)[columns.owner] < rounding_w)
-        if (remainder_w := np.where(is_idle & (priced.accepted_w > 0.5), priced.accepted_w + less_w, 0)).any():
-            lowered_w += np.bincount(site, remainder_w, self._sites)
-            without = self._solve(self._pricing, site, width_w, price, lowered_w)
-            # If no other offer can give way, the market would curtail a minimum, at a price below the floor.
-            if without.duals[self._zone].min() >= self._rules.price_floor_micro_per_mwh / MICRO:
-                priced = without
-        prices = priced.duals[self._zone]
+        optimum = self._solve(self._pricing, site, width_w, price, fixed_w)
+        prices = (optimum.duals if optimum.is_unique else self._pricing.last_mw_duals())[self._zone]
         kept_w = np.minimum(accepted_columns_w(book, final_w), width_w)
         preferred = np.concatenate([price - _PREFERENCE_PER_MWH, price + _PREFERENCE_PER_MWH])
         parts = self._solve(self._dispatching, np.tile(site, 2), np.r_[kept_w, width_w - kept_w], preferred, fixed_w)

@@ -17,6 +17,7 @@ from coordinator.commitment.program import Program
 from coordinator.commitment.program import Terms as Expression
 from coordinator.commitment.reserves import shortage_price, total_requirements
 from coordinator.commitment.rounding import store_plan, unit_plan
+from coordinator.market.last_mw import BALANCE_EASING, easings
 from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
@@ -26,6 +27,8 @@ _SHED_FIRST_PER_MWH = 5e-5
 """A missed balance costs this much more than shedding. That is within the tolerance of the certificate."""
 _TOP_UP_SHARE = 1e-4
 """While prices are chosen, a store may trade at most this share of its planned energy at its water value."""
+_OWN_EASING_SHARE = 1 / 8
+"""A resource's own limits get this share of a balance's easing. A ramp that is just reached then moves no price."""
 _PASSES_MAX = 1000
 
 
@@ -66,8 +69,8 @@ def solve(
 ) -> tuple[Terms, list[tuple[Position, ...]]]:
     """Return the shared result and the positions of each region. Of the intervals in `empty`, only the network counts.
 
-    The prices are those at which each shared row may be off by `easing_w`. Of several optimal prices, this chooses
-    the one nearest to the water values, and then to zero. Raises InfeasibleError, SolverError.
+    The prices follow the rule of `last_mw`, with each balance eased by `easing_w`. If a store is marginal, the price
+    nearest to its water value comes first. Raises InfeasibleError, SolverError.
     """
     market = Market(regions, empty, rules)
     market.optimum()
@@ -87,7 +90,9 @@ class Market:
         self._terms = terms
         self._rules = rules
         self._required = total_requirements(one.book.reserves for one in regions)
-        self._easing: list[int] = []
+        self._easing: dict[int, float] = {}
+        """The columns that ease rows, each with its size as a multiple of a balance's easing."""
+        self._own_easing = self._easing_column(_OWN_EASING_SHARE)
         self._releases: list[int] = []
         self._top_ups: dict[int, float] = {}
         outputs = (output for region in regions for bid in region.book.bids for output in bid.outputs)
@@ -109,8 +114,8 @@ class Market:
         return self._values
 
     def find_prices(self, easing_w: int) -> None:
-        most_mw = np.full(len(self._easing), easing_w / MILLION)
-        self.program.bound(np.array(self._easing), -most_mw, most_mw)
+        most_mw = np.array([*self._easing.values()]) * easing_w / MILLION
+        self.program.bound(np.array([*self._easing]), -most_mw, most_mw)
         # A store's choice must outweigh the easing of all intervals, also after its losses.
         most_mw = np.minimum([*self._top_ups.values()], 4 * len(self.shared) * easing_w / MILLION)
         self.program.bound(np.array([*self._top_ups]), -most_mw, most_mw)
@@ -134,6 +139,8 @@ class Market:
                 top_up = self.program.column(0, 0, value / MILLION)
                 self._top_ups[top_up] = _TOP_UP_SHARE * sum(map(abs, block.position.power_w)) / MILLION
                 expression.append((top_up, -1))
+            if low is None:
+                expression.append((self._own_easing, 1))
             is_lazy = low is None and not any(side.most_w for side in block.sides)
             placed.rows.append(self.program.row(expression, low_mw, high_mw, is_lazy=is_lazy))
         if block.last_energy_row is not None:
@@ -167,12 +174,15 @@ class Market:
                     for name in side.counts_for:
                         held[name] += one.expression(award)
         found = _Shared([], links, [])
+        range_w = np.array([bounds.max_w - bounds.min_w for bounds in network.rows[network.balances :]])
+        sizes = easings(network.balances, range_w) / BALANCE_EASING
         for row, (terms, bounds) in enumerate(zip(rows, network.rows, strict=True)):
             fixed_w = sum(region.book.fixed_w[number][row] for region in self._regions)
             cost = missed_price(row >= network.balances, self._rules) / MILLION + self._may_shed * _SHED_FIRST_PER_MWH
             missed = [(program.column(0, np.inf, cost), sign) for sign in (1.0, -1.0)]
             sides = (bounds.min_w - fixed_w) / MILLION, (bounds.max_w - fixed_w) / MILLION
-            found.rows.append(self._add_eased([*terms, *missed], *sides, is_lazy=bounds.min_w < bounds.max_w))
+            is_limit = bounds.min_w < bounds.max_w
+            found.rows.append(self._add_eased([*terms, *missed], *sides, sizes.item(row), is_lazy=is_limit))
         for required in self._required:
             short = program.column(0, np.inf, shortage_price(self._rules) / MILLION)
             found.reserves.append(
@@ -180,9 +190,13 @@ class Market:
             )
         return found
 
-    def _add_eased(self, terms: Expression, low: float, high: float, *, is_lazy: bool = False) -> int:
-        self._easing.append(self.program.column(0, 0))
-        return self.program.row([*terms, (self._easing[-1], 1)], low, high, is_lazy=is_lazy)
+    def _add_eased(self, terms: Expression, low: float, high: float, size: float = 1, *, is_lazy: bool = False) -> int:
+        return self.program.row([*terms, (self._easing_column(size), 1)], low, high, is_lazy=is_lazy)
+
+    def _easing_column(self, size: float) -> int:
+        column = self.program.column(0, 0)
+        self._easing[column] = size
+        return column
 
     def _add_sites(self, sites: Sequence[str], placed: Sequence[_Placed], number: int) -> list[int]:
         """Return a column for the power of each site. The bids of a disclosure begin at 0."""

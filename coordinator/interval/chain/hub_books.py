@@ -55,7 +55,12 @@ _RESTARTS_MAX = 2
 _INJECTED, _HELD, _TREE, _SALES = b"injected/", b"held/", b"tree", b"sales/"
 _TERMS = b"terms/"
 _PENALTIES = b"penalties"
-_MARKET_RULES = {Rule.EXACT_CLEARING: b"exact", Rule.FEEDER_CONTROLS: b"apart", Rule.RENEWED_LOSS_SLOPES: b"renewed"}
+_MARKET_RULES = {
+    Rule.EXACT_CLEARING: b"exact",
+    Rule.FEEDER_CONTROLS: b"apart",
+    Rule.RENEWED_LOSS_SLOPES: b"renewed",
+    Rule.LAST_MW: b"last_mw",
+}
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -77,7 +82,7 @@ class Parameters(Record):
     keeps importing or exporting as in its last coupled interval. If `holds` is false, an excluded region exchanges
     nothing. `collateral` is reserved for each region before the coupling, in micro-units.
 
-    If several prices are equally good, a seed determines the choice. Normally the seed is the digest of the block that
+    Without `Rule.LAST_MW`, a seed chooses among optimal prices. Normally the seed is the digest of the block that
     ends the COMMIT step. Nobody can predict this digest while making offers. Simulations set `price_seed` instead, so
     that their results are repeatable.
 
@@ -210,12 +215,18 @@ class HubIntervals:
 
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
-        is_exact, keeps_apart, renews_slopes = (
+        is_exact, keeps_apart, renews_slopes, prices_last_mw = (
             self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
             for rule, key in _MARKET_RULES.items()
         )
         rules = self.penalties.applied_to(rules)
-        return replace(rules, is_exact=is_exact, keeps_apart=keeps_apart, renews_slopes=renews_slopes)
+        return replace(
+            rules,
+            is_exact=is_exact,
+            keeps_apart=keeps_apart,
+            renews_slopes=renews_slopes,
+            draws_prices=not prices_last_mw,
+        )
 
     @property
     def penalties(self) -> Penalties:

@@ -100,6 +100,7 @@ class Rule(Enum):
     TAPS_STAY = 5, "Tap changers begin where the last schedule left them, or where the operator reports them."
     REPLAY = 5, "A region that has dropped blocks in a recovery applies again what the hub has settled."
     FREE_RESERVE = 6, "The chain keeps awarded reserve free until it is called, and pays it by the available power."
+    LAST_MW = 6, "Among optimal prices, the market takes the cost of the last MW."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

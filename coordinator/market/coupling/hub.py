@@ -106,8 +106,7 @@ class Hub:
         """Start an interval at gate closure: store the hash of each region's offers before any offer is published.
 
         `beacon` is a value that nobody could know when offers were made. On a hub chain it is the digest of the block
-        that closes the gate. If several prices are optimal, a hash of the beacon and the interval decides between them
-        (see `price_rule`).
+        that closes the gate. Only rules with `draws_prices` use the beacon, to choose among optimal prices.
 
         The regions in `silent` do not take part. The module `excluded_region` creates stand-in messages for them.
         A silent region does not publish how its controllable links affect flowgates. These links therefore carry no
@@ -197,6 +196,7 @@ class Hub:
             rows=self._rows,
             magnification=self._rules.magnification,
             firm_micro_per_mwh=self._rules.firm_micro_per_mwh,
+            prices_last_mw=self._rules.prices_last_mw,
         )
         self._problem = market.problem(by_site=True)
         return self._problem

@@ -1,11 +1,9 @@
 """Checks that announced prices follow the price rule. The check uses only public data and integers.
 
-Often several prices are optimal. Suppose that demand uses up an offer step priced at 20, and the next one costs 30. Any
-price from 20 to 30 then clears the market. With a little more demand, only 30 does; with a little less, only 20.
-
-The price rule therefore shifts ("displaces") demand and line limits by less than half a watt. The announced prices must
-be the duals of this displaced problem, which are normally unique. A public hash determines the displacements
-(`flowgate_program.displacements_w`), so the announcing node cannot choose the prices.
+Often several prices are optimal. The price rule (`last_mw`) therefore shifts ("displaces") the bounds of balances and
+limits by less than half a watt. The announced prices must be the duals of this displaced problem, which are normally
+unique. The displacements follow from public data, so the announcing node cannot choose the prices. Chains without
+`Rule.LAST_MW` draw them from a public hash (`flowgate_program.displacements_w`).
 
 As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
 Together, the witness and the prices must satisfy the optimality conditions of the displaced problem. The prices are
@@ -59,6 +57,7 @@ class DisplacedProblem:
     unpublished_less_w: IntArray
     magnification: int = MAGNIFICATION
     firm_micro_per_mwh: int | None = None
+    prices_last_mw: bool = False
 
     @property
     def site_factors(self) -> SiteFactors:
@@ -99,7 +98,8 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
     _raise_if_missed(problem, missed, np.abs(missed) > WITNESS_TOLERANCE_FINE)
     _check_gates(problem, witness, shadow, WITNESS_TOLERANCE_FINE)
     inside = _check_reduced_costs(problem, witness, integers(result.energy_price), shadow, WITNESS_TOLERANCE_FINE)
-    return inside == len(problem.base_w) + int(np.count_nonzero(shadow))
+    binding_balances = np.count_nonzero(result.energy_price) if problem.prices_last_mw else len(problem.base_w)
+    return inside == int(binding_balances + np.count_nonzero(shadow))
 
 
 def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
@@ -124,7 +124,25 @@ def _witnessed(problem: DisplacedProblem, result: pb.IntervalResult) -> tuple[Di
     """Return the magnified problem, the witness, and its surplus in each component. Check the witness's bounds."""
     witness, magnified = witness_fine(problem, result), problem.magnified(accepted_w(problem, result))
     _check_bounds(magnified, witness)
+    if problem.prices_last_mw:
+        return magnified, witness, _beyond_easing_fine(magnified, witness, result)
     return magnified, witness, _missed_fine(magnified, witness, _signed_displacement(problem, result))
+
+
+def _beyond_easing_fine(problem: DisplacedProblem, witness: IntArray, result: pb.IntervalResult) -> IntArray:
+    """Return how far each component's surplus in the witness is from the surplus that its price calls for.
+
+    At a positive price, supply must fall short by the whole easing. At a negative price, supply must exceed demand by
+    the whole easing. At the price 0, any surplus in between is optimal.
+    """
+    expect(not any(result.balance_sign), HUB, "an eased balance has no sign")
+    energy = integers(result.energy_price)
+    tolerance = price_tolerance(energy, integers(result.shadow_price))
+    easing_fine = problem.displacement_w[: len(problem.base_w)] << 10
+    least_fine = np.where(energy < -tolerance, easing_fine, -easing_fine)
+    most_fine = np.where(energy > tolerance, -easing_fine, easing_fine)
+    surplus_fine = _missed_fine(problem, witness, np.zeros_like(easing_fine))
+    return np.asarray(surplus_fine - surplus_fine.clip(least_fine, most_fine))
 
 
 def _shadow_price(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
@@ -249,6 +267,11 @@ def _check_reduced_costs(
     low = witness <= (problem.lower_w << 10) + tolerance_fine
     high = witness >= (problem.upper_w << 10) - tolerance_fine
     wrong = np.flatnonzero((~high & (reduced < -tolerance)) | (~low & (reduced > tolerance)))
+    if problem.prices_last_mw and not wrong.size:
+        # All steps share the tolerance. Otherwise a few of them together could hide the easing.
+        bound_fine = np.where(reduced > 0, problem.lower_w, problem.upper_w) << 10
+        away_fine = np.where(np.abs(reduced) > tolerance, np.abs(witness - bound_fine), 0)
+        wrong = np.flatnonzero(np.cumsum(away_fine) > 2 * tolerance_fine)
     if wrong.size:
         raise CertificateError(
             "price rule",

@@ -142,7 +142,7 @@ class CouplingSession:
         round_limit: int = DEFAULT_ROUND_LIMIT,
         beacon: bytes = b"",
     ) -> Outcome:
-        """Couple one interval. `steps` has one table for each region; `beacon` seeds the price rule (see `Hub.start`).
+        """Couple one interval. `steps` has one table for each region; `beacon` is as in `Hub.start`.
 
         Raises RoundLimitError and CertificateError.
         """

@@ -10,7 +10,9 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.flowgate_program import POWER_UNIT_W
+from coordinator.market.last_mw import easings
 from coordinator.market.linear_program import LinearProgram, Solution
+from coordinator.market.offers import MAGNIFICATION
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W
 
@@ -118,6 +120,12 @@ class StepProgram:
         overload_w = np.zeros(len(low) - self._balances)
         np.add.at(overload_w, self._limit_of_slack, overloads * POWER_UNIT_W)
         return Optimum(accepted_w, links * POWER_UNIT_W, solution.duals, is_unique, overload_w)
+
+    def last_mw_duals(self) -> FloatArray:
+        """Return the duals of the last optimum by the price rule. Raises SolverError."""
+        assert self._model is not None, "the program is solved first"
+        range_w = (self.rows.high_w - self.rows.low_w)[self._balances :]
+        return self._model.eased_duals(easings(self._balances, range_w) / POWER_UNIT_W, MAGNIFICATION)
 
     def _are_duals_pinned(self, solution: Solution, low: FloatArray, high: FloatArray) -> bool:
         """Return whether the sites that can move both ways at their price, such as stores, determine all duals."""

@@ -45,7 +45,7 @@ class TopGroup(GroupHub):
         self._last: Optimum | None = None
 
     def begin(self, interval: pb.Interval, commitments: Sequence[bytes], beacon: bytes) -> None:
-        """Start an interval. `beacon` seeds the price rule, as in `Hub.start`. Raises ProtocolError."""
+        """Start an interval. `beacon` is as in `Hub.start`. Raises ProtocolError."""
         self.start(interval, commitments)
         self._seed = hashlib.sha256(beacon + interval.SerializeToString(deterministic=True)).digest()
 
@@ -194,6 +194,7 @@ class TopGroup(GroupHub):
             unpublished_more_w=pool.unpublished_more_w,
             unpublished_less_w=pool.unpublished_less_w,
             magnification=self.rules.magnification,
+            prices_last_mw=self.rules.prices_last_mw,
         )
 
     def tally(self, votes: Sequence[bytes]) -> bool:

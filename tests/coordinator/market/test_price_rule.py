@@ -19,7 +19,7 @@ from coordinator.market.coupling.wire import HUB
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w, solve_flowgates
-from coordinator.market.offers import MICRO, Offer
+from coordinator.market.offers import MICRO, MarketRules, Offer
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.support.coupling import MW, MessageByMessage, couple, generator, open_session, small_market
 from tests.support.random_grids import Market, Recipe, integers, make_market, recipes
@@ -39,6 +39,11 @@ STEPS = (generator("g", 0, (50 * MW, 20), (50 * MW, 30)),)
 EQUAL = tuple(generator(f"g{bus}{n}", bus, (10 * MW, 20)) for bus in range(4) for n in range(2))
 """Eight equal offers, of which five are needed."""
 TIED = (generator("a", 0, (50 * MW, 20)), generator("b", 1, (25 * MW, 30)), generator("c", 2, (25 * MW, 30)))
+
+
+def drawing(market: Market) -> Market:
+    """Return the market under the rule of chains before version 6."""
+    return replace(market, rules=MarketRules(draws_prices=True))
 
 
 def prices(market: Market, number: int, seed: int = 0) -> list[int]:
@@ -71,15 +76,9 @@ def test_prices_do_not_depend_on_where_the_regions_are_cut(number: int) -> None:
         assert prices(boundary_market(regions), number) == pytest.approx(expected, abs=ONE // 16)
 
 
-@pytest.mark.parametrize("number", range(8))
-def test_the_rule_selects_an_end_of_the_range_of_optimal_prices(number: int) -> None:
-    price = prices(boundary_market(), number)[0]
-    assert price in (20 * MICRO * ONE, 30 * MICRO * ONE)
-
-
 @pytest.mark.slow
-def test_the_rule_selects_both_ends_over_many_intervals() -> None:
-    assert {prices(boundary_market(), number)[0] // ONE // MICRO for number in range(16)} == {20, 30}
+def test_the_old_rule_selects_both_ends_over_many_intervals() -> None:
+    assert {prices(drawing(boundary_market()), number)[0] // ONE // MICRO for number in range(16)} == {20, 30}
 
 
 def test_prices_do_not_depend_on_what_was_published() -> None:
@@ -129,10 +128,11 @@ def permuted(program: FlowgateProgram, order: np.ndarray) -> FlowgateProgram:
     )
 
 
+@pytest.mark.parametrize("prices_last_mw", [False, True])
 @pytest.mark.parametrize("seed", range(10))
-def test_duals_do_not_depend_on_where_the_solver_starts(seed: int) -> None:
+def test_duals_do_not_depend_on_where_the_solver_starts(seed: int, prices_last_mw: bool) -> None:
     random = np.random.default_rng(seed)
-    program = degenerate_program(random)
+    program = replace(degenerate_program(random), prices_last_mw=prices_last_mw)
     first: Optimum = solve_flowgates(program, b"seed")
     for _ in range(4):
         other = solve_flowgates(permuted(program, random.permutation(24)), b"seed")
@@ -183,8 +183,9 @@ def energy(price: float) -> Callable[[Any], None]:
 
 
 @pytest.mark.parametrize("number", range(4))
-def test_another_optimal_price_is_rejected(number: int) -> None:
-    announced = Announced(boundary_market(), number)
+@pytest.mark.parametrize("market", [boundary_market(), drawing(boundary_market())], ids=["last MW", "drawn"])
+def test_another_optimal_price_is_rejected(market: Market, number: int) -> None:
+    announced = Announced(market, number)
     check_price_rule(announced.problem, announced.result)
     chosen = announced.result.energy_price[0] / ONE / MICRO
     for price in (20.0, 20.001, 25.0, 29.999, 30.0):
@@ -192,6 +193,20 @@ def test_another_optimal_price_is_rejected(number: int) -> None:
             announced.assert_rejects(energy(price))
     announced.assert_rejects(energy(chosen + 1e-6))
     announced.assert_rejects(energy(chosen - 1e-6))
+
+
+@pytest.mark.parametrize("change_w", [-4, 0])
+def test_no_witness_proves_the_price_of_the_next_mw(change_w: int) -> None:
+    """Four full steps that each give way by the tolerance would together cover the easing."""
+    steps = [(10 * MW, 17), (10 * MW, 18), (10 * MW, 19), (20 * MW, 20), (50 * MW, 30)]
+    announced = Announced(boundary_market(offers=(generator("g", 0, *steps),)))
+
+    def claim_30(result: Any) -> None:
+        energy(30)(result)
+        result.acceptances[0].moved[:] = range(4)
+        result.acceptances[0].witness_fine[:] = [(width_w + change_w) << 10 for width_w, _ in steps[:4]]
+
+    announced.assert_rejects(claim_30)
 
 
 def congested_market() -> Market:
@@ -256,8 +271,8 @@ def test_the_dispatch_itself_is_rejected_as_witness() -> None:
 
 
 def test_the_witness_of_another_interval_is_rejected() -> None:
-    """Every interval has other displacements, so a proof is valid for one interval only."""
-    first, second = Announced(congested_market(), 0), Announced(congested_market(), 1)
+    """Under the old rule, every interval has other displacements, so a proof is valid for one interval only."""
+    first, second = (Announced(drawing(congested_market()), number) for number in range(2))
     with pytest.raises(CertificateError, match="price rule"):
         check_price_rule(first.problem, second.result)
 
@@ -286,10 +301,12 @@ def test_a_unique_energy_price_is_the_only_one_accepted(recipe: Recipe, size: in
 
 
 @pytest.mark.parametrize("number", range(4))
-def test_linked_components_with_room_of_their_own_cannot_omit_the_displacement(number: int) -> None:
+@pytest.mark.parametrize("draws", [False, True])
+def test_linked_components_with_room_of_their_own_cannot_omit_the_displacement(draws: bool, number: int) -> None:
     offers = (*STEPS, generator("h", 2, (50 * MW, 20), (50 * MW, 30)))
     lines, demand_w = [(0, 1, 0.1), (2, 3, 0.1)], {1: 40 * MW, 3: 60 * MW}
-    announced = Announced(small_market(lines, "AABB", offers, demand_w, links=[(1, 2, -50.0, 50.0)]), number)
+    market = small_market(lines, "AABB", offers, demand_w, links=[(1, 2, -50.0, 50.0)])
+    announced = Announced(drawing(market) if draws else market, number)
     check_price_rule(announced.problem, announced.result)
 
     def choose_a_price(result: Any) -> None:

@@ -128,24 +128,12 @@ def test_without_congestion_a_store_sells_at_the_same_zonal_and_nodal_price(seed
     assert zonal.prices[sells].to_numpy() == pytest.approx(nodal.prices[sells].to_numpy(), abs=0.01)
 
 
-@pytest.mark.parametrize(("demand_mw", "price"), [(100.0003, 20), (100.01, 90)])
-def test_a_remainder_of_rounding_sets_no_zonal_price(demand_mw, price):
+@pytest.mark.parametrize("pricing", ["nodal", "zonal", "flow-based"])
+def test_the_last_mw_sets_zonal_and_nodal_prices_alike(pricing):
+    """At 100 MW, every price from 20 to 90 fits the dispatch."""
     units = {"coal": ("a", "coal", 0, 100, 0, 20), "oil": ("a", "oil", 0, 100, 0, 90)}
-    result = market_of({"a": "Z"}, units, {"demand:a": [demand_mw] * 2}).study().simulate(pricing="zonal")
-    assert result.prices["a"].tolist() == pytest.approx([price] * 2)
-
-
-def test_if_several_prices_are_optimal_the_zonal_one_is_the_lowest_and_the_seed_draws_the_nodal_one():
-    """Coal just covers the demand, so every price from 20 to 50 fits the dispatch."""
-    units = {"coal": ("a", "coal", 0, 100, 0, 20), "gas": ("a", "gas", 0, 100, 0, 50)}
-    market = market_of({"a": "Z"}, units, {"demand:a": [100] * 8})
-    zonal = market.study().simulate(pricing="zonal")
-    nodal = [market.with_keys(seed=seed).study().simulate() for seed in (0, 1)]
-    assert zonal.payments["load-a"].tolist() == pytest.approx([-2000] * 8)
-    assert not nodal[0].prices.equals(nodal[1].prices)
-    for result in nodal:
-        assert set(result.payments["load-a"].round(2)) == {-2000, -5000}
-        assert result.dispatch.to_numpy() == pytest.approx(zonal.dispatch.to_numpy())
+    market = market_of({"a": "Z"}, units, {"demand:a": [100, 100.0003, 200, 0, 100]})
+    assert market.study().simulate(pricing=pricing).prices["a"].tolist() == pytest.approx([20, 90, 90, 0, 20])
 
 
 def behind_a_line(units, demand_mw, starts):
