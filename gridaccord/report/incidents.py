@@ -38,6 +38,7 @@ from gridaccord.runs.results.production import (
     trusted_market,
     unsecured_outages,
 )
+from gridaccord.runs.results.served import served_w
 from gridaccord.runs.results.tables import FOLDER, WARNINGS, write_tables
 from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, store_diagnostics, stored_diagnostics
 from gridaccord.scenario.cases import MarketInterval
@@ -163,9 +164,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
             continue
         then = record.at(ended)
         curves = {name: curve for region in then.regions for name, curve in region.offers.get(interval, {}).items()}
-        power_w = {
-            row.resource: row.power_w for region in then.regions for row in region.schedules[interval].schedule.rows
-        }
+        power_w = {name: own_w for region in then.regions for name, own_w in served_w(region, interval).items()}
         offered = [curves[name] if name in power_w else _NO_OFFER for name in names]
         offers = Book.of_curves(offered)
         honest = (costs.get((interval, name), curve) for name, curve in zip(names, offered, strict=True))

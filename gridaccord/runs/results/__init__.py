@@ -10,6 +10,7 @@ interval_outcome  prices and flows of an interval on the whole grid
 economy_rows      payments of contracts, responses to events, and certificates of origin
 settlement_rows   the payments of each interval, and their reasons
 production        the true costs, the emissions and the levels of stores
+served            the scheduled power, and the shed demand that meters show to be served
 scheduled_tables  fills the tables of `figures` from the regions' chains
 overview          reads the figures of a run from its stored tables
 carrier_rows      prices and balances of several carriers, and the savings from coupling them

@@ -1,6 +1,7 @@
 """Fills the tables of `gridaccord.figures` from the offers, schedules and payments on the regions' chains.
 
-Energy counts as scheduled, not as metered. So a run has the figures of a study of the same market.
+Energy counts as scheduled, not as metered. So a run has the figures of a study of the same market. Only shed demand
+follows the meters (`served`).
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from gridaccord.runs.results.production import (
     trusted_market,
 )
 from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.runs.results.served import served_w
 from gridaccord.runs.results.tables import PRODUCTION_FIGURES, Row
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.run_market import stored_choices
@@ -76,11 +78,14 @@ class ScheduledTables:
             for region in regions if members is None else members(interval):
                 self.lacks_schedule[row, names.index(region.name)] = interval not in region.schedules
         power_w = self.zeros()
+        scheduled_mw = self.zeros()
         lmp = self.zeros() + np.nan
         for row, interval, region in self._schedules():
+            of_resource_w = served_w(region, interval)
             for scheduled in region.schedules[interval].schedule.rows:
                 cell = row, self.column[region.name, scheduled.resource]
-                power_w[cell] = scheduled.power_w
+                power_w[cell] = of_resource_w[scheduled.resource]
+                scheduled_mw[cell] = scheduled.power_w / W_PER_MW
                 lmp[cell] = per_mwh(scheduled.price)
         self.is_scheduled = ~np.isnan(lmp)
         hours = np.array([interval.duration_s / SECONDS_PER_HOUR for interval in intervals]).reshape(-1, 1)
@@ -89,7 +94,7 @@ class ScheduledTables:
         withdrawn_mwh = cache(partial(self._withdrawn_mwh, offered.power_mw * hours))
         side_payment = self._side_payments(withdrawn_mwh)
         loss_refund = self._loss_refunds(withdrawn_mwh)
-        for_energy = np.nan_to_num(lmp) * offered.power_mw * hours
+        for_energy = np.nan_to_num(lmp) * scheduled_mw * hours
         self.tables = replace(
             offered,
             lmp=lmp,

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 
 from coordinator.market.offers import MICRO
+from gridaccord.report.incidents import _notices
+from gridaccord.runs.results.scheduled_tables import ScheduledTables
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
 from tests.coordinator.node.api.test_alerts import alerts
 
@@ -30,6 +32,24 @@ def test_the_neighbour_exports_and_only_the_short_region_alerts(tmp_path: Path) 
     assert shortages(valley, "upland") == []
     valley.trade(2, engine=sells(500, 200))
     assert shortages(valley, "town") == []
+
+
+def test_the_report_counts_demand_as_shed_only_as_far_as_its_meter_agrees(tmp_path: Path) -> None:
+    """The engine's gateway is off, so the schedule sheds 300 kW. The line carries them all the same."""
+    valley = Valley(tmp_path)
+    valley.offers["square"] = takes(LINE_KW + 300)
+    valley.trade(0, engine=sells(500, 200))
+    valley.trade(1)
+    assert valley.schedule(1, "square")[0] == -LINE_KW
+    for drawn_kwh, shed_mwh in ((2000, 0.3), (2200, 0.1), (2300, 0)):
+        valley.bill(1, is_estimated=True, hydro=drawn_kwh, square=-drawn_kwh)
+        valley.folder = tmp_path / str(drawn_kwh)
+        record = valley.record()
+        scheduled = ScheduledTables(record.folder.path, record.study.grid.network, {}, record.regions, [hour(1)])
+        figures = scheduled.figures(scheduled.tables)
+        totals = [figures[name].sum() for name in ("shed_mwh", "shed_cost", "flexed_mwh", "gross_demand_mwh")]
+        assert totals == pytest.approx([shed_mwh, 10_000 * shed_mwh, 0, 2.3])
+        assert any(notice.kind == "shed" for notice in _notices(record, {}, None, {})) == bool(shed_mwh)
 
 
 @pytest.mark.parametrize(("version", "exported_kw"), [(3, 0), (4, LINE_KW)])
