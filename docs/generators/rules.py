@@ -84,6 +84,8 @@ BEFORE = {
     Rule.REPLAY: "Its nodes alert with the amount, and apply it once the chain has this version.",
     Rule.FREE_RESERVE: "Only the gateways of planned units keep it free. The highest offered power decides its pay.",
     Rule.LAST_MW: "A hash of the block that closes the gate draws a price, which may be the value of lost load.",
+    Rule.STUCK_REGISTERS: "It is billed as it reads, and no alert names it.",
+    Rule.SURPLUS_REPAYS: "Only corrections and late payments of other regions repay them.",
 }
 """The behaviour of a chain without the rule. Each rule needs an entry."""
 

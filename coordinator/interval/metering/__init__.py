@@ -11,5 +11,8 @@ grid_check        checks that the readings of one interval are consistent with e
 witness           decides when a validator runs `grid_check`
 slow_meters       finds meters that show too little, by comparing them with the feeder meter of their bus
 suspicion         runs `slow_meters` once a day, and estimates how much energy to bill for a suspected meter
+balance           tells a stuck register from a resource that has really stopped
+standstills       follows a stuck register until it counts again, and shares the energy with which it catches up
+validation        replaces the readings of stuck registers before they are billed
 billing           finds and computes a region's next bill
 """

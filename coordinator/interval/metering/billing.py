@@ -15,9 +15,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
-from coordinator.interval.chain.region import BILLING_PREFIXES, RESOURCES_PREFIX, RegionIntervals
+from coordinator.interval.chain.region import BILLED_EVENT, BILLING_PREFIXES, RESOURCES_PREFIX, Billed, RegionIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX, Period
 from coordinator.interval.chain.region.ceilings import CEILINGS_PREFIX
+from coordinator.interval.chain.region.stuck import stuck_rows
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.meter_names import CHECK
 from coordinator.interval.metering.counting import AroundWh, Counted, Counting, resources_with
@@ -35,7 +36,8 @@ from coordinator.interval.metering.energy import (
 )
 from coordinator.interval.metering.flows import flows_of
 from coordinator.interval.metering.suspicion import estimated, suspicion
-from coordinator.interval.statements.schedules import Metered
+from coordinator.interval.metering.validation import Validation
+from coordinator.interval.statements.schedules import Metered, Stuck
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE
 from coordinator.ledger.formats.state_tree import StateTree
@@ -85,6 +87,7 @@ class Billing:
     def __init__(self, registers_wh: RegistersWh, around_wh: AroundWh | None = None) -> None:
         self._registers_wh = registers_wh
         self._around_wh = around_wh
+        self.validation = Validation()
         self._recent: deque[Interval] = deque(maxlen=_RECENT)
         self._periods: dict[Interval, Period | None] = {}
         """The intervals that may still get a bill."""
@@ -127,6 +130,19 @@ class Billing:
             times = zip((columns.starts_s + columns.durations_s).tolist(), columns.ends_s.tolist(), strict=True)
             for device, first_and_last in zip(columns.devices, times, strict=True):
                 self._new_marks[first_and_last].append(device)
+        for event in (event for receipt in final.applied.receipts for event in receipt.events):
+            if event.kind == BILLED_EVENT:
+                self._judge_again(self.validation.depending_on(Billed.decode(event.payload).interval))
+
+    def follow_hub(self, view: View) -> None:
+        """Take the hub's latest state: the bills of other regions can show that a resource has really stopped."""
+        self._judge_again(self.validation.follow_hub(view))
+
+    def _judge_again(self, intervals: Collection[Interval]) -> None:
+        """Let the next search check these intervals, whose own readings have not changed."""
+        if intervals:
+            self._changed.update(intervals)
+            self._again_ms = 0
 
     def due(self, view: View, time_ms: int) -> DueBill | None:
         """Return a bill that is due at this time, or None. `view` is the latest final state of the region's chain."""
@@ -150,7 +166,9 @@ class Billing:
         for (from_s, until_s), names in affected.items():
             self._examine(self._between(from_s, until_s), names)
         self._new_marks.clear()
+        self.validation.follow_region(books, self.counting, self._ties, time_ms)
         if time_ms >= self._again_ms:
+            self._judge_again(self.validation.follow_standstills(self._periods))
             self._due = self._find(books, time_ms)
         return self._due
 
@@ -162,8 +180,7 @@ class Billing:
             else:
                 self._counted.pop(interval, None)
             self._counted_ties.pop(interval, None)
-            self._changed.add(interval)
-            self._again_ms = 0
+            self._judge_again([interval, *self.validation.depending_on(interval)])
 
     def _between(self, from_s: int, until_s: int) -> Iterable[Interval]:
         return (
@@ -258,10 +275,12 @@ class Billing:
             _, rows = self.rows(books.context.view, interval, period, own, positions)
             flows = flows_of(self.counting, books, interval, own, rows)
             moved = flows.changed(books, interval).intersection(revisable)
+            stuck = {row.resource: row.stuck for _, row in stuck_rows(books, interval)}
             if late := [
                 row
                 for row in rows
-                if row.resource in moved or _corrects(row, positions[row.resource], row.resource in revisable)
+                if row.resource in moved
+                or _corrects(row, positions[row.resource], row.resource in revisable, stuck.get(row.resource, ()))
             ]:
                 version = min(positions[row.resource].version for row in late) + 1
                 following = tuple(row for row in late if positions[row.resource].version + 1 == version)
@@ -283,7 +302,7 @@ class Billing:
     def rows(
         self, view: View, interval: Interval, period: Period | None, own: Meters, positions: Mapping[str, Position]
     ) -> tuple[bool, list[Metered]]:
-        """Return whether readings are missing, and the energy to bill, with estimates for meters suspected of theft."""
+        """Return whether readings are missing, and the energy to bill, with estimates for stuck or suspected meters."""
         areas = behind(self._feeders, own)
         found = suspicion(view, interval, areas)
         checks = () if found is None else (name + CHECK for name in found.checked)
@@ -295,12 +314,19 @@ class Billing:
         keeps_imports = RegionIntervals.of(view).applies(Rule.WITHDRAWAL_BILLED_ALONE, interval)
         rows = metered(counted.energy_wh, own, interval, positions, keeps_imports)
         lacks_readings = any(row.substituted and row.resource in own for row in rows)
-        if found is not None:
-            rows = estimated(
-                counted.energy_wh, own, interval, positions, behind(self._feeders, own), found, keeps_imports
-            )
         spread = resources_with(counted.spread, own)
-        return lacks_readings, [replace(row, substituted=True) if row.resource in spread else row for row in rows]
+
+        def rows_of(energy_wh: Mapping[str, int]) -> list[Metered]:
+            billed = rows
+            if found is not None:
+                billed = estimated(
+                    energy_wh, own, interval, positions, behind(self._feeders, own), found, keeps_imports
+                )
+            elif energy_wh is not counted.energy_wh:
+                billed = metered(energy_wh, own, interval, positions, keeps_imports)
+            return [replace(row, substituted=True) if row.resource in spread else row for row in billed]
+
+        return lacks_readings, self.validation.rows(interval, own, positions, counted.energy_wh, rows_of)
 
     def _count(self, names: Sequence[str], interval: Interval, period: Period | None) -> Counted:
         known = self._counted.get(interval)
@@ -369,8 +395,8 @@ class Billing:
         return known | self.counting.count(others, interval).energy_wh if others else known
 
 
-def _corrects(row: Metered, billed: Position, is_revisable: bool) -> bool:
-    """Return True if a row must replace a resource's last bill."""
+def _corrects(row: Metered, billed: Position, is_revisable: bool, stuck: tuple[Stuck, ...]) -> bool:
+    """Return True if a row must replace a resource's last bill, which had these `stuck` registers."""
     if not is_revisable:
-        return billed.substituted and not (row.substituted and row.energy_wh == billed.metered_wh)
-    return row != Metered(row.resource, billed.metered_wh, billed.substituted, billed.estimated_wh)
+        return billed.substituted and not stuck and not (row.substituted and row.energy_wh == billed.metered_wh)
+    return row != Metered(row.resource, billed.metered_wh, billed.substituted, billed.estimated_wh, stuck)

@@ -103,6 +103,22 @@ class Counting:
         """Return True if a device is known to have no reading yet at this time. False may also mean unknown."""
         return self.newest_s.get(device, at_s) < at_s and device not in self.logs
 
+    def serves(self, device: str, at_s: int) -> bool:
+        """Return whether a meter is in service just after a time."""
+        return self._life(device).serves(at_s)
+
+    def last_mark(self, device: str, at_s: int) -> Mark | None:
+        """Return a meter's last reading or event up to a time, or None."""
+        marks = self._life(device).marks(self._around_wh([device], at_s).get(device, {}))
+        return next((mark for mark in reversed(marks) if mark.at_s <= at_s), None)
+
+    def unconfirmed_wh(self, device: str, interval: Interval) -> int | None:
+        """Return the register at an interval's start. Return None if a correction confirms that value at its end."""
+        mark = self.last_mark(device, interval.start_s)
+        later = (event for event in self._life(device).events if event.at_s >= interval.end_s)
+        confirmed_wh = {event.before_wh for event in later if event.kind is Happened.CORRECTED}
+        return None if mark is None or mark.after_wh in confirmed_wh else mark.after_wh
+
     def _add_spans(
         self, counted: Counted, name: str, marks: Sequence[Mark], seconds: range, reach_s: int, facts: MeterFacts
     ) -> None:

@@ -198,6 +198,32 @@ class Schedule(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Stuck(Record):
+    """A register that is stuck at `register_wh` in an interval, or just before or after it. Injection is positive.
+
+    `scheduled_wh` is its equal part of the schedule among the resource's `points`. Once the register has caught up,
+    `share_wh` is the interval's share of the rise, and replaces `counted_wh`.
+    """
+
+    device: str
+    register_wh: Height
+    points: Uint32
+    scheduled_wh: Int64
+    stands_still: bool = True
+    counted_wh: Int64 = 0
+    share_wh: Int64 | None = None
+
+    @property
+    def billed_wh(self) -> int:
+        return self.scheduled_wh if self.share_wh is None else self.share_wh
+
+    def check(self) -> None:
+        """Raise DecodeError if the resource has no point."""
+        if not self.points:
+            raise DecodeError("a stuck register needs a metering point")
+
+
+@dataclass(frozen=True, slots=True)
 class Metered(Record):
     """The metered energy of a resource or a tie-line, injection positive.
 
@@ -206,10 +232,12 @@ class Metered(Record):
     that replaces missing readings, and the corrections for suspected meters.
     """
 
+    ADDED: ClassVar[int] = 1
     resource: str
     energy_wh: Int64
     substituted: bool = False
     estimated_wh: Int64 = 0
+    stuck: tuple[Stuck, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,7 +274,9 @@ class TieMeters(Record):
     rows: Annotated[tuple[Metered, ...], Size(0, ROWS_MAX)]
 
     def check(self) -> None:
-        """Raise DecodeError unless tie-lines are in ascending order."""
+        """Raise DecodeError unless the rows are plain readings, in ascending order of their tie-lines."""
+        if any(row.stuck for row in self.rows):
+            raise DecodeError("only a bill can name stuck registers")
         check_ascending([row.resource for row in self.rows], "tie-lines")
 
 

@@ -57,6 +57,8 @@ class Cargo(IntEnum):
     """To the hub: a change of the worth of the region's deviation in a fully coupled interval."""
     DEVIATED_WH = 12
     """To the hub: a change of that deviation, in Wh."""
+    ASSUMED_WH = 13
+    """To the hub: the net injection that the interval's bills now assume for stuck registers. It moves no money."""
 
     @property
     def is_of_deviation(self) -> bool:
@@ -68,7 +70,7 @@ class Cargo(IntEnum):
 
     @property
     def is_of_suspension(self) -> bool:
-        return self.is_of_bill or self in (Cargo.AWARD, Cargo.ADJUSTMENT)
+        return self.is_of_bill or self in (Cargo.AWARD, Cargo.ADJUSTMENT, Cargo.ASSUMED_WH)
 
 
 def within_int64(amount: int) -> int:
@@ -193,6 +195,9 @@ class Channel:
         has_deviation = any(shipment.cargo.is_of_deviation for shipment in batch.shipments)
         if has_deviation and not Rule.DEVIATIONS.applies(self.records.view):
             raise DecodeError(f"the sums of a deviation need protocol version {Rule.DEVIATIONS.since}")
+        has_stuck = any(shipment.cargo is Cargo.ASSUMED_WH for shipment in batch.shipments)
+        if has_stuck and not Rule.STUCK_REGISTERS.applies(self.records.view):
+            raise DecodeError(f"the energy of stuck registers needs protocol version {Rule.STUCK_REGISTERS.since}")
         if batch.first != counts.received or batch.received < counts.confirmed:
             rule = f"start with shipment {counts.received} and confirm at least {counts.confirmed} shipments"
             raise Rejected("again", f"the batch is out of sequence; it must {rule}")

@@ -308,7 +308,9 @@ def _shared_schedule(row: Scheduled) -> Scheduled:
 
 
 def _shared_energy(row: Metered) -> Metered:
-    shared: Metered = _shared(Metered(_shared(row.resource), row.energy_wh, row.substituted, row.estimated_wh))
+    shared: Metered = _shared(
+        Metered(_shared(row.resource), row.energy_wh, row.substituted, row.estimated_wh, row.stuck)
+    )
     return shared
 
 

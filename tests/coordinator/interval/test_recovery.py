@@ -136,12 +136,12 @@ def test_a_penalty_reduces_the_deficit_only_if_it_is_paid(moved_away: int, paid:
 class Town:
     """Alice's unit supplies the loads of Bob and Carol. `bill` takes their energy in MWh, withdrawal positive."""
 
-    def __init__(self, hours: int, threshold: int = MILLION, surplus: int = 0) -> None:
+    def __init__(self, hours: int, threshold: int = MILLION, surplus: int = 0, **chain: int) -> None:
         owners = {"early": "bob", "late": "carol", "unit": "alice"}
         resources = [{"name": name, "bus": "1", "owner": owner, "kind": "load"} for name, owner in owners.items()]
         sections = {**region(resources=resources).sections, "recovery": {"threshold": threshold}}
         self.chain = IntervalChain(
-            modules=(CORE, ESCROW_REGION, INTERVAL_REGION, RECOVERY), name="A", sections=sections
+            modules=(CORE, ESCROW_REGION, INTERVAL_REGION, RECOVERY), name="A", sections=sections, **chain
         )
         self.hours = [Interval(3600 * (1 + hour), 3600) for hour in range(hours)]
         for interval in self.hours:
@@ -202,6 +202,18 @@ def test_after_late_files_in_any_order_each_has_paid_for_its_own_energy(seed: in
         town.bill(hour, *billed[hour])
     early, late, unit = (sum(energies) * MWH_EUR for energies in zip(*true, strict=True))
     assert town.balances() == {"alice": unit, "bob": -early, "carol": -late, "neutral": 0}
+
+
+@pytest.mark.parametrize(("version", "alice_mwh", "bob_mwh", "neutral_mwh"), [(5, 8, -4, 3), (6, 10, -3, 0)])
+def test_energy_that_turns_up_in_a_later_bill_repays_the_newest_deficit(version, alice_mwh, bob_mwh, neutral_mwh):
+    town = Town(4, version=version)
+    town.bill(0, 0, 3, 6)  # 3 MWh are lost. Alice covers 2, and Carol 1.
+    town.bill(1, 3, 0, 6)  # Carol's meter hides 3 MWh. Alice covers 2, and Bob 1.
+    town.bill(2, 0, 3, 0)
+    assert town.balances()["neutral"] == 3 * MWH_EUR, "another region may still claim this"
+    town.bill(3, 0, 0, 0)
+    expected_mwh = {"alice": alice_mwh, "bob": bob_mwh, "carol": -7, "neutral": neutral_mwh}
+    assert town.balances() == {name: energy * MWH_EUR for name, energy in expected_mwh.items()}
 
 
 def test_a_large_correction_is_returned_over_several_bills(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,6 +11,7 @@ ceilings     the most energy that a resource's meters can count
 charges      payments besides the bills of resources, and their shares
 loss_surplus  returns the surplus of marginal loss prices to consumers
 silence      the resources that have stopped making offers
+stuck        the registers that bills have found stuck
 deviation    the net electric energy beyond the schedule, and its worth
 suspension   the sums for energy that flowed between regions beyond what a coupling paid for
 resuming     brings these sums back in step with the hub after a recovery

@@ -20,6 +20,7 @@ from coordinator.interval.chain.region.books import (
 )
 from coordinator.interval.chain.region.charges import Charge, Reason, follow_withdrawals, note, pay, withdrawals_wh
 from coordinator.interval.chain.region.loss_surplus import refund_loss_surplus
+from coordinator.interval.chain.region.stuck import keep_stuck
 from coordinator.interval.chain.region.suspension import ship_bill
 from coordinator.interval.chain.region_records import (
     Position,
@@ -43,6 +44,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Pay or charge owners for their metered energy. If a bill corrects an earlier one, settle only the difference."""
     interval, paid = topic.interval, 0
     bill = Bill.decode(message)
+    keep_stuck(books, interval, bill.rows)
     if bill.flows and not Rule.FLOWS_IN_BILLS.applies(books.context.view):
         raise Rejected(
             "malformed", f"{topic}: a bill has flows only from protocol version {Rule.FLOWS_IN_BILLS.since} on"

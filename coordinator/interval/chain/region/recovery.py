@@ -12,7 +12,10 @@ From protocol version 3 on, corrections of a bill settle this again. The interva
 What a correction brings in goes back to those who covered a deficit: first in that interval, then in later ones, then
 in earlier ones. What it costs is charged to the owners of its own interval, if the deficit then exceeds `threshold`.
 
-A surplus covers later deficits, unless it is paid out. This surplus is the congestion rent of the region's lines.
+From protocol version 6 on, a surplus that lasts until the next first bill repays covered deficits, the newest first.
+Missing energy may turn up in a later bill. The wait lets other regions claim their part of that bill.
+
+Any other surplus covers later deficits, unless it is paid out. It is mostly the congestion rent of the region's lines.
 Holders of transmission rights are paid from this rent, and the event `rent_paid` reports how much they got.
 
 An owner owes a penalty if it submits a sealed (secret) offer and never reveals it. This penalty counts as income only
@@ -32,7 +35,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
-from itertools import chain
+from itertools import chain, islice
 
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import recovery_shares
@@ -116,6 +119,8 @@ def _on_billed(context: Context, payload: bytes) -> None:
         if is_due:
             _charge(context, billed.interval, deficit)
         _give_back(context, billed.interval, 0)
+        if RegionIntervals(context).applies(Rule.SURPLUS_REPAYS, billed.interval):
+            _repay(context, billed.interval, earned_micro(context.view) - max(0, -cost))
     else:
         back = min(_covered(context, billed.interval), max(0, -cost))
         _charge(context, billed.interval, min(deficit, cost) if is_due and cost > 0 else -back)
@@ -152,6 +157,21 @@ def _give_back(context: Context, interval: Interval, more: int) -> None:
     else:
         left = 0
     set_sum(context.records, _RETURNABLE, left)
+
+
+def _repay(context: Context, interval: Interval, surplus: int) -> None:
+    """Repay the deficits before an interval from a surplus. A long list is continued with the next bills."""
+    oldest = next(charged_intervals(RegionIntervals(context), Reason.DEFICIT), None)
+    if oldest is None or surplus <= 0:
+        return
+    starts_s = reversed(range(oldest.start_s, interval.start_s, interval.duration_s))
+    earlier = (Interval(start_s, interval.duration_s) for start_s in starts_s)
+    for charged in islice((one for one in earlier if _covered(context, one)), _INTERVALS_AT_ONCE):
+        back = min(surplus, _covered(context, charged), INT64_MAX)
+        _charge(context, charged, -back)
+        surplus -= back
+        if not surplus:
+            return
 
 
 def _recover(context: Context, interval: Interval, deficit: int) -> None:

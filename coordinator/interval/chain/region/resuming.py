@@ -52,8 +52,8 @@ class LostInterval(Record):
     """Whether they had its coupled schedule."""
     exchanged_micro: Int64
     """The amount for metered exchange that they had booked, if the interval's schedule is older."""
-    changes: Annotated[tuple[Shipment, ...], Size(0, len(Cargo))]
-    """The sums to ship to the hub, and the hub's results to book."""
+    changes: Annotated[tuple[Shipment, ...], Size(0, int(Cargo.DEVIATED_WH))]
+    """The sums to ship to the hub, and the hub's results to book. The limit stays that of protocol version 5."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ from coordinator.interval.chain.region.charges import Reason
 from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
 from coordinator.interval.chain.region.silence import note_silent
+from coordinator.interval.chain.region.stuck import forget_stuck
 from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, note_suspension, write_off
 from coordinator.interval.chain.region.taps import keep_scheduled_taps
 from coordinator.interval.chain.region_records import (
@@ -175,5 +176,6 @@ def _prune(books: RegionIntervals, interval: Interval) -> None:
                 break
             books.records.delete(key)
     write_off(books, interval)
+    forget_stuck(books, interval)
     books.ties.prune(late_s, interval.start_s)
     books.suspects.prune(late_s, interval.start_s)

@@ -79,13 +79,16 @@ def add_billed(books: HubIntervals, number: int, batch: Batch) -> None:
     _forget_old(books)
     changed: dict[Interval, list[Stake]] = {}
     for shipment in batch.shipments:
-        if shipment.cargo.is_of_bill and number in books.members(shipment.interval.start_s):
+        is_assumed = shipment.cargo is Cargo.ASSUMED_WH and find_account(books, shipment.interval) is not None
+        if (shipment.cargo.is_of_bill or is_assumed) and number in books.members(shipment.interval.start_s):
             stakes = changed.setdefault(shipment.interval, list(_account(books, shipment.interval).stakes))
             stakes[number] = _with_shipment(stakes[number], shipment)
     _update(books, changed)
 
 
 def _with_shipment(stake: Stake, shipment: Shipment) -> Stake:
+    if shipment.cargo is Cargo.ASSUMED_WH:
+        return replace(stake, assumed_wh=shipment.amount)
     if shipment.cargo is Cargo.EXPORTED:
         return replace(stake, exported_wh=stake.exported_wh + shipment.amount)
     if shipment.cargo is Cargo.SHIFTED:

@@ -26,7 +26,7 @@ from coordinator.ledger.formats.codec import Int128, Record
 class Stake(Record):
     """A region in one interval."""
 
-    ADDED: ClassVar[int] = 1
+    ADDED: ClassVar[int] = 2
     was_coupled: bool = False
     prepaid: Int128 = 0
     """The sum that it has received from the coupling and for metered exchange."""
@@ -44,6 +44,8 @@ class Stake(Record):
     """Whether it had not joined yet, or had left."""
     deviation_wh: Int128 | None = None
     """Its net injection beyond its schedule. It is None unless it has stated one, or all regions were coupled."""
+    assumed_wh: Int128 = 0
+    """The net injection that its bills assume for stuck registers. The other regions need it to judge their own."""
 
     @property
     def is_lost(self) -> bool:

@@ -9,6 +9,7 @@ market               are the outcomes feasible, optimal and priced correctly?
 market_days          runs these checks day by day, so that the days can be tasks
 meter_rules          recomputes a meter's energy from its readings and its log, by the documented rules
 bill_rules           recomputes a resource's metered energy and bill, by the documented rules
+stuck_rules          recomputes the energy of stuck registers, by the documented rules
 contract_rules       recomputes the payments of contracts, by the documented rules
 transfer_rules       recomputes the payments between regions, by the documented rules
 registers            meter readings, as they were known at any block

@@ -11,10 +11,11 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.ceilings import ceilings_of
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.meter_names import CHECK, parse_register_name
+from coordinator.interval.statements.schedules import Stuck
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.records import DEVICE, Device
-from coordinator.ledger.machine.meter_log import MeterEvent, logs
+from coordinator.ledger.machine.meter_log import Happened, MeterEvent, logs
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.checks.bill_rules import Point, Street, billed_wh, energy_wh, metering_points
@@ -26,6 +27,7 @@ from gridaccord.runs.results.checks.meter_rules import (
     service_times,
 )
 from gridaccord.runs.results.checks.registers import Registers
+from gridaccord.runs.results.checks.stuck_rules import has_caught_up, missed_wh, point_schedule_wh, share_wh
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.region_history import Bill, RegionHistory
 
@@ -43,7 +45,7 @@ def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: 
     for bill in region.bills:
         if bill.interval.start_s >= from_s:
             by_interval.setdefault(bill.interval, []).append(bill)
-    meters, wrong = _Meters(region, Registers(chain, by_interval)), None
+    meters, wrong = _Meters(region, Registers(chain, by_interval), from_s), None
     for interval, bills in by_interval.items():
         positions = meters.books.positions(interval)
         for bill in bills if positions else ():
@@ -83,7 +85,10 @@ def _point_wh(point: Point, billed: Mapping[str, int | None]) -> int | None:
 class _Meters:
     """All meters that a region has ever had, and what they show."""
 
-    def __init__(self, region: RegionHistory, registers: Registers) -> None:
+    def __init__(self, region: RegionHistory, registers: Registers, from_s: int) -> None:
+        self.from_s = from_s
+        with_stuck = {bill.interval for bill in region.bills if any(row.stuck for row in bill.rows)}
+        self.bills_with_stuck = [bill for bill in region.bills if bill.interval in with_stuck]
         self.region, self.registers = region, registers
         self.books, self.logs = RegionIntervals.of(region.view), logs(region.view)
         found = region.view.items(DEVICE)
@@ -114,6 +119,7 @@ class _Expected:
 
     def __init__(self, meters: _Meters, bill: Bill, positions: Mapping[str, Position], height: int) -> None:
         self._meters, self._positions, self._height = meters, positions, height
+        self._bill = bill
         self._interval, self._period = bill.interval, meters.books.period(bill.interval)
         self._operator = meters.region.parameters.operator if bill.operator is None else bill.operator
         registered = meters.region.registered
@@ -162,8 +168,12 @@ class _Expected:
         is_in_service = any(begins < self._interval.end_s and self._period.from_s < ends for begins, ends in service)
         return is_in_service and not (is_new and self._shown_wh(meter) is None)
 
-    def _shown_wh(self, meter: str) -> int | None:
-        interval, period, registers, events = self._interval, self._period, self._meters.registers, self._events(meter)
+    def _shown_wh(self, meter: str, other: Interval | None = None) -> int | None:
+        """Return what a meter has counted in the bill's interval, or in an `other` one."""
+        interval = other or self._interval
+        period = self._meters.books.period(other) if other else self._period
+        registers = self._meters.registers
+        events = self._events(meter)
         from_s, reach_s, height = (
             (period.from_s, period.reach_s, self._height) if period else (interval.start_s, 0, INT64_MAX)
         )
@@ -175,6 +185,49 @@ class _Expected:
         first, last = (registers.around_wh(meter, at_s, height) for at_s in ends_s)
         return counted_wh(first | last, events, ceilings, interval, from_s, reach_s)
 
+    def _stuck_wh(self, resource: str, stuck: Stuck, sign: int) -> int | None:
+        """Return the energy of a register that the bill calls stuck. If that cannot be true, its readings count."""
+        shown_wh = self._shown_wh(stuck.device)
+        if stuck.stands_still:
+            points = len(self._points[resource])
+            due_wh = point_schedule_wh(self._positions[resource].power_w, self._interval, points, sign)
+            if shown_wh != 0 or (stuck.points, stuck.scheduled_wh) != (points, sign * due_wh):
+                return shown_wh
+            if stuck.share_wh is None:
+                return None
+        meters = self._meters
+        missed = missed_wh((bill for bill in meters.bills_with_stuck if bill.height <= self._height), resource, stuck)
+        first = min(missed, default=self._interval)
+        onset = Interval(max(0, first.start_s - first.duration_s), first.duration_s)
+        if onset.start_s < meters.from_s or meters.books.is_settled(onset) or meters.region.snapshot_height:
+            return abs(stuck.billed_wh)
+        total_wh, resumed = self._resumption(resource, stuck, sign, max(missed, default=self._interval))
+        if not has_caught_up(total_wh, missed, resumed):
+            return shown_wh
+        shares_wh = [share_wh(self._interval, total_wh, missed | resumed)]
+        if position := meters.books.position(onset, resource):  # The register may have stopped in this interval.
+            resumed[onset] = point_schedule_wh(position.power_w, onset, stuck.points, sign)
+            total_wh += self._shown_wh(stuck.device, onset) or 0
+            shares_wh.append(share_wh(self._interval, total_wh, missed | resumed))
+        return abs(stuck.billed_wh) if abs(stuck.billed_wh) in shares_wh else shown_wh
+
+    def _resumption(self, resource: str, stuck: Stuck, sign: int, last: Interval) -> tuple[int, dict[Interval, int]]:
+        """Return a register's first rise after the interval `last`, and the scheduled energies during that rise."""
+        total_wh = 0
+        due_wh: dict[Interval, int] = {}
+        for interval in (later for later in self._meters.region.schedules if later > last):
+            position = self._meters.books.position(interval, resource)
+            if position is None:
+                continue
+            total_wh += self._shown_wh(stuck.device, interval) or 0
+            if total_wh:
+                due_wh[interval] = point_schedule_wh(position.power_w, interval, stuck.points, sign)
+                marks_s = [event.at_s for event in self._events(stuck.device) if event.kind is not Happened.ROLLED_OVER]
+                marks_s += self._meters.registers.around_wh(stuck.device, interval.end_s, self._height)
+                if any(min(due_wh).start_s < at_s <= interval.end_s for at_s in marks_s):
+                    break
+        return total_wh, due_wh
+
     def _billed(self, points: Mapping[str, Sequence[Point]]) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
         """Return two dictionaries: the energy to bill for each meter, and the devices on which that energy depends.
 
@@ -184,6 +237,9 @@ class _Expected:
         """
         all_meters = [meter for own in points.values() for point in own for meter in point]
         billed = {meter: self._shown_wh(meter) for meter in all_meters}
+        for name, stuck in ((row.resource, stuck) for row in self._bill.rows for stuck in row.stuck):
+            for point in (point for point in points.get(name, ()) if stuck.device in point):
+                billed[stuck.device] = self._stuck_wh(name, stuck, point[stuck.device])
         sources: dict[str, Sequence[str]] = {}
         suspects = self._meters.books.suspects
         missing, rules = suspects.at(self._interval).missing_per_mille, suspects.rules
