@@ -137,6 +137,7 @@ class LookAhead:
         self._add_stores(np.array([(site.store.fuel_micro_per_mwh or 0) / MICRO for site in sites]))
         self._add_terminal_values(terminal)
         self._soft_rows: list[_SoftRows] = []
+        self._award_rows: list[_SoftRows] = []
         self._is_loaded = False
 
     def prefer(self, power_w: FloatArray) -> None:
@@ -146,6 +147,34 @@ class LookAhead:
         period = self._columns.period[self._charge[: len(rows)]].ravel()
         penalty = _LEAVING_PER_MWH * self._weight[period, 0]
         self._soft_rows.append(_SoftRows(matrix, power_w.ravel(), power_w.ravel(), penalty, period))
+
+    def keep_awards(self, award_w: FloatArray, price_per_mwh: FloatArray, *, is_down: bool) -> None:
+        """Let the stores keep power and energy for their reserve in the first periods, as far as its price is worth it.
+
+        upward    power + award <= discharge limit;  level - award * hours / efficiency >= least level
+        downward  power - award >= -charge limit;    level + award * hours * efficiency <= highest level
+        """
+        held = np.nonzero(award_w)
+        period = held[0]
+        if not period.size:
+            return
+        limits = self._limits
+        if is_down:
+            limit_w = limits.charge_w
+            wh_per_w = self._hours * limits.charge_efficiency
+            spare_wh = limits.most_wh - self._initial_wh
+        else:
+            limit_w = limits.discharge_w
+            wh_per_w = self._hours / limits.discharge_efficiency
+            spare_wh = self._initial_wh - limits.least_wh
+        sign = -1.0 if is_down else 1.0
+        rows = np.arange(period.size)
+        power = self._matrix(period.size, [(rows, self._discharge[held], sign), (rows, self._charge[held], -sign)])
+        energy = self._matrix(period.size, [(rows, self._level[held], -sign / wh_per_w[held])])
+        penalty = (price_per_mwh[held] + _LEAVING_PER_MWH) * self._weight[period, 0]
+        no_limit_w = np.full(period.size, -np.inf)
+        for matrix, most_w in ((power, limit_w), (energy, spare_wh / wh_per_w)):
+            self._award_rows.append(_SoftRows(matrix, no_limit_w, most_w[held] - award_w[held], penalty, period))
 
     def settle_with(self, spreads: Spreads) -> None:
         """Let the stores plan for prices that differ from the LMPs."""
@@ -252,6 +281,7 @@ class LookAhead:
         columns.cost[self._level] = self._energy_weight
         columns.high[self._level] = np.maximum(plan.level_wh - self._initial_wh, columns.low[self._level])
         columns.high[self._spill] = np.inf
+        self._award_rows = []
         self._load()
         lowest_wh = self._solve(is_estimate=True).columns[self._level] * self._unit_w + self._initial_wh
         is_reserved = lowest_wh > self._limits.least_wh + 1
@@ -428,7 +458,7 @@ class LookAhead:
         if len(self._periods) > _MANY_PERIODS:
             self._model.expect_long_chains()
         self._is_loaded = True
-        for rows in self._soft_rows:
+        for rows in (*self._soft_rows, *self._award_rows):
             self._add(self._no_factors(len(rows.period)), rows)
         if limits := self._grid.limits():
             self._add(*self._grid_rows(limits))

@@ -14,7 +14,8 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from coordinator.day_ahead.books import RELEASE, Release
+from coordinator.commitment.pricing.availability import Derate
+from coordinator.day_ahead.books import DERATES, RELEASE, Derates, Release
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFERS
 from coordinator.interval.chain.region.charges import Reason, charges
@@ -64,6 +65,7 @@ class Offering:
         self._calls = calls
         self._opening = asyncio.Lock()
         self._released: dict[str, Interval] = {}
+        self._declared: tuple[Derate, ...] = ()
         self._made_s = -math.inf
         self._refused: Offers | None = None
         self._refused_s = -math.inf
@@ -98,6 +100,10 @@ class Offering:
         is_sealed = offers.curves == (sealed.offers.curves if sealed else ()) and not self._store.sent_offers(interval)
         if not is_sealed and (offers != self._refused or self._is_retry_due(now_s)):
             await self._seal(offers, log)
+        if (derates := self.bidding.derates(offers)) and derates != self._declared:
+            reply = await self._calls.send(DERATES, Derates(derates).encode())
+            self._declared = derates
+            log.info("derates declared", start_s=interval.start_s, units=len(derates), outcome=reply.code or "done")
 
     def _is_retry_due(self, now_s: float) -> bool:
         return now_s >= self._refused_s + _RETRY_S or (self._lacked_cover and not self._missing_cover_micro())

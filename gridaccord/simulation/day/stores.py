@@ -27,6 +27,7 @@ from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import beginning_at
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.day.schedules import Expected
+from topology.arrays import FloatArray
 
 _COLUMNS_PER_INTERVAL = 4000
 """A larger program is not solved in every interval, unless an outage calls for it. Offers bridge the time between."""
@@ -81,6 +82,21 @@ class RunningStores:
         prices = {site: prices for priced in day.priced.values() for site, prices in priced.prices}
         self._position_w = np.array([sold_w[store.name] for store in self._stores], dtype=np.float64).T
         self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO
+        self._awards = {is_down: self._awards_of(day, is_down=is_down) for is_down in (False, True)}
+
+    def _awards_of(self, day: PlannedDay, *, is_down: bool) -> tuple[FloatArray, FloatArray]:
+        """Return the stores' reserve in one direction, and its price per MW and hour, by period and store."""
+        periods = range(len(day.intervals))
+        award_w, price_per_mwh = np.zeros((2, len(periods), len(self._stores)))
+        column_of = {store.name: column for column, store in enumerate(self._stores)}
+        for priced in day.priced.values():
+            sides = priced.book.reserves.sides()
+            for sold in (sold for sold in priced.positions if sold.name in column_of and sold.name in sides):
+                products = sides[sold.name][is_down].counts_for
+                column = column_of[sold.name]
+                award_w[:, column] = sold.down_w if is_down else sold.up_w
+                price_per_mwh[:, column] = [priced.terms.shadow_price(period, products) / MICRO for period in periods]
+        return award_w, price_per_mwh
 
     def open(self, number: int, expect: Callable[[], list[Expected]], *, has_deviated: bool, is_urgent: bool) -> None:
         """Set the targets from this interval on, if they need it. `expect` returns it and the later periods."""
@@ -112,8 +128,11 @@ class RunningStores:
         sites = self._outlook.followers
         doubt = OUTAGE_DOUBT if self._market.forced_outages.get(number) else 0.0
         program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules, doubt=doubt)
-        position_w = self._position_w[first - self._numbers.start // parts :]
+        rest_of_day = slice(first - self._numbers.start // parts, None)
+        position_w = self._position_w[rest_of_day]
         program.prefer(position_w)
+        for is_down, (award_w, reserve_price) in self._awards.items():
+            program.keep_awards(award_w[rest_of_day], reserve_price[rest_of_day], is_down=is_down)
         plan = program.plan()
         reserved_wh = program.reserved_wh(plan)
         power_w = position_w if keeps_positions else plan.power_w

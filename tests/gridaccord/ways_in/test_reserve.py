@@ -115,3 +115,18 @@ def test_a_derate_counts_although_the_ramp_hides_it(tmp_path):
 def test_a_slow_unit_is_not_paid_for_reserve_that_its_strategy_withholds():
     result = slow_coal(200, 200).study().simulate({"coal": InRealTime(lambda unit: [(90, 20)])})
     assert result.reserve_payments["coal"].tolist() == near(100, 100)
+
+
+def test_a_store_keeps_the_energy_for_later_reserve_after_a_small_forecast_error():
+    """The battery could sell at 60 in the first hour. Its reserve in the second replaces that of gas, at 70."""
+    series = {"demand:a": [120, 50, 50]}
+    units = {"coal": unit("a", 0, 100, 20), "gas": unit("a", 0, 100, 60)}
+    required = {"commitment/series": hourly({"reserve:spin": [0, 15, 0]})}
+    market = with_reserve(units, series, 0, {"gas": (100, 70)}).with_tables(
+        stores=rows(["bus", "max_mwh", "initial_mwh", "charge_mw", "discharge_mw"], lake=("a", 10, 10, 0, 10)),
+        actual=hourly({"demand:a": [121, 50, 50]}),
+        **required,
+    )
+    result = simulated(market)
+    assert result.dispatch["storage-lake"].tolist()[:2] == near(0, 0)
+    assert result.reserve_payments["storage-lake"].tolist() == near(0, 700, 0)

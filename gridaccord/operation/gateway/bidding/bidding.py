@@ -12,6 +12,7 @@ from pathlib import Path
 from actors.fleet.errors import FleetError
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import USUAL_RULES
+from coordinator.commitment.pricing.availability import Derate
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve, Offers, Schedule, Scheduled, check_curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.errors import OfferError
@@ -125,6 +126,10 @@ class Bidding:
                 )
             await asyncio.sleep(0)  # Many offers must not hold up the control of devices.
         return Offers(market.interval, tuple(curves))
+
+    def derates(self, offers: Offers) -> tuple[Derate, ...]:
+        """Return the declarations that belong to the latest offers, and that the chain lacks."""
+        return tuple(filter(None, (self._bidders[name].derate for name, _ in offers.curves)))
 
     def _offered_by_others(self, market: Market) -> set[str]:
         """Return the resources with only a `control` that have an open offer already, or another agent."""

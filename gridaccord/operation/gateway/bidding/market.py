@@ -10,7 +10,9 @@ from actors.fleet.plan import Position
 from actors.fleet.store_offers import USUAL_RULES
 from coordinator.commitment.model import Output
 from coordinator.commitment.pricing import result
+from coordinator.commitment.pricing.awards import Award
 from coordinator.day_ahead.books import MODEL_KEY, PLAN_KEY, DayAhead, DayPlan, Models
+from coordinator.day_ahead.reserve import declared_w, held_awards
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
@@ -149,6 +151,18 @@ class Market:
         if (planned_w := self.planned_w(name, interval.start_s)) is not None:
             return planned_w
         return row.power_w if (row := self.latest(name)) else 0
+
+    @cached_property
+    def awards(self) -> Mapping[str, Award]:
+        """The reserve that the chain keeps free in the offered interval."""
+        day = self.day_at(self.interval.start_s)
+        return held_awards(self.day_ahead, day.planned, self.interval.start_s) if day else {}
+
+    @cached_property
+    def declared_w(self) -> Mapping[str, int]:
+        """The available power that owners have declared for the offered interval."""
+        day = self.day_at(self.interval.start_s)
+        return declared_w(self.day_ahead, day.planned, self.interval.start_s) if day else {}
 
     def position(self, name: str) -> Position | None:
         """Return what a resource has sold for the offered interval, unless it was released."""

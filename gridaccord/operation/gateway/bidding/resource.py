@@ -12,9 +12,11 @@ from actors.fleet.store_offers import USUAL_RULES
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import cost_micro_per_h
 from coordinator.commitment.model import NO_LIMIT_W, Output
+from coordinator.commitment.pricing.availability import Derate, derated_w
 from coordinator.day_ahead.books import Models
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
 from coordinator.node.api.alerts import Kind
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.bidding.forecasts import Expected, ForecastFile
@@ -65,6 +67,9 @@ class ResourceBidder:
         self._sound: Output | None = None
         """The last registered costs with any power."""
         self._failed_s = -math.inf
+        self._derated_in: Interval | None = None
+        self.derate: Derate | None = None
+        """The available power behind the latest offer, if the chain has yet to learn it."""
         self.reports = Reports(name, device, folder, alerts)
         self.store = RealStore(name, device.store, self.reports.level_wh)
         self.strategy: GuardedStrategy | None = None
@@ -106,6 +111,7 @@ class ResourceBidder:
 
     async def offer(self, market: Market, resource: Resource, sealed: Curve | None) -> Curve | None:
         """Return the offer, if the gateway has one to make. Without the data for a new one, the `sealed` one stays."""
+        self.derate = None
         if not (self._device.offer or self._device.store) and self._name in market.open_offers:
             return None
         bid = Bid(_NOTHING, _NOTHING) if self.reports.is_out else self._bid(market, resource)
@@ -113,7 +119,30 @@ class ResourceBidder:
             return None if sealed is None else self._limited(sealed, resource)
         cost = self._limited(bid.cost, resource)
         asked = await self.strategy.offer(market, cost) if self.strategy else None
-        return self._limited(asked if asked and cost.steps else bid.offer, resource)
+        offer = self._limited(asked if asked and cost.steps else bid.offer, resource)
+        self.derate = self._derate(market, resource, cost, offer)
+        return offer
+
+    def _derate(self, market: Market, resource: Resource, cost: Curve, offer: Curve) -> Derate | None:
+        """Return the declaration that a planned unit owes for its reserve. An offer without power needs none."""
+        award = market.awards.get(self._name)
+        day = market.day_at(market.interval.start_s)
+        if not (award and day and self._name in day.units and offer.highest_w):
+            return None
+        models = market.models(self._name) or day.models[self._name]
+        expected = {key: file.expected(market) for key, file in self._files.items()}
+        output = self._running_output(market, models, self._output(market, models, expected))
+        limited = as_output(self._limited(as_curve(output), resource)) if output else None
+        needed_w = award.position_w + award.up_w
+        available_w = derated_w(award, limited, cost.highest_w, offer.highest_w)
+        if available_w is None:
+            # The gateway takes back only its own declaration. The owner may know of another derate.
+            if self._derated_in != market.interval:
+                return None
+            available_w = needed_w
+        self._derated_in = market.interval
+        is_known = market.declared_w.get(self._name, needed_w) == available_w
+        return None if is_known else Derate(self._name, market.interval.start_s, available_w)
 
     def standing_offer(self, market: Market, resource: Resource) -> Curve | None:
         """Return the offer of a resource whose power flows without the gateway, and that has no prices to hide."""

@@ -8,7 +8,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from coordinator.day_ahead.books import Instruction
+from coordinator.day_ahead.books import RULES_KEY, DayAhead, Instruction, PlanRules
+from coordinator.interval.statements.schedules import Offers
 from gridaccord import Study
 from gridaccord.operation.gateway.bidding import strategy
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
@@ -294,3 +295,21 @@ def test_a_control_alone_leaves_the_offers_to_another_program(planned):
     assert not planned.offers()
     planned.start(DEVICES | battery)
     assert "storage-bat" in planned.offers()
+
+
+@pytest.mark.parametrize(("version", "declared_w"), [(5, []), (6, [1_200_000])])
+def test_a_gateway_declares_the_power_that_no_longer_covers_an_award(planned, study, version, declared_w):
+    """In the sixth hour, the position and the reserve of hydro need all its 1.5 MW."""
+
+    def declared(available_mw):
+        (planned.folder / "water.csv").write_text(hourly([available_mw] * len(TIMES)))
+        planned.start(DEVICES | {"unit-hydro": {"offer": {"available": "water.csv"}}})
+        offers = Offers(planned.interval, tuple(planned.offers().items()))
+        return [derate.available_w for derate in planned.bidding.derates(offers)]
+
+    with planned.view() as view:
+        DayAhead.of(view).records.put(RULES_KEY + study.plan.day.encode(), PlanRules(version).encode())
+    for _ in range(5):
+        planned.clear()
+    assert declared(1.5) == []
+    assert declared(1.2) == declared_w
