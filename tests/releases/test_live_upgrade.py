@@ -11,8 +11,10 @@ from coordinator.economy.contracts import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.suspension import unsettled
+from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
 from coordinator.market.offers import MICRO
+from gridaccord.ledgers.run_ledgers import read_ledger
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
 from gridaccord.runs.results.checks.economy import check_contracts
 from gridaccord.runs.results.checks.verdict import Check
@@ -54,6 +56,10 @@ def couple(pilot):
 def audit_all(pilot):
     for ledger in pilot.folder.glob("homes/*/chains/*/ledger.sqlite"):
         succeed("audit", ledger, "--quiet")
+
+
+def versions_on_all_nodes(pilot):
+    return {protocol(read_ledger(ledger)).version for ledger in pilot.folder.glob("homes/*/chains/*/ledger.sqlite")}
 
 
 def price_while_west_is_off(pilot, source=ROOT):
@@ -151,6 +157,8 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
         for region in OWNERS:
             pilot.gateway(region)
         last_old_gate = RegionIntervals.of(pilot.view("east")).gate
+        bills_under_old_rules = measured_bills(pilot)
+        assert versions_on_all_nodes(pilot) == {old_version}
 
         # Each chain switches at its own moment, and the market goes on in between.
         for chain, seats in (("east", MEMBERS[:3]), ("hub", MEMBERS[:3]), ("west", ["rival"])):
@@ -158,6 +166,7 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
             for name in seats if has_new_rules else ():
                 succeed("signal", pilot.home(name), *signal, "--chain", chain)
             pilot.until(lambda chain=chain: in_force(pilot.view(chain), version))
+            last_mixed_gate = RegionIntervals.of(pilot.view("east")).gate
             if chain == "east":
                 accept = ("contract", "accept", pilot.home("grid"), propose_daily_charge(pilot).out.split()[0])
                 pilot.until(lambda accept=accept: gridaccord(*accept).code == 0, 20)
@@ -171,10 +180,14 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
             # The load has taken a fifth more than its bid all along.
             pilot.until(lambda: any(at > last_old_gate for at in stated_deviations(pilot)))
             assert (min(stated_deviations(pilot)) > last_old_gate) == (old_version < Rule.DEVIATIONS.since)
+        # A new rule could touch the old bills only once both regions bill with it.
+        pilot.until(lambda: any(at > last_mixed_gate for at in bills_of_shared_intervals(pilot)))
         for name in (*OWNERS, *MEMBERS):
             pilot.stop(name)
 
-    assert {at: pilot.bills("load-e2")[at] for at in old_bills} == old_bills
+    assert versions_on_all_nodes(pilot) == {version}
+    for earlier_bills in (old_bills, bills_under_old_rules):
+        assert {at: pilot.bills("load-e2")[at] for at in earlier_bills} == earlier_bills
     if has_deviations:
         assert whole_bills(pilot, old_bills) == old_whole_bills
     audit_all(pilot)
