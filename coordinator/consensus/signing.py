@@ -14,6 +14,8 @@ from __future__ import annotations
 import enum
 import hashlib
 import struct
+from collections.abc import Container
+from dataclasses import dataclass
 from typing import Protocol
 
 from nacl.bindings import crypto_sign, crypto_sign_open, crypto_sign_seed_keypair
@@ -70,6 +72,41 @@ class Signer(Protocol):
     def sign(self, message: bytes) -> bytes:
         """Return the 64-byte signature."""
         ...
+
+
+@dataclass(frozen=True, slots=True)
+class KeyRing:
+    """All keys that one validator has had, oldest first. As a `Signer`, the ring uses the newest key.
+
+    Each chain takes up a new key at its own moment, so the validator chooses with `among`.
+    """
+
+    signers: tuple[Signer, ...]
+
+    @staticmethod
+    def of(signer: Signer) -> KeyRing:
+        """Return the signer if it is a ring, and else a ring of this one key."""
+        return signer if isinstance(signer, KeyRing) else KeyRing((signer,))
+
+    @property
+    def public_keys(self) -> tuple[bytes, ...]:
+        return tuple(signer.public_key for signer in self.signers)
+
+    @property
+    def first_key(self) -> bytes:
+        """The key that names the validator in its records of votes. One record thus guards all its keys."""
+        return self.signers[0].public_key
+
+    @property
+    def public_key(self) -> bytes:
+        return self.signers[-1].public_key
+
+    def sign(self, message: bytes) -> bytes:
+        return self.signers[-1].sign(message)
+
+    def among(self, public_keys: Container[bytes]) -> Signer:
+        """Return the oldest signer that has one of these keys, or else the newest signer."""
+        return next((signer for signer in self.signers if signer.public_key in public_keys), self.signers[-1])
 
 
 class Ed25519Scheme:

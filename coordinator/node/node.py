@@ -1,6 +1,6 @@
 """The node process of an organization: its chains, streams to peers, the public API, health checks and metrics.
 
-`gridaccord serve` calls `serve_folder`, which runs a `Node` until its chains change or its clock is set back.
+`gridaccord serve` calls `serve_folder`, which runs a `Node` until its chains or keys change, or its clock falls.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
-from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.consensus.signing import Ed25519Scheme, KeyRing
 from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
-from coordinator.ledger.errors import GenesisError, StoreError
+from coordinator.ledger.errors import GenesisError, KeyFileError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.api.alerts import (
     Alert,
     AlertReporter,
@@ -60,6 +60,7 @@ from coordinator.node.between.forks import Watched, report_forks
 from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
+from coordinator.node.between.peer_keys import UnderRecentKeys, note_rotations
 from coordinator.node.between.seats import Seats, check_can_open
 from coordinator.node.chain.clock_check import CLOCK_CHANNEL, ClockCheck
 from coordinator.node.chain.host import ChainHost
@@ -125,7 +126,7 @@ def logged_failure(log: Log) -> Iterator[None]:
 
 
 async def serve_folder(path: Path, log: Log, force_rejoin: bool = False) -> None:
-    """Run a folder's node until SIGTERM or SIGINT, and open it anew if its chains change or its clock falls."""
+    """Run a folder's node until SIGTERM or SIGINT, and open it anew for other chains or keys, or an earlier time."""
     stopping = _stop_signal()
     while not stopping.is_set():
         with logged_failure(log):
@@ -177,27 +178,31 @@ class Node:
         self._home = home
         self._log = (log or Log()).bind(node=settings.name)
         scheme = RememberedSignatures(runtime().shared_scheme(Ed25519Scheme()), _SHARED_SIGNATURES)
-        self._signer = RememberingSigner(load_key(home.validator_key), scheme)
         self._trust = Trust(home)
+        ring = load_ring(home.validator_key)
         self._metrics = NodeMetrics()
         own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
         try:
             self._trust.check(own)
         except PeerRefused as error:
             raise ConfigurationError(f"{error}; run `gridaccord tls request` to renew it, or check the clock") from None
-        if own.public_key != self._signer.public_key:
+        if own.keys != ring.public_keys[: len(own.keys)]:
             raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
-        self._seats = Seats(home, self._signer.public_key, self._trust, self._log) if ends_with_its_chains else None
+        # Peers learn of a new key from the certificate, so the node leaves out a key that still waits for one.
+        self._signer = KeyRing(tuple(RememberingSigner(signer, scheme) for signer in ring.signers[: len(own.keys)]))
+        self._seats = (
+            Seats(home, ring.first_key, self._trust, self._log, own.keys[1:]) if ends_with_its_chains else None
+        )
         self._must_reopen = asyncio.Event()
         self._gate = Gate(self._trust, self._metrics, self._log)
-        self._transport = Transport(self._signer.public_key, settings.peers, self._trust, self._gate, self._log)
+        self._transport = Transport(ring.first_key, settings.peers, self._trust, self._gate, self._log)
         self._clock_check = ClockCheck(self._transport, self._wake_sole_validators)
         self._followed = self._followed_chains(home)
         self._hosts: dict[bytes, ChainHost] = {}
         self._readers: dict[bytes, Queries] = {}
         self._intakes: dict[bytes, BatchIntake] = {}
         self._absent_peers = AbsentPeers()
-        self._silent_seats = SilentSeats(self._signer.public_key)
+        self._silent_seats = SilentSeats(*own.keys)
         self._refused_offers: list[RefusedOffers] = []
         for chain in settings.chains:
             genesis = _genesis(home, chain.name)
@@ -214,6 +219,7 @@ class Node:
                 scheme,
                 syncs_votes,
                 self._clock_check if checks_clock else None,
+                self._transport.keys_of,
             )
             self._hosts[genesis.chain_id] = host
             if genesis.has_module(INTERVALS):
@@ -345,7 +351,9 @@ class Node:
             self._gate.authenticate,
             self._interregional.is_restoring,
         )
-        parties = PartyService(self._signer.public_key, self._hosts, self._readers, ledger)
+        parties = PartyService(
+            self._signer.public_key, self._hosts, self._readers, ledger, self._signer.public_keys[:-1]
+        )
         me, hubs = (
             validator_of(self._settings.organization),
             [one for one in self._hosts.values() if is_hub(one.genesis)],
@@ -366,7 +374,11 @@ class Node:
         if self._settings.metrics:
             show_upkeep(self._metrics, self._home, self._trust)
             self._page = metrics_page(self._settings.metrics, self._metrics.registry)
-        self._transport.start({**self._hosts, **self._interregional.mailboxes, CLOCK_CHANNEL: self._clock_check})
+        mailboxes = {
+            channel: UnderRecentKeys(mailbox, self._transport.keys_of)
+            for channel, mailbox in self._interregional.mailboxes.items()
+        }
+        self._transport.start({**self._hosts, **mailboxes, CLOCK_CHANNEL: self._clock_check})
         self.is_serving = True
         self._log.info("serving", listen=self._settings.listen, port=port, chains=len(self._hosts))
         return server
@@ -443,7 +455,7 @@ class Node:
         for name, reload in (("tls", self._refresh_certificates), ("node.yaml", self._refresh_settings)):
             try:
                 reload()
-            except (ServiceError, OSError, ValueError) as error:
+            except (ServiceError, KeyFileError, OSError, ValueError) as error:
                 text = f"the node cannot reload {name}; fix this error before you restart the node: {error}"
                 self._unusable_files.append(Alert(Kind.FILE, text, name))
         if self._seats is not None and self._seats.fault:
@@ -453,6 +465,12 @@ class Node:
     def _refresh_certificates(self) -> None:
         if self._trust.refresh():
             self._log.info("certificates reloaded")
+        own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
+        if self._seats is not None and own.keys != self._signer.public_keys:
+            if own.keys != load_ring(self._home.validator_key).public_keys:
+                raise ConfigurationError("the certificate does not match keys/validator.key; renew it")
+            self._log.info("key added", key=own.public_key.hex())
+            self._must_reopen.set()
 
     def _refresh_settings(self) -> None:
         """Take up the peers and the names of the chains from `node.yaml`. Changes to other settings need a restart."""
@@ -467,6 +485,8 @@ class Node:
             check_can_open(home)
             self._log.info("chains changed")
             self._must_reopen.set()
+        chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+        note_rotations(home, self._transport.links, [chain.durable_state.view for chain in chains])
 
     def _alerts(self) -> list[Alert]:
         now = runtime().utc_now()
@@ -498,7 +518,7 @@ class Node:
         for chain in chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
             yield from uncoupled_alerts(
-                chain.durable_state.view, own_chains, {link.key for link in absent}, self._causes
+                chain.durable_state.view, own_chains, {key for link in absent for key in link.keys}, self._causes
             )
             yield from terms_alerts(chain.durable_state.view, self._home.chain_folder(chain.genesis.name))
             yield from frozen_alerts(chain.durable_state) if is_hub(chain.genesis) else ()

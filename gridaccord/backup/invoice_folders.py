@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from coordinator.economy.supply.books import SupplyBooks
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.setup.home import Home
 from gridaccord.backup import codes
 from gridaccord.backup.folder import LEDGER, BackupError, Manifest, is_occupied, new_folder, read_manifest
@@ -104,4 +104,4 @@ def _prepare(home_path: Path) -> None:
     home = Home(home_path)
     ledger = home.chain_folder(CHAIN) / LEDGER
     if not home.settings.peers and (not ledger.exists() or has_one_validator(ledger)):
-        forget_unfinished_blocks(ledger.parent, home.genesis(CHAIN).chain_id, load_key(home.validator_key).public_key)
+        forget_unfinished_blocks(ledger.parent, home.genesis(CHAIN).chain_id, load_ring(home.validator_key).first_key)

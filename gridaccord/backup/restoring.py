@@ -18,7 +18,7 @@ from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.files import sync_folder
 from coordinator.ledger.storage.journal_file import JournalFile
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.store import Store
 from coordinator.node.setup.home import Home, NodeSettings
@@ -55,7 +55,7 @@ def restore_node(backup: Path, home: Path) -> Manifest:
 
 def prepare_node(folder: Path) -> None:
     """Turn the copied files of a node into one that can start, and that rejoins its chains."""
-    key = load_key(folder / "keys" / "validator.key").public_key
+    key = load_ring(folder / "keys" / "validator.key").first_key
     settings = read_settings(folder / SAVED_SETTINGS, NodeSettings)
     for chain in (folder / "chains" / one.name for one in settings.chains):
         chain_id = decode_genesis((chain / "genesis.json").read_bytes()).chain_id
@@ -74,7 +74,7 @@ def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
     if chain not in choice:
         problem = "the node does not validate it, or the backup lacks its ledger"
         raise BackupError(f"--chain {chain}: {problem}; choose from: {', '.join(choice) or 'none'}")
-    chain_id, key = home.genesis(chain).chain_id, load_key(home.validator_key).public_key
+    chain_id, key = home.genesis(chain).chain_id, load_ring(home.validator_key).first_key
     # The guard's lock fails if the node runs, and keeps it from starting.
     with SignGuard(folder / GUARD, chain_id, key), tempfile.TemporaryDirectory(".new", f"{LEDGER}.", folder) as place:
         copy = Path(place) / LEDGER

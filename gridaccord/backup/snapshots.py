@@ -11,7 +11,7 @@ from coordinator.escrow.ledger.registration import is_hub
 from coordinator.interval.chain import hub_books
 from coordinator.ledger.storage.files import sync_file, sync_folder
 from coordinator.ledger.storage.journal_file import JournalFile
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.verification.audit import AuditReport, audit
@@ -49,7 +49,7 @@ def install_snapshots(home: Home, folders: Sequence[Path], progress: Callable[[A
 
     Raises GridAccordError or OSError. A refused snapshot leaves nothing behind.
     """
-    key, validated = load_key(home.validator_key).public_key, home.settings.chains
+    key, validated = load_ring(home.validator_key).first_key, home.settings.chains
     for chain in (*validated, *home.settings.follows):
         folder, chain_id = home.chain_folder(chain.name), home.genesis(chain.name).chain_id
         source = next(filter(Path.is_file, (one / "chains" / chain.name / SNAPSHOT for one in folders)), None)

@@ -17,7 +17,8 @@ from coordinator.consensus.journal import (
     decode_record,
     encode_record,
 )
-from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.consensus.signing import Ed25519Scheme, KeyRing, Signer
+from coordinator.consensus.validators import ValidatorSet
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.storage.files import ClosableFile
@@ -39,8 +40,8 @@ class StoppedChain(ClosableFile):
         folder = home.chain_folder(name)
         self.name = name
         self.chain_id = genesis.chain_id
-        self._signer = signer
-        self._owner = genesis.chain_id, signer.public_key
+        self._ring = KeyRing.of(signer)
+        self._owner = genesis.chain_id, self._ring.first_key
         self._journal = folder / JOURNAL
         ledger = folder / LEDGER
         if not (ledger.exists() or (folder / GUARD).exists()):
@@ -55,6 +56,8 @@ class StoppedChain(ClosableFile):
             if self._store.genesis.chain_id != genesis.chain_id:
                 raise BackupError(f"{ledger}: belongs to another chain; put back the right file")
             self._ledger = _ledger_of(self._store)
+            self.signer = self._ring.among(self._ledger.epochs[0].validators.public_keys)
+            """The key that signs this validator's reports and pledges."""
             if self._hides_loss():
                 demand_rejoin(self._journal, *self._owner)
             self._files = files.pop_all()
@@ -62,8 +65,16 @@ class StoppedChain(ClosableFile):
     def close(self) -> None:
         self._files.close()
 
+    def choose_key(self, validators: ValidatorSet) -> None:
+        """Sign with the key that has a seat among the validators who recover. They may be ahead of this ledger."""
+        own = self.standing()
+        plan = None if own.report.pledge is None else own.report.pledge.plan
+        # An open pledge counts only with the key of its own epoch.
+        if plan is None or plan.round <= own.final_round or plan.epoch != self._ledger.epochs[0].epoch:
+            self.signer = self._ring.among(validators.public_keys)
+
     def standing(self) -> Standing:
-        return standing_of(self._signer, self._ledger, self._records())
+        return standing_of(self.signer, self._ledger, self._records())
 
     @property
     def store(self) -> Store:

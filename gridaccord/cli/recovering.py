@@ -15,9 +15,9 @@ import typer
 
 from coordinator.consensus.disaster.decision import Recovery, Status, Step
 from coordinator.consensus.disaster.reports import Report
-from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.registration import is_hub, member_section
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.between.accepted_loss import note_accepted_loss
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import statuses_of
@@ -99,10 +99,10 @@ def recover(
     names = [one.name for one in opened.settings.chains]
     if not names or (chain is not None and chain not in names):
         raise BackupError(f"{home}: does not validate {chain or 'any chain'}; its chains: {', '.join(names) or 'none'}")
-    signer = load_key(opened.validator_key)
+    ring = load_ring(opened.validator_key)
     with ExitStack() as stack:
-        chains = [stack.enter_context(StoppedChain(opened, name, signer)) for name in ([chain] if chain else names)]
-        member = _Member(opened, signer, folder, chains, without or (), accept_loss)
+        chains = [stack.enter_context(StoppedChain(opened, name, ring)) for name in ([chain] if chain else names)]
+        member = _Member(opened, ring.public_keys, folder, chains, without or (), accept_loss)
         folder.mkdir(parents=True, exist_ok=True)
         shown: set[str] = set()
         while True:
@@ -137,21 +137,21 @@ class _Member:
     def __init__(
         self,
         home: Home,
-        signer: Signer,
+        own_keys: Collection[bytes],
         folder: Path,
         chains: Sequence[StoppedChain],
         without: Collection[str],
         accepts_loss: bool,
     ) -> None:
         self._home = home
-        self._signer = signer
+        self._own_keys = own_keys
         self._folder = folder
         self._chains = chains
         self._accepts_loss = accepts_loss
         self._own_name = home.settings.name
         self._names = {key: name.removesuffix("-validator") for one in chains for key, name in one.seats().items()}
-        self._names |= {bytes.fromhex(peer.public_key): peer.name for peer in home.settings.peers}
-        others = sorted({name for key, name in self._names.items() if key != signer.public_key})
+        self._names |= {key: peer.name for peer in home.settings.peers for key in peer.consensus_keys}
+        others = sorted({name for key, name in self._names.items() if key not in own_keys})
         for name in without:
             if name not in others:
                 raise BackupError(f"--without {name}: no other member has this name; choose from: {', '.join(others)}")
@@ -190,7 +190,7 @@ class _Member:
         since_ms = own.final.time_ms
         for filed in reports:
             earlier = filed.report
-            if (earlier.key, earlier.final.chain_id) == (own.key, chain.chain_id):
+            if earlier.key in self._own_keys and earlier.final.chain_id == chain.chain_id:
                 is_same_recovery = (earlier.final, _loss_of(earlier)) == (own.final, _loss_of(own))
                 since_ms = max(since_ms, filed.since_ms if is_same_recovery else _now_ms())
         self._since_ms[chain.name] = since_ms
@@ -204,7 +204,7 @@ class _Member:
             state = chain.store.state
             sums = (settled_micro(state), remitted_micro(state)) if is_hub(chain.store.genesis) else (None, None)
             filed = Filed(report, _now_ms(), self._since_ms[chain.name], *sums)
-            write_report(self._folder / f"{chain.name}.{self._own_name}.json", filed, self._signer)
+            write_report(self._folder / f"{chain.name}.{self._own_name}.json", filed, chain.signer)
             self._published[chain.name] = filed
 
     def _advance(
@@ -213,7 +213,7 @@ class _Member:
         others = {}
         wanted_ms = 0
         for path, filed in reports.items():
-            if filed.report.final.chain_id == chain.chain_id and filed.report.key != self._signer.public_key:
+            if filed.report.final.chain_id == chain.chain_id and filed.report.key not in self._own_keys:
                 wanted_ms = max(wanted_ms, filed.since_ms)
                 if filed.time_ms >= self._since_ms[chain.name]:
                     others[path] = filed.report
@@ -222,6 +222,9 @@ class _Member:
                     unused.append(
                         UNUSED_FILE(f"{path}: {problem}", [str(path)], "its member must run `gridaccord recover` again")
                     )
+        if len(self._own_keys) > 1:
+            recovery = Recovery(chain.standing(), others.values(), self._without, chain.digest_at, Ed25519Scheme())
+            chain.choose_key(recovery.validators)
         while True:
             own = chain.standing()
             self._publish(chain, own.report, wanted_ms)
@@ -255,7 +258,7 @@ class _Member:
 
     def _running_voters(self, chain: StoppedChain, keys: Collection[bytes]) -> list[bytes]:
         """Return those of these validators whose nodes say that they vote. Nothing is signed because of an answer."""
-        peers = [peer for peer in self._home.settings.peers if bytes.fromhex(peer.public_key) in keys]
+        peers = [peer for peer in self._home.settings.peers if peer.is_among(keys)]
         try:
             statuses = asyncio.run(statuses_of(peers, Trust(self._home)))
         except GridAccordError:  # An old backup may lack usable certificates, which reports do not need.

@@ -22,7 +22,7 @@ from coordinator.consensus.evidence import Evidence
 from coordinator.consensus.header import Header
 from coordinator.consensus.journal import PledgeRecord, Record, VoteRecord
 from coordinator.consensus.messages import Message
-from coordinator.consensus.signing import Scheme, Signer
+from coordinator.consensus.signing import KeyRing, Scheme, Signer
 
 STORED_PAYLOADS = 256
 """Number of stored payloads whose digests are remembered. If a digest is forgotten, its payload is requested again."""
@@ -84,7 +84,7 @@ class State:
 
     def __init__(self, config: Config, signer: Signer, scheme: Scheme, anchor: Anchor) -> None:
         self.config = config
-        self.signer = signer
+        self._ring = KeyRing.of(signer)
         self.scheme = scheme
         self.now_ns = 0
         self.out: list[Effect] = []
@@ -129,6 +129,8 @@ class State:
         self.validators = known.validators
         self.version = known.version
         self.last_height = boundary_height(epoch, self.config.epoch_length)
+        self.signer = self._ring.among(self.validators.public_keys)
+        """The only key with which this node votes in this epoch."""
         self.me = self.validators.index_of(self.signer.public_key)
         self.others = tuple(key for key in self.validators.public_keys if key != self.signer.public_key)
         self.set_recipients()
@@ -177,8 +179,8 @@ class State:
         keys = dict.fromkeys(self.others)
         if coming is not None:
             keys.update(dict.fromkeys(coming.validators.public_keys))
-        keys.pop(self.signer.public_key, None)
-        self.recipients = tuple(keys)
+        own_keys = self._ring.public_keys
+        self.recipients = tuple(key for key in keys if key not in own_keys)
 
     def round(self, view: int) -> Round:
         """Return the round of a view. Create it if there is none."""

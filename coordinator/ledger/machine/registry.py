@@ -101,6 +101,17 @@ def participant_of(view: View, name: str) -> Participant | None:
     return view.find(Participant.key(name), Participant)
 
 
+def holder_of(view: View, public_key: bytes) -> KeyHolder | None:
+    """Return the present or former holder of a key, or None."""
+    return view.find(KeyHolder.key(public_key), KeyHolder)
+
+
+def registered_key(view: View, name: str) -> bytes:
+    """Return the key that signs a participant's transactions, or nothing if the name is not registered."""
+    participant = participant_of(view, name)
+    return b"" if participant is None else participant.public_key
+
+
 def device_of(view: View, name: str) -> Device | None:
     """Return a device, or None."""
     return view.find(Device.key(name), Device)

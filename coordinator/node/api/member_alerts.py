@@ -57,8 +57,8 @@ class AbsentPeers:
 class SilentSeats:
     """Remembers since when the node has not voted on each chain, although it has a seat there."""
 
-    def __init__(self, key: bytes) -> None:
-        self._key = key
+    def __init__(self, key: bytes, *later_keys: bytes) -> None:
+        self._keys = {key, *later_keys}
         self._since: dict[str, datetime.datetime] = {}
 
     def alerts(self, hosts: Collection[ChainHost], now: datetime.datetime) -> list[Alert]:
@@ -74,7 +74,7 @@ class SilentSeats:
     def _is_silent(self, host: ChainHost) -> bool:
         if host.fault or host.may_vote:
             return False
-        return self._key in registry.committee(host.durable_state.view, registry.CURRENT).public_keys
+        return not self._keys.isdisjoint(registry.committee(host.durable_state.view, registry.CURRENT).public_keys)
 
 
 def _reason_of_silence(host: ChainHost) -> str:

@@ -132,7 +132,7 @@ class LedgerService:
         return (await submit_all(host, [request.transaction], request.wait, context, connected))[0]
 
     def _connected(self) -> set[bytes]:
-        return {key for key, link in self._transport.links.items() if link.session is not None}
+        return {key for link in self._transport.links.values() if link.session is not None for key in link.keys}
 
     async def submit_many(self, request: pb.SubmitManyRequest, context: Any) -> pb.SubmitManyReply:
         """Queue several transactions in their order. With `wait`, reply once all are final."""
@@ -166,7 +166,7 @@ class LedgerService:
         """Return the status of this node, its peers and its chains."""
         peers = [
             pb.PeerStatus(
-                name=link.peer.name, public_key=link.key, connected=link.session is not None, reason=link.reason
+                name=link.peer.name, public_key=link.keys[-1], connected=link.session is not None, reason=link.reason
             )
             for link in self._transport.links.values()
         ]
@@ -267,7 +267,7 @@ def _has_key(host: ChainHost, caller: Identity) -> bool:
     """
     names = (caller.organization, validator_of(caller.organization))
     participants = (participant_of(host.durable_state.view, name) for name in names)
-    return any(found is not None and found.public_key == caller.public_key for found in participants)
+    return any(found is not None and found.public_key in caller.keys for found in participants)
 
 
 def chain_status(host: ChainHost) -> pb.ChainStatus:

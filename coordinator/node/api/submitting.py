@@ -14,6 +14,7 @@ from coordinator.ledger.errors import InvalidTransaction, SequenceTaken
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.transaction import Transaction, decode_transaction
 from coordinator.ledger.machine.handlers import READINGS, VERSION
+from coordinator.ledger.machine.registry import registered_key
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.api.quorum_guard import Connected, check_quorum
 from coordinator.node.between.own_transactions import outcome_of
@@ -52,16 +53,19 @@ async def submit_all(
                 await context.abort(code, f"{place}{error}")
                 raise
             if wait:
-                waiting.append((place, transaction, final := host.outcomes.wait_for(digest)))
+                signing_key = registered_key(host.execution.delivered.view, transaction.signer)
+                waiting.append((place, transaction, signing_key, final := host.outcomes.wait_for(digest)))
                 unwanted.callback(final.cancel)
             else:
                 replies.append(pb.SubmitReply(digest=digest))
             if (number + 1) % _BETWEEN_PAUSES == 0:
                 await asyncio.sleep(0)
-        for place, transaction, final in waiting:
-            outcome = await outcome_of(host, transaction, final)
+        for place, transaction, signing_key, final in waiting:
+            outcome = await outcome_of(host, transaction, final, signing_key)
             if outcome is None:
                 reason = f"the transaction has expired, or its sequence number {transaction.sequence} is already used"
+                if signing_key != registered_key(host.execution.delivered.view, transaction.signer):
+                    reason = f"the key of {transaction.signer} has been replaced"
                 await context.abort(grpc.StatusCode.UNAVAILABLE, f"{place}{reason}; sign it again")
                 raise ServiceError(reason)
             replies.append(reply_of(outcome))

@@ -23,5 +23,6 @@ reconciling         looks for differences all the time, and mends those of a rec
 paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
 seats               notes in `node.yaml` that the node has gained or lost a seat
+peer_keys           follows the peers that rotate their consensus keys
 forks               reports to the hub that a region has two histories
 """

@@ -181,7 +181,7 @@ class FollowedChain:
         self.final_at = runtime().monotonic_s()
         self.fault = ""
         """The reason why the chain is no longer followed; empty while it is followed."""
-        self._peers = {bytes.fromhex(peer.public_key): _Peer(peer) for peer in ([own_node] if own_node else peers)}
+        self._peers = {peer.consensus_keys[0]: _Peer(peer) for peer in ([own_node] if own_node else peers)}
         self._digests: FIFOCache[int, bytes] = FIFOCache(_LAG_BLOCKS)
         self._taking = asyncio.Lock()
         self._changed = asyncio.Event()
@@ -189,7 +189,7 @@ class FollowedChain:
     def add_peers(self, peers: Sequence[PeerSettings]) -> None:
         """Add the nodes that have joined the consortium, and update the addresses of known nodes."""
         for peer in () if self.has_own_node else peers:
-            self._peers.setdefault(bytes.fromhex(peer.public_key), _Peer(peer)).settings = peer
+            self._peers.setdefault(peer.consensus_keys[0], _Peer(peer)).settings = peer
 
     async def open(self) -> None:
         """Open the ledger. Raises StoreError or ConfigurationError."""
@@ -262,7 +262,7 @@ class FollowedChain:
     def _seated(self) -> list[_Peer]:
         """Return the peers that validate the chain in this epoch or the next, according to the ledger on this node."""
         keys = {key for slot in (CURRENT, NEXT) for key in committee(self.durable_state.view, slot).public_keys}
-        return [peer for key, peer in self._peers.items() if key in keys]
+        return [peer for peer in self._peers.values() if peer.settings.is_among(keys)]
 
     def _check_seat(self, peer: _Peer) -> None:
         """Disconnect from a peer that is no longer a validator, by raising CallFailed.

@@ -72,11 +72,12 @@ def _is_suspect(region: Watched) -> bool:
 async def _find_fork(region: Watched, peers: Sequence[PeerSettings], trust: Trust) -> Fork | None:
     genesis, state = region.host.genesis, region.host.durable_state
     seated = committee(state.view, CURRENT).public_keys
-    others = {key: peer for peer in peers if (key := bytes.fromhex(peer.public_key)) in seated}
+    others = {key: peer for peer in peers for key in peer.consensus_keys if key in seated}
     known_epoch = hub_books(region.hub.durable_state).chains.epoch(genesis.chain_id)
     provable_height = min(state.header.height, boundary_height(known_epoch, genesis.epoch_length))
-    for key, status in (await statuses_of([*others.values()], trust)).items():
-        height = next((one.height for one in status.chains if one.chain_id == genesis.chain_id), 0)
+    statuses = await statuses_of([*others.values()], trust)
+    for key in (key for key in statuses if key in others):
+        height = next((one.height for one in statuses[key].chains if one.chain_id == genesis.chain_id), 0)
         with suppress(ServiceError, DecodeError, Rejected):
             async with client_of(others[key], trust) as client:
                 if fork := await _compare(region, client, min(height, provable_height)):

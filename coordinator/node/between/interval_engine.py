@@ -34,7 +34,7 @@ from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.receipt import DONE
-from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
+from coordinator.ledger.machine.registry import CURRENT, committee, holder_of, participant_of
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
@@ -351,7 +351,9 @@ class IntervalEngine:
         except Rejected:
             return  # The member is not registered yet.
         drafts = due()
-        signing = [name for name, key in committee(own, CURRENT).members if key in validators.public_keys]
+        # Around a rotation, the hub knows another key of the same validator.
+        holders = {holder.name for key in validators.public_keys if (holder := holder_of(own, key))}
+        signing = [name for name in committee(own, CURRENT).names if name in holders]
         seated, known = committee(there, CURRENT).names, [name for name in signing if participant_of(there, name)]
         ring, others = ([name for name in known if (name in seated) is is_seated] for is_seated in (True, False))
         agenda = Agenda(drafts, drafts.messages.keys(), validators, ring, others, Rule.SHARED_TURNS.applies(own))

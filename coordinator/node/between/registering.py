@@ -98,7 +98,8 @@ def _with_new_peers(home: Home) -> Home:
 
 async def _chain_id(region: RegionOutline, hub_chain_id: bytes, home: Home) -> bytes:
     """Return the id of a region's chain, or nothing until more of its validators name one than can be faulty."""
-    peers = [peer for peer in home.settings.peers if peer.public_key in region.validators]
+    keys = set(map(bytes.fromhex, region.validators))
+    peers = [peer for peer in home.settings.peers if peer.is_among(keys)]
     answers = await asyncio.gather(*(_ask(peer, region.region, hub_chain_id, home) for peer in peers))
     faulty = max_faulty(len(region.validators))
     return next((chain_id for chain_id, count in Counter(answers).items() if chain_id and count > faulty), b"")

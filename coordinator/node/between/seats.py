@@ -43,11 +43,12 @@ Statuses = Mapping[bytes, pb.StatusReply]
 
 
 class Seats:
-    """Watches the seats of the node with the consensus key `key`."""
+    """Watches the seats of the node whose first consensus key is `key`."""
 
-    def __init__(self, home: Home, key: bytes, trust: Trust, log: Log) -> None:
+    def __init__(self, home: Home, key: bytes, trust: Trust, log: Log, later_keys: Collection[bytes] = ()) -> None:
         self._home = home
         self._key = key
+        self._keys = {key, *later_keys}
         self._trust = trust
         self._log = log
         self.fault = ""
@@ -70,7 +71,7 @@ class Seats:
                 await asyncio.sleep(_ASK_AGAIN_S)
 
     def _has_seat(self, chain: ChainHost | FollowedChain, *slots: str) -> bool:
-        return any(self._key in committee(chain.durable_state.view, slot).public_keys for slot in slots)
+        return any(self._keys.intersection(committee(chain.durable_state.view, slot).public_keys) for slot in slots)
 
     def _may_have_lost_seat(self, host: ChainHost) -> bool:
         """Return whether the node had a seat since it last left a chain, and now lacks it or gets no blocks."""
@@ -87,13 +88,15 @@ class Seats:
         self._home = self._home.refreshed()
         chains: list[ChainHost | FollowedChain] = [*leaving, *coming]
         keys = {key for chain in chains for key in committee(chain.durable_state.view, CURRENT).public_keys}
-        peers = [peer for peer in self._home.settings.peers if bytes.fromhex(peer.public_key) in keys]
+        peers = [peer for peer in self._home.settings.peers if peer.is_among(keys)]
         statuses = await statuses_of(peers, self._trust)
         for host in leaving:
-            if (epoch := epoch_without_seat(host.durable_state, self._key, statuses)) is not None:
-                self._leave(host, epoch)
+            epochs = [epoch_without_seat(host.durable_state, key, statuses) for key in self._keys]
+            if None not in epochs:
+                self._leave(host, min(epoch for epoch in epochs if epoch is not None))
         for chain in coming:
-            if self._has_seat(chain, CURRENT, NEXT) and has_caught_up(chain.durable_state, self._key, statuses):
+            is_current = any(has_caught_up(chain.durable_state, key, statuses) for key in self._keys)
+            if is_current and self._has_seat(chain, CURRENT, NEXT):
                 self._take_seat(chain)
 
     def _leave(self, host: ChainHost, epoch: int) -> None:
@@ -130,7 +133,7 @@ class Seats:
         if (folder / _GUARD).exists():
             return
         current = committee(chain.durable_state.view, CURRENT)
-        if self._key in current.public_keys and current.quorum < len(current.members):
+        if self._has_seat(chain, CURRENT) and current.quorum < len(current.members):
             (folder / _JOURNAL).unlink(missing_ok=True)
         elif not (folder / _JOURNAL).exists():
             JournalFile.create(folder / _JOURNAL, chain.genesis.chain_id, self._key).close()

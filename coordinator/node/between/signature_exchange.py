@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar, Protocol
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.consensus.signing import Scheme, Signer
+from coordinator.consensus.signing import KeyRing, Scheme, Signer
 from coordinator.consensus.validators import ValidatorSet
 from coordinator.interval.statements.signed import Statement, digest_of
 from coordinator.interval.statements.topics import Topic
@@ -93,6 +93,7 @@ class SignatureExchange:
     ) -> None:
         """`sizes` returns the limits that are in force on the target."""
         self._sizes = sizes
+        self._ring = KeyRing.of(signer)
         self._signer = signer
         self._scheme = scheme
         self._target = target
@@ -126,6 +127,7 @@ class SignatureExchange:
     def follow(self, author: Author, due: Collection[Topic], validators: ValidatorSet) -> None:
         """Drop the drafts that are no longer due, are no longer correct, or belong to another epoch."""
         self._validators = validators
+        self._signer = self._ring.among(validators.public_keys)
         for topic, found in tuple(self._collections.items()):
             is_current = topic in due and found.statement.epoch == validators.epoch
             if not is_current or not author.agrees(topic, found.statement.message):

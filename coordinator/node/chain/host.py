@@ -53,7 +53,7 @@ from coordinator.consensus.inputs import (
 )
 from coordinator.consensus.journal import FloorRecord
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
-from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
+from coordinator.consensus.signing import Ed25519Scheme, KeyRing, Scheme, Signer
 from coordinator.escrow.ledger.registration import member_section, region_section
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
@@ -77,6 +77,7 @@ from coordinator.node.chain.intake import Intake
 from coordinator.node.chain.serve_store import serve_block, serve_range
 from coordinator.node.chain.writer import Writer
 from coordinator.node.network.frames import SMALL_BYTES
+from coordinator.node.network.transport import KeysOf
 from coordinator.node.network.waiting import Notice
 from coordinator.node.readings.batches import Batches
 from coordinator.node.readings.exchange import PostFrame, check_commitment
@@ -120,18 +121,20 @@ class ChainHost:
         scheme: Scheme | None = None,
         syncs_votes: bool = True,
         clock_check: ClockCheck | None = None,
+        keys_of: KeysOf = lambda peer: (peer,),
     ) -> None:
         """`spread` sends a transaction to all peers. The chains of a node can share a `scheme` that remembers."""
         self.genesis = genesis
         self.pace = pace
         self.metrics = metrics
-        self._signer = signer
+        self._signer = KeyRing.of(signer)
+        self._keys_of = keys_of
         self._post = post
         self._spread = spread
         self._log = log.bind(chain=genesis.name)
         self.scheme = RememberedSignatures(scheme or Ed25519Scheme())
         self.machine = machine_of(genesis, MODULES, self.scheme)
-        self.writer = Writer(folder, genesis, self.machine, signer.public_key, syncs_votes=syncs_votes)
+        self.writer = Writer(folder, genesis, self.machine, self._signer.first_key, syncs_votes=syncs_votes)
         self.mempool = Mempool(genesis.chain_id, self.scheme, self.machine.kinds, self._report_waiting)
         self.final_at = runtime().monotonic_s()
         self.new_block: asyncio.Event = Notice()
@@ -152,6 +155,7 @@ class ChainHost:
             post_batch_frame,
             self._spawn,
             self._log,
+            self._signer.public_keys[:-1],
         )
         self._deliveries = Deliveries(self._commits, self.batches, self._spawn)
         self._serving = asyncio.Semaphore(_PAYLOADS_SERVED_AT_ONCE)
@@ -279,7 +283,7 @@ class ChainHost:
     def clock_ahead_s(self) -> float:
         """The seconds by which this node's clock is ahead of the timestamps in its peers' recent proposals."""
         since_s = runtime().monotonic_s() - len(self._seated) * (self.pace.stalled_after_s + self.idleness.rest_s)
-        return self._attendance.clock_ahead_s(self._seated, since_s)
+        return self._attendance.clock_ahead_s({self._keys_of(key)[0] for key in self._seated}, since_s)
 
     @property
     def is_ahead_of_clock(self) -> bool:
@@ -298,12 +302,13 @@ class ChainHost:
         since_height = state.header.height - 2 * len(seated)
 
         def is_present(key: bytes) -> bool:
-            if key == self._signer.public_key:
+            if key in self._signer.public_keys:
                 return self.may_vote
-            if key in seated:
-                return key in connected and self._attendance.has_voted(key, since_height)
+            peer = self._keys_of(key)[0]
+            if self._voting_key(peer) in seated:
+                return key in connected and self._attendance.has_voted(peer, since_height)
             # A follower of a public chain takes its seat by itself. For a region, a node first needs the files.
-            return key in connected and (not self._is_region or self._attendance.runs_chain(key))
+            return key in connected and (not self._is_region or self._attendance.runs_chain(peer))
 
         return set(filter(is_present, keys))
 
@@ -315,17 +320,30 @@ class ChainHost:
     @property
     def may_vote(self) -> bool:
         """True if this node has a seat in this epoch, and its records of earlier votes are complete."""
-        seated = self.execution.delivered.epoch_configs()[0].validators.public_keys
-        return not self.fault and self.core.status.may_vote and self._signer.public_key in seated
+        return not self.fault and self.core.status.may_vote and self._own_key in self._voters
+
+    @property
+    def _own_key(self) -> bytes:
+        """The key with which this node has its seat in this epoch, or else its newest key."""
+        return self._signer.among(self._voters).public_key
+
+    @property
+    def _voters(self) -> tuple[bytes, ...]:
+        return self.execution.delivered.epoch_configs()[0].validators.public_keys
+
+    def _voting_key(self, peer: bytes) -> bytes:
+        """Return the key with which a peer has its seat in this epoch, or else its newest key."""
+        *former_keys, newest_key = self._keys_of(peer)
+        return next((key for key in former_keys if key in self.core.state.validators.public_keys), newest_key)
 
     def serves(self, peer: bytes) -> bool:
         """Return whether the peer may get the chain's data. It must be a validator in this epoch or the next."""
-        return peer in self._seated
+        return not self._seated.isdisjoint(self._keys_of(peer))
 
     def _note_seats(self) -> None:
         configs = self.execution.delivered.epoch_configs()
         self._seated = frozenset(key for config in configs for key in config.validators.public_keys)
-        self.is_sole_validator = set(configs[0].validators.public_keys) == {self._signer.public_key}
+        self.is_sole_validator = set(configs[0].validators.public_keys) == {self._own_key}
 
     # Input.
 
@@ -338,7 +356,7 @@ class ChainHost:
             peer, message, self.execution.delivered.header.height, runtime().monotonic_s(), runtime().time_s()
         )
         if isinstance(message, Proposal):
-            self.batches.note_proposer(message.header.digest, peer)
+            self.batches.note_proposer(message.header.digest, self._voting_key(peer))
         await self._intake.put(peer, message)
 
     async def receive_transactions(self, peer: bytes, transactions: Sequence[bytes]) -> None:
@@ -348,11 +366,11 @@ class ChainHost:
 
     def receive_batch_frame(self, peer: bytes, frame: pb.Frame) -> None:
         """Handle a request for readings, or a part of a reply."""
-        self.batches.receive(peer, frame)
+        self.batches.receive(self._voting_key(peer), frame)
 
     def connected(self, peer: bytes) -> None:
         """Notify consensus that a validator is connected."""
-        self.add_input(PeerConnected(peer))
+        self.add_input(PeerConnected(self._voting_key(peer)))
         self._attendance.forget(peer)
         if self.serves(peer):
             self.stir()
@@ -395,7 +413,7 @@ class ChainHost:
                 taken += 1
                 # Drop messages while too many final blocks wait for the disk. Consensus copes with lost messages.
                 if not self._deliveries.is_full:
-                    self._step(Received(peer, message))
+                    self._step(Received(self._voting_key(peer), message))
             if taken == before:
                 break
         self._admit_gossip()

@@ -207,14 +207,14 @@ def client_of(peer: PeerSettings, trust: access.Trust) -> Client:
 
 
 async def statuses_of(peers: Sequence[PeerSettings], trust: access.Trust) -> dict[bytes, pb.StatusReply]:
-    """Return the status of each peer that answers, by its key."""
-    found = {}
+    """Return the status of each peer that answers, by each of its keys."""
+    found: dict[bytes, pb.StatusReply] = {}
 
     async def ask(peer: PeerSettings) -> None:
         with suppress(ServiceError, ValueError):
             async with client_of(peer, trust) as client:
                 reply = await client.call("GetStatus", pb.StatusRequest(), _STATUS_DEADLINE_S)
-                found[bytes.fromhex(peer.public_key)] = reply
+                found.update(dict.fromkeys(peer.consensus_keys, reply))
 
     await asyncio.gather(*map(ask, peers))
     return found

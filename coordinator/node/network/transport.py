@@ -5,6 +5,8 @@ because gRPC does not show it the server's certificate. gRPC only guarantees tha
 for the right key. gRPC does not check the certificate's role, or whether the certificate is revoked. The dialer needs
 the certificate for these two checks, so it sends a random challenge. The other node replies with its certificate and a
 signature over the challenge.
+
+A node keeps its first key as its name here, also after a rotation. Messages to any of its keys use the same stream.
 """
 
 from __future__ import annotations
@@ -82,7 +84,7 @@ class Link:
 
     def __init__(self, peer: PeerSettings) -> None:
         self.peer = peer
-        self.key = bytes.fromhex(peer.public_key)
+        self.key = peer.consensus_keys[0]
         self.outbox = Outbox()
         self.wake = asyncio.Event()
         self.session: asyncio.Task[Any] | None = None
@@ -91,6 +93,15 @@ class Link:
         self.streams = Bucket(_STREAMS_PER_S, _STREAMS_BURST)
         self._pause_s = 0.0
         self._barred_until = 0.0
+
+    @property
+    def keys(self) -> tuple[bytes, ...]:
+        """All keys of the peer, oldest first. Its certificate shows a new key before any chain does."""
+        return self.peer.consensus_keys if self.identity is None else self.identity.keys
+
+    def accepts(self, identity: Identity) -> bool:
+        """Return whether a certificate is the peer's. A key that the peer has rotated away is not enough."""
+        return identity.keys[0] == self.key and bytes.fromhex(self.peer.public_key) in identity.keys
 
     @property
     def barred_s(self) -> float:
@@ -119,6 +130,8 @@ _FAULTS = (PeerRefused, DecodeError)
 _PASSING = (*_FAULTS, grpc.RpcError, OSError, TimeoutError)
 """Errors that end one attempt or one stream, but not the node."""
 
+KeysOf = Callable[[bytes], Sequence[bytes]]
+"""Returns all keys of the peer that has a key, oldest first."""
 Read = Callable[[], Awaitable[Any]]
 Write = Callable[[pb.Frame], Awaitable[None]]
 
@@ -151,7 +164,9 @@ class Transport:
         """Connect to new peers. End the streams to peers that are gone or have a new address."""
         wanted = {link.key: link for link in map(Link, peers)}
         for key, link in tuple(self.links.items()):
-            if key not in wanted or wanted[key].peer != link.peer:
+            if key in wanted and wanted[key].peer.address == link.peer.address:
+                link.peer = wanted[key].peer
+            else:
                 del self.links[key]
                 if key in self._dialing:
                     self._dialing.pop(key).cancel()
@@ -179,9 +194,17 @@ class Transport:
             link.end("this node is shutting down")
         await asyncio.gather(*self._dialing.values(), return_exceptions=True)
 
+    def _link_with(self, key: bytes) -> Link | None:
+        return self.links.get(key) or next((link for link in self.links.values() if key in link.keys), None)
+
+    def keys_of(self, peer: bytes) -> tuple[bytes, ...]:
+        """Return all keys of the peer that has this key, oldest first."""
+        link = self._link_with(peer)
+        return (peer,) if link is None else link.keys
+
     def post(self, chain_id: bytes, peer: bytes, data: bytes) -> None:
         """Send a consensus message. It is lost if there is no stream to the peer."""
-        link = self.links.get(peer)
+        link = self._link_with(peer)
         if link is not None and link.session is not None:
             link.outbox.put(chain_id, data)
             self.traffic.count(chain_id, kind_of(data), len(data))
@@ -200,7 +223,7 @@ class Transport:
 
     def post_batch_frame(self, peer: bytes, frame: pb.Frame) -> bool:
         """Send a request for readings or a part of a reply. Return False if the peer is not connected or too slow."""
-        link = self.links.get(peer)
+        link = self._link_with(peer)
         if link is None or link.session is None or not link.outbox.put_batch_frame(frame):
             return False
         self.traffic.count(frame.batch_request.chain_id or frame.batch_part.chain_id, READINGS, frame.ByteSize())
@@ -208,11 +231,11 @@ class Transport:
         return True
 
     def check_sessions(self) -> None:
-        """Close the stream to any peer whose certificate has expired or been revoked."""
+        """Close the stream to any peer whose certificate has expired, is revoked, or lacks the peer's new key."""
         for link in self.links.values():
             if link.session is not None and link.identity is not None:
                 try:
-                    self._trust.check(link.identity)
+                    self._check_peer(link, link.identity)
                 except PeerRefused as refusal:
                     self._refused(link, str(refusal))
                     link.end(str(refusal))
@@ -264,7 +287,7 @@ class Transport:
                 self._own_key,
                 link.key,
             )
-            self._check_peer(identity)
+            self._check_peer(link, identity)
             try:
                 await self._converse(link, identity, call.read, call.write)
             finally:
@@ -275,8 +298,8 @@ class Transport:
     async def serve(self, _: Any, context: Any) -> None:
         """Serve the method Connect. `access.Gate` has already checked the caller's certificate and role."""
         identity = self._gate.authenticate(context.auth_context())
-        link = self.links.get(identity.public_key)
-        if link is None or not identity.public_key < self._own_key:
+        link = self.links.get(identity.keys[0])
+        if link is None or not link.accepts(identity) or not link.key < self._own_key:
             reason = f"{identity.name} is not a peer of this node, or must wait until this node dials it"
             await self._gate.refuse(context, grpc.StatusCode.PERMISSION_DENIED, CONNECT, str(context.peer()), reason)
             return
@@ -309,8 +332,10 @@ class Transport:
             self._refused(link, str(error))
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, link.reason)
 
-    def _check_peer(self, identity: Identity) -> None:
+    def _check_peer(self, link: Link, identity: Identity) -> None:
         self._trust.check(identity)
+        if not link.accepts(identity):
+            raise PeerRefused(f"the certificate of {identity.name} lacks the keys that node.yaml has for this peer")
         if Role.VALIDATOR not in identity.roles:
             raise PeerRefused(f"{identity.name} does not have the role of a validator")
 

@@ -50,18 +50,26 @@ def sign_request(signer: Signer, chain_id: bytes, node: bytes, now_s: int, conte
 
 
 def authenticate(
-    signed: bytes, view: View, chain_id: bytes, node: bytes, now_s: int, scheme: Scheme
+    signed: bytes,
+    view: View,
+    chain_id: bytes,
+    node: bytes,
+    now_s: int,
+    scheme: Scheme,
+    former_keys: tuple[bytes, ...] = (),
 ) -> tuple[str, bytes]:
     """Return the participant that signed a request, and the request's content. Raises PeerRefused, DecodeError."""
-    request = checked_request(signed, chain_id, node, now_s, scheme)
+    request = checked_request(signed, chain_id, node, now_s, scheme, former_keys)
     return party_with(view, request.public_key), request.content
 
 
-def checked_request(signed: bytes, chain_id: bytes, node: bytes, now_s: int, scheme: Scheme) -> Request:
+def checked_request(
+    signed: bytes, chain_id: bytes, node: bytes, now_s: int, scheme: Scheme, former_keys: tuple[bytes, ...] = ()
+) -> Request:
     """Return a request that its key has just signed for this chain and node. Raises PeerRefused, DecodeError."""
     envelope = decode_envelope(signed, SignedType.PARTY_REQUEST)
     request = Request.decode(envelope.payload)
-    if request.node != node or not envelope.is_signed_by(request.public_key, chain_id, scheme):
+    if request.node not in (node, *former_keys) or not envelope.is_signed_by(request.public_key, chain_id, scheme):
         raise PeerRefused("the request is not signed for this chain and node; get a new card from the node's operator")
     if abs(request.time_s - now_s) > _VALID_S:
         raise PeerRefused(f"your clock differs from the node's by {request.time_s - now_s:+,} s; set it")

@@ -56,8 +56,15 @@ class PartyService:
     """Answers the parties of the regions that a node validates. `key` is the node's own."""
 
     def __init__(
-        self, key: bytes, hosts: Mapping[bytes, ChainHost], readers: Mapping[bytes, Queries], ledger: LedgerService
+        self,
+        key: bytes,
+        hosts: Mapping[bytes, ChainHost],
+        readers: Mapping[bytes, Queries],
+        ledger: LedgerService,
+        former_keys: tuple[bytes, ...] = (),
     ) -> None:
+        """The cards of parties may still name one of the node's `former_keys`."""
+        self._former_keys = former_keys
         self._key = key
         self._hosts = {chain_id: host for chain_id, host in hosts.items() if host.genesis.has_module(REGION)}
         self._readers = readers
@@ -120,7 +127,9 @@ class PartyService:
         if host is None or not host.durable_state.header.height:
             raise ServiceError("this node has no block of this region; ask one of its validators")
         view, now_s = host.durable_state.view, int(runtime().time_s())
-        party, content = authenticate(request.signed, view, request.chain_id, self._key, now_s, host.machine.scheme)
+        party, content = authenticate(
+            request.signed, view, request.chain_id, self._key, now_s, host.machine.scheme, self._former_keys
+        )
         _count(self._calls_of.setdefault(party, Bucket(PARTY_CALLS_PER_S, PARTY_CALLS_PER_S * _BURST_S)))
         return host, party, content
 

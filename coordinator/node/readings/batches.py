@@ -90,8 +90,9 @@ class Batches:
         post: PostFrame,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
         log: Log,
+        former_keys: tuple[bytes, ...] = (),
     ) -> None:
-        self._own_key = own_key
+        self._own_keys = (*former_keys, own_key)
         self._mempool = mempool
         self._delivered = delivered
         self._spawn = spawn
@@ -323,7 +324,7 @@ class Batches:
     def _peers(self) -> list[bytes]:
         """Return the keys of the chain's other validators."""
         keys = committee(self._delivered().view, CURRENT).public_keys
-        return [key for key in keys if key != self._own_key]
+        return [key for key in keys if key not in self._own_keys]
 
     async def _obtain(
         self, wanted: Wanted, state: Callable[[], LedgerState], first: bytes | None, is_needed: Callable[[], bool]

@@ -7,6 +7,7 @@ pauses             keeps garbage collection from stalling a node, and returns fr
 log                structured logs
 metrics            metrics for Prometheus
 modules            the modules of the state machine
+succession         proves that a validator's new key follows its former keys
 identity           certificates, each bound to one key and its roles
 credential_files   reads a TLS key and its certificates, and notices their renewal
 home               the folder of a node

@@ -21,7 +21,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.ledger.storage.files import replace_file, sync_file
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.setup.authorities import accept_extension, add_revocations, serials_in, trust, trusted_in
 from coordinator.node.setup.credential_files import is_key_of
 from coordinator.node.setup.errors import PeerRefused
@@ -126,6 +126,11 @@ def renew_own(home: Path, now: datetime.datetime, days: int) -> None:
     _issue_all(home, home, scope_of(authority), now, days)
 
 
+def can_certify_itself(home: Path) -> bool:
+    """Return whether a node's folder has the key of an own authority that the members trust."""
+    return (home / AUTHORITY / "authority.key").exists() and _is_trusted_own(home, authority_in(home).certificate)
+
+
 def _is_trusted_own(home: Path, authority: x509.Certificate) -> bool:
     return bool(scope_of(authority)) and issuer_id(authority) in map(issuer_id, trusted_in(home).values())
 
@@ -133,7 +138,7 @@ def _is_trusted_own(home: Path, authority: x509.Certificate) -> bool:
 def _issue_all(output: Path, home: Path, organization: str, now: datetime.datetime, days: int) -> None:
     authority = authority_in(output)
     for holder, (key, roles) in HOLDERS.items():
-        signer = load_key(home / "keys" / f"{key}.key")
+        signer = load_ring(home / "keys" / f"{key}.key")
         credentials = issue(authority, signer, certificate_name(organization, holder), organization, roles, now, days)
         record_issued(output, organization, credentials.certificate)
         store_credentials(home, holder, credentials)
@@ -181,7 +186,7 @@ def request_all(home: Home) -> bytes:
     requests = []
     for holder, (key, roles) in HOLDERS.items():
         organization = home.settings.organization
-        signer = load_key(home.path / "keys" / f"{key}.key")
+        signer = load_ring(home.path / "keys" / f"{key}.key")
         private, request = request_certificate(signer, certificate_name(organization, holder), organization, roles)
         write_private(home.path / "tls" / f"{holder}.key.new", private)
         requests += [home.credentials(holder).certificate, request.public_bytes(Encoding.PEM)]
@@ -242,7 +247,7 @@ def check_tls_keys(output: Path, organization: str, certificates: bytes, now: da
 
 
 def _claims(identity: Identity) -> tuple[object, ...]:
-    return identity.name, identity.organization, identity.public_key, identity.roles
+    return identity.name, identity.organization, identity.keys, identity.roles
 
 
 def install(home: Home, certificates: bytes) -> list[str]:

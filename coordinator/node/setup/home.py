@@ -2,7 +2,7 @@
 
 node.yaml                       the settings: `NodeSettings`
 member.yaml                     the organization's public keys, for the other members: `members.Member`
-keys/validator.key              Ed25519, the consensus key
+keys/validator.key              Ed25519, the consensus key and its former keys
 keys/participant.key            Ed25519, signs the organization's transactions
 tls/node.key, tls/node.pem      the node's own certificate; a running node reloads it when it changes
 tls/gateway.key, .pem           for programs that submit transactions or readings
@@ -16,6 +16,7 @@ last-backup.txt                 the time of the last complete backup, for the me
 
 from __future__ import annotations
 
+from collections.abc import Container
 from contextlib import closing
 from pathlib import Path
 from typing import Annotated, Self
@@ -84,6 +85,21 @@ class PeerSettings(Strict):
     organization: Name
     public_key: Key
     address: str
+    former_keys: tuple[Key, ...] = ()
+    """The keys that the other node has rotated away, oldest first. This node notes a rotation by itself."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused_key(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        """Leave out the key that earlier releases refuse, unless it is in use."""
+        return {key: value for key, value in dump(self).items() if value or key != "former_keys"}
+
+    @property
+    def consensus_keys(self) -> tuple[bytes, ...]:
+        """All keys by which a chain may know the other node, oldest first."""
+        return tuple(map(bytes.fromhex, (*self.former_keys, self.public_key)))
+
+    def is_among(self, public_keys: Container[bytes]) -> bool:
+        return any(key in public_keys for key in self.consensus_keys)
 
 
 class NodeSettings(Strict):

@@ -7,6 +7,7 @@ identify the holder:
     URI  gridaccord:name:<node>, gridaccord:organization:<name>, gridaccord:role:<role> for each role
     URI  gridaccord:key:<hex>          the Ed25519 key, which is the consensus key if the holder is a validator
     URI  gridaccord:binding:<hex>      the "binding": the certificate's TLS key, signed with the Ed25519 key
+    URI  gridaccord:succession:<hex>   one for each former key of a validator, which also keeps its DNS name
 
 Only the holder of an Ed25519 key can create the binding. Even the authority therefore cannot issue a valid certificate
 for that key without the holder's help.
@@ -41,8 +42,9 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.consensus.signing import Ed25519Scheme, KeyRing, Signer
 from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.succession import proven_former_keys, successions_of
 
 ANY_NODE = "node.gridaccord"
 _URI = "gridaccord:"
@@ -76,6 +78,12 @@ class Identity:
     not_after: datetime.datetime
     issuer: bytes = b""
     """The `issuer_id` of the authority that has issued the certificate."""
+    former_keys: tuple[bytes, ...] = ()
+
+    @property
+    def keys(self) -> tuple[bytes, ...]:
+        """All keys that the holder has had, oldest first."""
+        return (*self.former_keys, self.public_key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +109,10 @@ class Authority:
 def server_name(public_key: bytes) -> str:
     """Return the DNS name for a consensus key. Only the certificate of the key's holder has this name."""
     return base64.b32encode(public_key).decode().rstrip("=").lower() + ".gridaccord"
+
+
+def _dns_names(keys: Sequence[bytes]) -> list[str]:
+    return [*map(server_name, keys), ANY_NODE]
 
 
 def pem_blocks(data: bytes) -> list[bytes]:
@@ -202,8 +214,9 @@ def request_certificate(
         *(f"role:{role}" for role in roles),
         f"key:{signer.public_key.hex()}",
         f"binding:{signer.sign(_BINDING_DOMAIN + spki).hex()}",
+        *(f"succession:{succession}" for succession in successions_of(signer)),
     ]
-    names: list[x509.GeneralName] = [x509.DNSName(server_name(signer.public_key)), x509.DNSName(ANY_NODE)]
+    names: list[x509.GeneralName] = [*map(x509.DNSName, _dns_names(KeyRing.of(signer).public_keys))]
     names += [x509.UniformResourceIdentifier(_URI + uri) for uri in uris]
     request = (
         x509.CertificateSigningRequestBuilder()
@@ -338,10 +351,14 @@ def read_identity(certificate: bytes, authority: bytes) -> Identity:
         raise PeerRefused(f"the authority of {scope} cannot issue a certificate for {name} of {organization}")
     if not _SCHEME.verify(key, _BINDING_DOMAIN + spki, binding):
         raise PeerRefused(f"the certificate of {name} is not bound to its consensus key")
-    if sorted(names.get_values_for_type(x509.DNSName)) != sorted((server_name(key), ANY_NODE)):
+    try:
+        former_keys = proven_former_keys(found.get("succession", ()), key)
+    except ValueError:
+        raise PeerRefused(f"the certificate of {name} claims a former key without its signature") from None
+    if sorted(names.get_values_for_type(x509.DNSName)) != sorted(_dns_names((*former_keys, key))):
         raise PeerRefused(f"the certificate of {name} has DNS names that do not match its consensus key")
     times = parsed.not_valid_before_utc, parsed.not_valid_after_utc
-    return Identity(name, organization, key, roles, parsed.serial_number, *times, issuer_id(root))
+    return Identity(name, organization, key, roles, parsed.serial_number, *times, issuer_id(root), former_keys)
 
 
 def check_current(identity: Identity, revoked: frozenset[int], now: datetime.datetime) -> None:
@@ -379,7 +396,7 @@ def check_answer(
     except (ValueError, AssertionError, InvalidSignature):
         raise PeerRefused("the peer does not hold the key of its certificate") from None
     identity = read_identity(certificate_pem(parsed), authority)
-    if identity.public_key != answerer:
+    if answerer not in identity.keys:
         raise PeerRefused(f"the dialed node is {identity.name}, which does not have the expected consensus key")
     return identity
 

@@ -8,6 +8,7 @@ An organization makes its keys itself. The file `member.yaml` in its folder cont
     validator_proof, participant_proof   signatures, which prove that the organization has both keys
     requests                             requests for TLS certificates
     authority                            the certificate of the organization's own certificate authority
+    successions                          after a rotation, the former validator keys with their signatures
 
 A consortium file lists such files under `members`, and `gridaccord member admit` adds a member to a running consortium.
 """
@@ -19,18 +20,18 @@ import datetime
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Self
 
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer
+from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer, model_validator
 
 from coordinator.consensus.signing import Signer
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import VALIDATOR
 from coordinator.ledger.storage.files import replace_file, sync_folder
-from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.ledger.storage.keys import create_key, load_key, load_ring
 from coordinator.node.setup.authorities import TRUSTED, trust, trusted_in
 from coordinator.node.setup.certificates import (
     AUTHORITY,
@@ -52,6 +53,7 @@ from coordinator.node.setup.identity import (
     read_identity,
     request_certificate,
 )
+from coordinator.node.setup.succession import proven_former_keys, successions_of
 from coordinator.runtime import runtime
 from gridaccord_base.setting_errors import PROOF_FORM
 from gridaccord_base.settings import Name, Strict, read_settings
@@ -104,11 +106,18 @@ class Member(Organization):
     requests: Annotated[tuple[str, ...], Field(min_length=len(HOLDERS), max_length=len(HOLDERS))]
     authority: str = ""
     """The organization's own certificate authority, or empty if it has none."""
+    successions: tuple[str, ...] = ()
+    """Each former validator key, with its signature of the following key."""
+
+    @model_validator(mode="after")
+    def _check_successions(self) -> Self:
+        proven_former_keys(self.successions, bytes.fromhex(self.validator_key))
+        return self
 
     @model_serializer(mode="wrap")
-    def _without_unused_key(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
-        """Leave out the key that earlier releases refuse, unless it is in use."""
-        return {key: value for key, value in dump(self).items() if value or key != "authority"}
+    def _without_unused_keys(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        """Leave out the keys that earlier releases refuse, unless they are in use."""
+        return {key: value for key, value in dump(self).items() if value or key not in ("authority", "successions")}
 
     def own_authority(self) -> x509.Certificate:
         """Return the member's authority. Raises PeerRefused unless it is valid for this member's name only."""
@@ -131,7 +140,14 @@ class Member(Organization):
     @property
     def peer(self) -> PeerSettings:
         """The member as a peer of another node."""
-        return PeerSettings(name=self.name, organization=self.name, public_key=self.validator_key, address=self.address)
+        former_keys = proven_former_keys(self.successions, bytes.fromhex(self.validator_key))
+        return PeerSettings(
+            name=self.name,
+            organization=self.name,
+            public_key=self.validator_key,
+            address=self.address,
+            former_keys=tuple(key.hex() for key in former_keys),
+        )
 
 
 def create_member(home: Path, organization: Organization, *, has_authority: bool = True) -> Member:
@@ -175,15 +191,20 @@ def describe_member(home: Home, address: str) -> None:
     write_settings(home.path / MEMBER, _new_member(home.path, own, signers, ".key.new"))
 
 
+def rewrite_member(home: Home, participant_key: Path) -> None:
+    """Write the validator's keys, this participant key and new certificate requests to `member.yaml`."""
+    signers: dict[str, Signer] = {"validator": load_ring(home.validator_key), "participant": load_key(participant_key)}
+    member = _new_member(home.path, read_settings(home.path / MEMBER, Member), signers, ".key.new")
+    write_settings(home.path / MEMBER, member)
+
+
 def finish_rotation(home: Home) -> None:
     """Replace the participant key with the new key, and write new certificate requests to `member.yaml`.
 
     The file `NEXT_KEY` is renamed last, so the call can be repeated after a crash. A copy of the old key is kept.
     """
     current, coming = home.path / "keys" / "participant.key", home.path / NEXT_KEY
-    signers = {"validator": load_key(home.validator_key), "participant": load_key(coming)}
-    member = _new_member(home.path, read_settings(home.path / MEMBER, Member), signers, ".key.new")
-    write_settings(home.path / MEMBER, member)
+    rewrite_member(home, coming)
     write_private(current.with_name(f"retired-{load_key(current).public_key.hex()[:16]}.key"), current.read_bytes())
     coming.replace(current)
     sync_folder(current)
@@ -207,6 +228,7 @@ def _new_member(home: Path, organization: Organization, signers: Mapping[str, Si
         participant_proof=prove_possession(signers["participant"], ANY_CHAIN, claims["participant"]).hex(),
         requests=tuple(requests),
         authority=organization.authority if isinstance(organization, Member) else "",
+        successions=successions_of(signers["validator"]),
     )
 
 
@@ -240,10 +262,12 @@ def add_peer(home: Home, member: Member) -> bool:
     If the members are their own certificate authorities, the node also trusts that of this member. Raises PeerRefused.
     """
     settings = home.refreshed().settings
+    others = tuple(peer for peer in settings.peers if peer.organization != member.name)
+    if holder := next((peer.name for peer in others if peer.is_among(member.peer.consensus_keys)), ""):
+        raise PeerRefused(f"{member.name} claims a key of {holder}; it must make its own keys")
     scopes = trusted_in(home.path).keys()
     if any(scopes) and (member.authority or "" not in scopes) and member.name != settings.organization:
         trust(home.path, [member.own_authority()])
-    others = tuple(peer for peer in settings.peers if peer.organization != member.name)
     changed = settings.model_copy(update={"peers": (*others, member.peer)})
     if member.peer in settings.peers or member.name == settings.organization:
         return False

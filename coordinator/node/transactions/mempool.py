@@ -52,6 +52,8 @@ class Mempool:
         self._kinds = kinds
         self._on_release = on_release
         self._by_signer: dict[str, dict[int, tuple[bytes, SignedTransaction]]] = {}
+        self._keys: dict[str, bytes] = {}
+        """The key that has signed the waiting transactions of each signer."""
         self._digests: dict[bytes, tuple[str, int]] = {}
         """Each transaction's signer, and the chain's height when the transaction arrived. The oldest comes first."""
         self._in_blocks: dict[bytes, int] = {}
@@ -111,6 +113,7 @@ class Mempool:
             raise InvalidTransaction(f"the signature does not match the key of {transaction.signer} on this chain")
         self._make_room(transaction.signer, _room(signed))
         self._by_signer.setdefault(transaction.signer, {})[transaction.sequence] = (digest, signed)
+        self._keys[transaction.signer] = participant.public_key
         self._digests[digest] = (transaction.signer, state.header.height)
         self._used_by[transaction.signer] += _room(signed)
         return True
@@ -201,7 +204,7 @@ class Mempool:
         self._in_blocks.update((digest, height) for digest in digests if digest in self._digests)
 
     def finalized(self, state: LedgerState, touched: Iterable[bytes]) -> None:
-        """Drop transactions that are final or whose sequence number is used.
+        """Drop transactions that are final, whose sequence number is used, or whose key is replaced.
 
         `touched` lists the state keys that the final block wrote. If a competing block was discarded, its transactions
         count as waiting again.
@@ -211,7 +214,8 @@ class Mempool:
         for signer in signers & self._by_signer.keys():
             participant, waiting = participant_of(state.view, signer), self._by_signer[signer]
             assert participant is not None, "participants are never removed"
-            for sequence in [sequence for sequence in waiting if sequence < participant.next_sequence]:
+            has_new_key = participant.public_key != self._keys[signer]
+            for sequence in [sequence for sequence in waiting if has_new_key or sequence < participant.next_sequence]:
                 self._drop(signer, sequence)
         self._in_blocks = {digest: at for digest, at in self._in_blocks.items() if at > height}
 
@@ -235,7 +239,7 @@ class Mempool:
         self._used_by[signer] -= _room(signed)
         self._missing[signer] = min(sequence, self._missing.get(signer, sequence))
         if not self._by_signer[signer]:
-            del self._by_signer[signer], self._used_by[signer], self._missing[signer]
+            del self._by_signer[signer], self._used_by[signer], self._missing[signer], self._keys[signer]
 
     def encoded(self) -> list[bytes]:
         """Return all waiting transactions for a newly connected peer, grouped by signer and in sequence order."""

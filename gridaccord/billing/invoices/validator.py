@@ -16,7 +16,7 @@ from coordinator.ledger.machine.registry import CURRENT, NEXT, committee, protoc
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.journal_file import JournalFile
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import load_key, load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.api.submitting import reply_of
 from coordinator.node.between.own_transactions import OwnTransactions
@@ -74,7 +74,7 @@ class OwnValidator:
 @asynccontextmanager
 async def own_validator(home: Home, chain: str, pace: Pace | None = None) -> AsyncIterator[OwnValidator]:
     """Run a chain's validator while the block of code runs. Raises StoreError, also if the chain stands still."""
-    signer, name, log = load_key(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
+    signer, name, log = load_ring(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
     metrics = ChainMetrics(NodeMetrics(), chain)
     host = ChainHost(
         home.genesis(chain),
@@ -87,7 +87,7 @@ async def own_validator(home: Home, chain: str, pace: Pace | None = None) -> Asy
         metrics,
         log,
     )
-    forget_unfinished_blocks(home.chain_folder(chain), host.genesis.chain_id, signer.public_key)
+    forget_unfinished_blocks(home.chain_folder(chain), host.genesis.chain_id, signer.first_key)
     await host.open()
     own = OwnTransactions(host, signer, name)
     try:

@@ -182,14 +182,14 @@ def _check_owed(now: Statement, named: BankPayment, between_regions: bool) -> No
 async def _confirm(home: Home, chain: ChainFile, payment: BankPayment, address: str) -> str:
     """Submit the payment to the first validator of its chain that answers."""
     with open_view(chain.path) as view:
-        keys = {key.hex() for _, key in committee(view, CURRENT).members}
+        keys = committee(view, CURRENT).public_keys
         by_validator = is_hub(chain.genesis) or (
             payment.payee == ISSUER and asset_of(view, payment.asset).issuer == QUORUM
         )
     if address or any(seat.name == chain.name for seat in home.settings.chains):
         addresses = [address or home.settings.listen]
     else:
-        addresses = [peer.address for peer in home.settings.peers if peer.public_key in keys]
+        addresses = [peer.address for peer in home.settings.peers if peer.is_among(keys)]
     failure = CallFailed(f"no peer of this node validates {chain.name}; give a validator with --address")
     for node in addresses:
         try:

@@ -7,6 +7,7 @@ serve          `gridaccord serve`, `status`, `submit`
 creation       `gridaccord init`, `prepare`, `assemble`
 amending       `gridaccord amend`
 trust_guard    refuses a change of trust that shuts out validators which a chain needs
+rotation       replaces an organization's keys on all chains
 members        `gridaccord member`, `signal`
 certificates   `gridaccord tls`
 grid_file      the file with a change of a region's grid

@@ -12,40 +12,30 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from pydantic import ValidationError
 
-from coordinator.consensus.signing import Signer
 from coordinator.consensus.validators import quorum
-from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCE
 from coordinator.interval.chain.region_records import NamedResource
-from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
-from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.handlers import VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import in_force
-from coordinator.ledger.storage.keys import create_key, load_key
-from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
-from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.founding.codes import TOO_FEW_VALIDATORS
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import (
     MEMBER,
-    NEXT_KEY,
     Member,
     Organization,
     add_peer,
     create_member,
-    finish_rotation,
     validator_of,
 )
 from gridaccord.backup.snapshots import add_snapshots, install_snapshots
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.cli.consortium.contents import encode_change
+from gridaccord.cli.consortium.rotation import known_chains, rotate_participant_key, rotate_validator_key
 from gridaccord.cli.consortium.serve import (
-    FINAL_WITHIN_S,
-    VALID_BLOCKS,
     Address,
     ChainName,
     Force,
@@ -62,7 +52,6 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from protos.gridaccord.v1 import service_pb2 as service_pb
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -136,7 +125,7 @@ def admit(
         check_admission(opened, new)
 
     async def work(client: Client, opened: Home) -> None:
-        known = await _known_chains(client)
+        known = await known_chains(client)
         if unknown := sorted({*chains} - known):
             raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
         if add_peer(opened, new):
@@ -187,96 +176,20 @@ def join(
 
 
 @commands.command()
-def rotate(home: HomePath, address: Address = "") -> None:
+def rotate(
+    home: HomePath,
+    address: Address = "",
+    validator: Annotated[
+        bool, typer.Option("--validator", help="Replace the key with which your node votes instead.")
+    ] = False,
+) -> None:
     """Replace the key that signs your organization's transactions, on your node's chains and in all regions.
 
     If the command fails or is interrupted, repeat it. It continues with the same new key.
+
+    With --validator, your node and your gateways keep running. Exit code 3 means that the new key needs a certificate.
     """
-
-    async def work(client: Client, opened: Home) -> None:
-        names = sorted(await _known_chains(client))
-        validators = {name: await _find_validator(client, opened, name) for name in names}
-        new = load_key(home / NEXT_KEY) if (home / NEXT_KEY).exists() else create_key(home / NEXT_KEY)
-        for name, (chain_id, at) in validators.items():
-            try:
-                async with Client(at, opened.credentials("gateway")) as validator:
-                    echo(f"{name}: {await _rotate_on(validator, opened, chain_id, new)}")
-            except CallFailed as error:
-                raise CallFailed(f"chain {name}: {error}; repeat the command to finish the rotation") from None
-        finish_rotation(opened)
-        echo(f"{home / MEMBER}: send this file to the certificate authority")
-
-    with_client(home, address, "gateway", work)
-
-
-async def _known_chains(client: Client) -> set[str]:
-    """Return the names of a node's chains, and of all regions that the hub has registered."""
-    status = await client.call("GetStatus", service_pb.StatusRequest())
-    return {name for chain in status.chains for name in (chain.name, *chain.regions)}
-
-
-async def _find_validator(client: Client, home: Home, chain: str) -> tuple[bytes, str]:
-    """Return a chain's id and the address of a healthy validator. Raises CallFailed.
-
-    The list of validators comes from this node's own ledgers, so no other member can pose as a validator.
-    """
-    if chain in _own_chains(home, None):
-        return home.genesis(chain).chain_id, client.address
-    chain_id, seated = _seats_of(home, chain)
-    for peer in (peer for peer in home.settings.peers if bytes.fromhex(peer.public_key) in seated):
-        try:
-            async with Client(peer.address, home.credentials("gateway")) as other:
-                status = await other.call("GetStatus", service_pb.StatusRequest())
-        except CallFailed as error:
-            echo(f"skipped {error}", err=True)
-            continue
-        if any(one.chain_id == chain_id and one.healthy for one in status.chains):
-            return chain_id, peer.address
-    raise CallFailed(f"no healthy validator of {chain} answers; repeat the command when all chains run")
-
-
-def _seats_of(home: Home, chain: str) -> tuple[bytes, tuple[bytes, ...]]:
-    """Return a chain's id and its validators' keys. If this node does not follow the chain, use the hub's records."""
-    if any(one.name == chain for one in home.settings.follows):
-        return home.genesis(chain).chain_id, registry.committee(view_of(home, chain), registry.CURRENT).public_keys
-    hub = HubIntervals.of(view_of(home, hub_of(home, chain).name)).escrow
-    region = hub.region(chain)
-    if region is None:
-        raise CallFailed(f"this node's ledger of the hub has no region {chain}; wait until the node has caught up")
-    return region.chain_id, hub.chains.validators(region.chain_id, hub.chains.epoch(region.chain_id)).public_keys
-
-
-def _signer_with(home: Home, public_key: bytes) -> Signer:
-    """Return the private key that matches `public_key`.
-
-    Retired keys are searched too, because a chain that missed an earlier rotation still expects an old key.
-    """
-    folder = home.path / "keys"
-    for signer in map(load_key, (folder / "participant.key", *folder.glob("retired-*.key"))):
-        if signer.public_key == public_key:
-            return signer
-    raise ConfigurationError(f"{folder}: lacks the registered key {public_key.hex()[:16]}; restore it from a backup")
-
-
-async def _rotate_on(client: Client, home: Home, chain_id: bytes, new: Signer) -> str:
-    """Register a new key on a chain, unless the chain has it already. Return the result in words."""
-    name = home.settings.organization
-    try:
-        known = await client.call("GetParticipant", service_pb.ParticipantRequest(chain_id=chain_id, participant=name))
-    except CallFailed as error:
-        if error.is_missing:
-            return f"{name} is not registered"
-        raise
-    if known.public_key != new.public_key:
-        proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
-        content = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
-        body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, "rotate_key", content)
-        signed = sign_transaction(_signer_with(home, known.public_key), chain_id, body)
-        request = service_pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
-        reply = await client.call("Submit", request, FINAL_WITHIN_S)
-        if reply.code:
-            raise CallFailed(f"the new key was refused: {reply.code}: {reply.detail}")
-    return f"{name} has the new key"
+    with_client(home, address, "gateway", rotate_validator_key if validator else rotate_participant_key)
 
 
 @commands.command()

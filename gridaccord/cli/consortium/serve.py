@@ -232,7 +232,7 @@ async def submit_once(
     """
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
     from coordinator.ledger.storage.files import replace_file
-    from coordinator.ledger.storage.keys import load_key
+    from coordinator.ledger.storage.keys import load_ring
     from coordinator.node.setup.errors import CallFailed
     from coordinator.node.setup.members import validator_of
     from protos.gridaccord.v1 import service_pb2 as pb
@@ -252,9 +252,9 @@ async def submit_once(
             return done
     was_sent_before = signed is not None
     if signed is None:
-        signer = load_key(home.validator_key if by_validator else home.path / "keys" / "participant.key")
+        ring = load_ring(home.validator_key if by_validator else home.path / "keys" / "participant.key")
         body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, kind, content)
-        signed = sign_transaction(signer, chain_id, body)
+        signed = sign_transaction(ring.among([known.public_key]), chain_id, body)
         if key:
             kept.parent.mkdir(exist_ok=True)
             replace_file(kept, wanted + signed.encoded)

@@ -37,9 +37,9 @@ def check_admission(home: Home, member: Member) -> None:
     """Raise ConfigurationError if a member's file replaces a key or an authority that a chain needs."""
     keys = _keys_of(home, member.name)
     known = trusted_in(home.path).get(member.name)
-    if known is None or not member.authority or issuer_id(known) == issuer_id(member.own_authority()):
-        keys.discard(bytes.fromhex(member.validator_key))
-    _check_chains(home, member.name, keys, "first give that chain at least four validators")
+    keeps_authority = known is None or not member.authority or issuer_id(known) == issuer_id(member.own_authority())
+    if not keeps_authority or keys != set(member.peer.consensus_keys):
+        _check_chains(home, member.name, keys, f"let {member.name} run `gridaccord member rotate HOME --validator`")
 
 
 def check_distrust(home: Home, organization: str) -> None:
@@ -92,11 +92,11 @@ def _certificates_in(data: bytes) -> Iterator[x509.Certificate]:
 
 def _keys_of(home: Home, organization: str) -> set[bytes]:
     """Return the consensus keys by which a folder's node knows the nodes of an organization."""
-    keys = {bytes.fromhex(peer.public_key) for peer in home.settings.peers if peer.organization == organization}
+    keys = {key for peer in home.settings.peers if peer.organization == organization for key in peer.consensus_keys}
     if organization == home.settings.organization:
         # The certificate still names the key if the key's own file is lost.
         certificate = (home.path / "tls" / "node.pem").read_bytes()
-        keys.add(read_identity(certificate, (home.path / TRUSTED).read_bytes()).public_key)
+        keys.update(read_identity(certificate, (home.path / TRUSTED).read_bytes()).keys)
     return keys
 
 
@@ -109,7 +109,7 @@ def _check_chains(home: Home, organization: str, shut_out: set[bytes], remedy: s
         remaining = seats - shut_out
         if any(own.name == chain for own in home.settings.chains):
             # A key that was replaced earlier keeps its seat for two epochs, but this node no longer talks to it.
-            peers = {bytes.fromhex(peer.public_key) for peer in home.settings.peers}
+            peers = {key for peer in home.settings.peers for key in peer.consensus_keys}
             remaining &= peers | _keys_of(home, home.settings.organization)
         # If the node is away anyway, the change takes no vote, and the chain goes on as soon as the others run.
         if len(remaining) >= needed and shut_out - absent.keys():
@@ -157,4 +157,5 @@ async def _absent_peers(home: Home) -> dict[bytes, str]:
             status: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), _STATUS_S)
     except (CallFailed, ConfigurationError):
         return {}
-    return {peer.public_key: peer.name for peer in status.peers if not peer.connected}
+    absent = {peer.public_key for peer in status.peers if not peer.connected}
+    return {key: peer.name for peer in home.settings.peers if peer.is_among(absent) for key in peer.consensus_keys}

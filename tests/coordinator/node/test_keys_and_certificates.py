@@ -14,10 +14,13 @@ from pathlib import Path
 import pytest
 
 from coordinator.ledger.formats.block import decode_block
+from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.network.client import Client
 from coordinator.node.setup.certificates import renew_own
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
+from gridaccord.ledgers.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup.test_authorities import succeeds
 from tests.gridaccord.support import gridaccord
@@ -145,3 +148,13 @@ def test_no_command_shuts_out_the_only_validator_of_a_chain(market):
     succeeds("tls", "distrust", "alpha", "beta", "--force")
     succeeds("member", "admit", "alpha", "beta/member.yaml", "--chain", "city")
     check_trade(2)
+
+
+def test_the_only_validators_of_a_region_and_of_the_hub_rotate_their_keys(market):
+    for name in ("beta", "gamma"):
+        succeeds("member", "rotate", name, "--validator")
+        check_trade(1)
+    check_trade(2)
+    for name, chain in (("beta", "city"), ("gamma", "hub")):
+        _, new_key = load_ring(Path(name, "keys/validator.key")).public_keys
+        assert committee(read_ledger(Path("beta/chains", chain, "ledger.sqlite")), CURRENT).public_keys == (new_key,)

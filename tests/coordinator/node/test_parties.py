@@ -94,6 +94,8 @@ def test_a_request_counts_for_one_key_chain_node_and_time(chain):
         return authenticate(signed, view, chain.chain_id, NODE, 1000, chain.scheme)
 
     assert [ask(), ask("alice2")] == [("bob", b"page"), ("alice", b"page")]
+    with_old_card = sign_request(chain.signer("bob"), chain.chain_id, NODE, 1000, b"page")
+    assert authenticate(with_old_card, view, chain.chain_id, b"n" * 32, 1000, chain.scheme, (NODE,))[0] == "bob"
     signers = [{"signer": name} for name in ("alice", "a device named bob", "carol", "stranger")]
     for wrong in (*signers, {"chain_id": bytes(32)}, {"node": b"n" * 32}, {"now_s": 699}, {"now_s": 1301}):
         with pytest.raises(PeerRefused):

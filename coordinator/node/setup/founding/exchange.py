@@ -325,8 +325,9 @@ def _opened(home: Path, member: str, region: str, sealed: SealedRegion) -> Priva
 def _rehearse(part: Part, regions: Mapping[str, RegionPart]) -> None:
     """Build this member's chains without the other parts, so that it finds its own slips before it sends its part."""
     keys = part.terms.keys.items()
+    template = part.member.model_copy(update={"successions": ()})
     members = tuple(
-        part.member.model_copy(update={"name": name, "validator_key": validator, "participant_key": participant})
+        template.model_copy(update={"name": name, "validator_key": validator, "participant_key": participant})
         for name, (validator, participant) in keys
     )
     terms = part.terms.consortium.model_copy(update={"intervals": None})

@@ -23,7 +23,7 @@ class Call:
     """The context of a call, whose certificate has an organization's name and the key of a participant."""
 
     def __init__(self, organization, key_of):
-        self.identity = SimpleNamespace(name="auditor", organization=organization, public_key=CHAIN.key(key_of))
+        self.identity = SimpleNamespace(name="auditor", organization=organization, keys=(CHAIN.key(key_of),))
 
     def auth_context(self):
         return self.identity

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.consensus.signing import Ed25519Signer, KeyRing
 from coordinator.ledger.errors import InvalidTransaction
+from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.formats.transaction import Transaction, decode_transaction, sign_transaction
 from coordinator.ledger.machine.registry import participant_of
@@ -52,6 +54,21 @@ def test_a_rejected_transaction_is_reported_and_not_retried(tmp_path: Path) -> N
             outcome = await OwnTransactions(host, SIGNER, VALIDATOR).submit("transfer", transfer(10**12))
             assert outcome.receipt.code
             assert used(host) == 1
+
+    asyncio.run(scenario())
+
+
+def test_a_transaction_behind_a_rotation_is_signed_again_with_the_new_key(tmp_path: Path) -> None:
+    new = Ed25519Signer(b"\3" * 32)
+    proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, VALIDATOR))
+    rotation = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
+
+    async def scenario() -> None:
+        async with running(tmp_path) as host:
+            own = OwnTransactions(host, KeyRing((SIGNER, new)), VALIDATOR)
+            _, paid = await asyncio.gather(own.submit("rotate_key", rotation), own.submit("transfer", transfer(7)))
+            assert paid.height < 256, "it must not wait until its first copy expires"
+            assert (received(host), used(host)) == (7, 2)
 
     asyncio.run(scenario())
 

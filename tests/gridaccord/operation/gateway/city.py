@@ -18,7 +18,8 @@ STEP_S = 60
 OPENS_S = START_S + STEP_S
 MEMBERS = {"alpha": ["hill.yaml"], "beta": ["city.yaml"], "gamma": [], "delta": []}
 GATEWAYS = {"hill": "alpha/gateway-hill.yaml", "city": "beta/gateway-city.yaml"}
-_CHAIN = "assets: [{name: EUR, issuer: quorum}], pace: {delay_ms: 2000, heartbeat_ms: 5000}"
+_PACE = "pace: {delay_ms: 2000, heartbeat_ms: 5000}"
+_CHAIN = "assets: [{name: EUR, issuer: quorum}], " + _PACE
 _TERMS = f"""name: union
 members: [{", ".join(f"{name}/member.yaml" for name in MEMBERS)}]
 chains:
@@ -79,10 +80,10 @@ async def _count_energy():
 class City:
     """Founds the market in the current folder, and starts its nodes and gateways."""
 
-    def __init__(self):
+    def __init__(self, chain_keys=_PACE):
         _write_region("hill", "alpha", "hydro", "village", 30, (24, 0))
         _write_region("city", "beta", "gas", "centre", 80, (0, 132))
-        Path("terms.yaml").write_text(_TERMS)
+        Path("terms.yaml").write_text(_TERMS.replace(_PACE, chain_keys))
         for port, name in enumerate(MEMBERS, 7131):
             succeed("member", "keys", name, "--address", f"127.0.0.1:{port}")
         for name, regions in MEMBERS.items():
