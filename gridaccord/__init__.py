@@ -61,6 +61,7 @@ __all__ = [
     "StudyWarning",
     "SweepWarning",
     "Unit",
+    "UnitOffer",
     "Zonal",
     "connected",
     "copy_example",
@@ -108,6 +109,7 @@ _HOMES = {
     "StudyWarning": "gridaccord.api.studies",
     "SweepWarning": "gridaccord.studies.sweep.sweeping",
     "Unit": "actors.fleet.strategies",
+    "UnitOffer": "actors.fleet.strategies",
     "Zonal": "gridaccord.simulation.pricing",
     "connected": "actors.cluster.connection",
     "copy_example": "gridaccord.api.examples",
@@ -141,7 +143,7 @@ import_module("gridaccord.sweep").__class__ = _SweepPackage
 if TYPE_CHECKING:
     from actors.cluster.connection import connected
     from actors.fleet.plan import Limits
-    from actors.fleet.strategies import Result, Strategy, Unit
+    from actors.fleet.strategies import Result, Strategy, Unit, UnitOffer
     from coordinator.consensus.signing import Ed25519Signer
     from coordinator.ledger.formats.column import Column, sign_column
     from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession

@@ -12,6 +12,7 @@ production  the production cost, and the value of stored energy
 area_price  the price of an area: one definition for all commands
 storage     the energy in a store, such as a battery or a heat pump, and the offer of a price taker
 store_offers  the offer of a store that follows the look-ahead
+minimums    the minimum power in a strategy's offer: its price, and a withheld unit
 strategies  user-defined classes that decide what units offer
 previews    what strategies would offer later, as copies of them tell it to plans
 bidders     the offers of one resource, derived from its plan, its stored energy or a strategy

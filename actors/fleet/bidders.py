@@ -19,10 +19,11 @@ from itertools import pairwise
 from random import Random
 
 from actors.fleet import storage
-from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Target
+from actors.fleet.minimums import narrowed, widened
+from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Settled, Target
 from actors.fleet.previews import Previews
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
-from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w
+from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w, scheduled_margin
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, Output
 from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
@@ -34,6 +35,7 @@ _SECONDS_PER_HOUR = 3600
 _WORD = 1 << 62
 _SLIVER_W = 10
 ANCHOR_W = 2
+_NO_COURSE = Course()
 
 
 class Bidder:
@@ -208,7 +210,14 @@ class Committed(Bidder):
 
     def cost(self, number: int) -> Curve:
         """Return the cost within the ramps. Where a unit's limits have moved by more than its ramp, they win."""
-        curve, ramps_w = self.curves[number], self.course.ramps_w
+        return self._within_ramps(number, self.curves[number], keeps_corridor=True)
+
+    def reach(self, number: int) -> Curve:
+        """Return the cost of all power that the unit can have if it runs, whatever its schedule says."""
+        return self._within_ramps(number, self.course.running[number], keeps_corridor=False)
+
+    def _within_ramps(self, number: int, curve: Curve, *, keeps_corridor: bool) -> Curve:
+        ramps_w = self.course.ramps_w
         if ramps_w is None:
             return curve
         position = self.course.positions[number]
@@ -222,7 +231,7 @@ class Committed(Bidder):
                 low_w = min(low_w, position.power_w - spare_w)
                 high_w = max(high_w, position.power_w + spare_w)
             band = _clipped((low_w, high_w), band)
-        if position.corridor_w:
+        if position.corridor_w and keeps_corridor:
             low_w, high_w = position.corridor_w
             band = _clipped((min(low_w, band.high_w - spare_w), max(high_w, band.low_w + spare_w)), band)
         return curve if band == limits else as_curve(within(as_output(curve), band))
@@ -342,7 +351,7 @@ class Strategic(Bidder):
     calls to the strategy, so the strategy object need not be saved.
     """
 
-    _CHANGING = ("_honest", "strategy", "firm", "_state")
+    _CHANGING = ("_honest", "strategy", "firm", "_state", "_profits")
 
     def __init__(
         self,
@@ -352,21 +361,26 @@ class Strategic(Bidder):
         strategy: PlannedStrategy | None,
         running: Sequence[Curve] = (),
         briefing: Briefing | None = None,
+        *,
+        is_committed: bool = False,
     ) -> None:
         """Without a `strategy`, only an agent changes the offers.
 
         If a plan narrows the honest offers, the strategy offers for the costs `running`, and the plan narrows that.
+        The strategy of a unit that `is_committed` may withhold its minimum too.
         """
         super().__init__(())
         self._name = name
         self._honest = honest
         self._plan = plan
         self._running = running
+        self.is_committed = is_committed
         briefing = briefing or Briefing(plan.duration_s, plan.strategy_forecasts.get(name, ()))
         self.strategy = StrategyOffers(strategy, Random(plan.draw("strategy", name, 32)), briefing)
         self.firm: Sequence[Strategic] = ()
         self._offered: Curve | None = None
         self._state: list[int] = []
+        self._profits: list[float] = []
 
     @property
     def stored_wh(self) -> float:
@@ -375,66 +389,93 @@ class Strategic(Bidder):
 
     def offer(self, number: int) -> Curve:
         """Return the strategy's offer. The strategy is called only once per interval. Raises FleetError."""
-        if self._offered is None:
-            for interval, cost in self._course.ahead.get(number, ()):
-                later = (interval.start_s - self._plan.intervals[0].start_s) // self._plan.duration_s
-                self.offer_ahead(interval, cost, later)
-            sold = self._course.positions.get(number)
-            costs = {member.strategy.name: member._whole_cost(number) for member in self.firm}
-            offered = self.strategy.offer(self._plan.intervals[number], self._whole_cost(number), sold, number, costs)
-            self._offered = offered if sold is None else held(offered, sold)
-        return self._within(self._offered, self._honest.cost(number)) if self._running else self._offered
+        offered = self.whole_offer(number)
+        course = self._course
+        if self._running or course.running:
+            offered = narrowed(offered, self._honest.cost(number))
+        sold = course.positions.get(number)
+        return offered if sold is None else held(offered, sold)
 
     def offer_within(self, number: int, planned: Curve) -> Curve:
         """Return the strategy's offer within another plan, in which the unit has this cost. Raises FleetError."""
         offered = self.whole_offer(number)
-        return self._within(offered, planned) if self._running else planned
+        return narrowed(offered, planned) if self._running else planned
 
     def whole_offer(self, number: int) -> Curve:
-        """Return the strategy's offer before a plan narrows it. Raises FleetError."""
-        self.offer(number)
-        assert self._offered is not None
+        """Return the strategy's offer before a plan narrows it, or a position holds it. Raises FleetError."""
+        if self._offered is None:
+            course = self._course
+            for interval, cost in course.ahead.get(number, ()):
+                later = (interval.start_s - self._plan.intervals[0].start_s) // self._plan.duration_s
+                self.offer_ahead(interval, cost, later)
+            costs = {
+                member.strategy.name: member.strategy.shown(member._whole_cost(number), member.is_committed)
+                for member in self.firm
+            }
+            question = self._plan.intervals[number], self._whole_cost(number), course.positions.get(number)
+            self._offered = self.strategy.offer(*question, number, costs, is_running=self.is_committed)
         return self._offered
+
+    def offer_beyond_ramps(self, number: int, cost: Curve) -> Curve:
+        """Return the real offer, continued to the range of `cost`. It shows if running would pay. Raises FleetError."""
+        return widened(self.whole_offer(number), self._whole_cost(number), cost)
 
     def offer_ahead(self, interval: Interval, cost: Curve, number: int = 0) -> Curve:
         """Return the offer for the day-ahead market's period that begins with `number`. Raises FleetError."""
-        return self.strategy.offer_ahead(interval, cost, number)
+        return self.strategy.offer_ahead(interval, cost, number, is_running=self.is_committed)
 
-    def expected_offer(self, number: int, previews: Previews) -> Curve:
-        """Return the offer to expect in real time. The strategy itself is not asked."""
-        sold = self._course.positions.get(number)
-        offered = previews.offer(self._name, number, self._honest.cost(number), sold)
-        return offered if sold is None else held(offered, sold)
+    def offers_as_expected(self, number: int, previews: Previews, period: int) -> bool:
+        """Return whether the real offer is the one that plans expect in its period. Raises FleetError."""
+        expected = previews.offer(self._name, period, self._whole_cost(number), is_running=self.is_committed)
+        return self.whole_offer(number) == expected
 
     def _whole_cost(self, number: int) -> Curve:
+        if isinstance(self._honest, Committed) and self._honest.course.running:
+            return self._honest.reach(number)
         return self._running[number] if self._running else self._honest.cost(number)
-
-    @staticmethod
-    def _within(offered: Curve, planned: Curve) -> Curve:
-        if not planned.highest_w:
-            return planned
-        return as_curve(within(as_output(offered), Band(planned.fixed_w, planned.highest_w)))
 
     @property
     def _course(self) -> Course:
-        return self._honest.course if isinstance(self._honest, Committed) else Course()
+        return self._honest.course if isinstance(self._honest, Committed) else _NO_COURSE
 
     def idle_w(self, number: int) -> int:
         """Return the power of the unit if it neither buys nor sells."""
         return idle_power_w(self._honest.cost(number))
 
     def operate(self, number: int, power_w: int, price: int, extra_per_h: float = 0.0) -> None:
-        """Run the interval, and tell the strategy the resulting price, power and profit. Raises FleetError.
+        """Run an interval on a chain, and tell the strategy its result. Raises FleetError.
 
-        `extra_per_h` is the money that a study's pricing rule pays in addition to the price.
+        Bills come too late for the next offer. So the profit is that which the rehearsal has settled, changed by what
+        another schedule earns more. `extra_per_h` is paid in addition to the price.
         """
-        self.offer(number)
+        earned = self._margin(number, power_w, price) + extra_per_h * self._plan.duration_s / _SECONDS_PER_HOUR
+        if rehearsed := self._plan.rehearsed.get(self._name):
+            settled = rehearsed[number]
+            earned = settled.profit + (earned - self._margin(number, settled.power_w, settled.price))
+        self.run(number, power_w, price)
+        self.settle(number, earned)
+
+    def _margin(self, number: int, power_w: int, price: int) -> float:
         cost = self._honest.incurred_cost(number, power_w)
-        sold = self._course.positions.get(number)
-        self.strategy.operate(self._plan.intervals[number], cost, sold, power_w, price, extra_per_h)
+        return scheduled_margin(self._plan.intervals[number], cost, self._course.positions.get(number), power_w, price)
+
+    def run(self, number: int, power_w: int, price: int) -> None:
+        """Run the interval. `settle` must follow. Raises FleetError."""
+        self.whole_offer(number)
         self._honest.operate(number, power_w, price)
         self._state += (power_w, price)
         self._offered = None
+
+    def settle(self, number: int, profit: float) -> None:
+        """Tell the strategy the result of the interval that has just run. Raises FleetError."""
+        power_w, price = self._state[-2:]
+        self._profits.append(profit)
+        self.strategy.operate(self._plan.intervals[number], power_w, price, profit)
+
+    @property
+    def settled(self) -> list[Settled]:
+        """The results of all intervals so far."""
+        return [*map(Settled, self._state[::2], self._state[1::2], self._profits)]
 
     def state(self) -> list[int]:
         """Return the power and the price of each interval."""
@@ -455,4 +496,9 @@ def bidder_of(plan: FleetPlan, entry: Planned) -> Bidder:
         honest = CommittedStore(entry.curves, entry.course, plan.duration_s)
     else:
         honest = Bidder(entry.curves) if entry.course is None else Committed(entry.curves, entry.course)
-    return honest if entry.strategy is None else Strategic(plan, entry.name, honest, entry.strategy, running)
+    if entry.strategy is None:
+        return honest
+    has_plan = bool(running or (isinstance(honest, Committed) and honest.course.running))
+    # A run before 0.7.0 has no rehearsed results, and its strategies could withhold no minimum.
+    is_committed = has_plan and entry.name in plan.rehearsed
+    return Strategic(plan, entry.name, honest, entry.strategy, running, is_committed=is_committed)

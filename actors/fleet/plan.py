@@ -136,6 +136,7 @@ class Course:
     `ramps_w` is the most by which its power rises and falls from one interval to the next, beginning at `before_w`.
     `ahead` has the true costs for which a strategy offers a day ahead, at the first interval of each day.
     For a store in a run of release 0.4.0, `stores` has its limits, also at the first interval of each day.
+    If a planned unit has a strategy, `running` has its true costs if it runs, without regard to its later schedule.
     """
 
     positions: dict[int, Position] = field(default_factory=dict)
@@ -143,6 +144,15 @@ class Course:
     before_w: int | None = None
     ahead: dict[int, tuple[tuple[Interval, Curve], ...]] = field(default_factory=dict)
     stores: dict[int, Store] = field(default_factory=dict)
+    running: dict[int, Curve] = field(default_factory=dict)
+
+
+class Settled(NamedTuple):
+    """A resource in one interval of a simulation. `price` has the unit of schedules, and `profit` is in money."""
+
+    power_w: int
+    price: int
+    profit: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -365,6 +375,8 @@ class FleetPlan:
     """The digest of the plan before it got the offers of a day, or empty bytes."""
     strategy_forecasts: Mapping[str, Sequence[int]] = field(default_factory=dict)
     """The prices that the strategy of a resource may read, in micro-units per MWh for each interval."""
+    rehearsed: Mapping[str, Sequence[Settled]] = field(default_factory=dict)
+    """The results of each resource with a strategy in the rehearsal of its run. Runs before 0.7.0 have none."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)

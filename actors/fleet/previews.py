@@ -50,18 +50,20 @@ class Previews:
         if (original := self._originals.get(name)) is None:
             return cost
         if original.user is None:
-            return self._ask(original, number, cost, sold)
+            return self._ask(original, number, cost, sold, is_running)
         question = name, number, cost, sold, is_running
         if question not in self._answers:
             if is_running not in self._copies:
                 self._copies[is_running] = _copied(self._originals)
-            self._answers[question] = self._ask(self._copies[is_running][name], number, cost, sold)
+            self._answers[question] = self._ask(self._copies[is_running][name], number, cost, sold, is_running)
         return self._answers[question]
 
-    def _ask(self, strategy: StrategyOffers, number: int, cost: Curve, sold: Position | None) -> Curve:
+    def _ask(
+        self, strategy: StrategyOffers, number: int, cost: Curve, sold: Position | None, is_running: bool
+    ) -> Curve:
         if self._parts is None:
-            return strategy.offer(self._intervals[number], cost, sold, number)
-        return strategy.offer_ahead(self._intervals[number], cost, number * self._parts)
+            return strategy.offer(self._intervals[number], cost, sold, number, is_running=is_running)
+        return strategy.offer_ahead(self._intervals[number], cost, number * self._parts, is_running=is_running)
 
 
 def preview_warnings(plans: Iterable[FleetPlan]) -> tuple[Diagnostic, ...]:

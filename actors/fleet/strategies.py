@@ -52,6 +52,7 @@ from types import ModuleType
 from typing import Any, Literal, Protocol, overload
 
 from actors.fleet.errors import FleetError
+from actors.fleet.minimums import NOTHING, is_block, minimum_cost_micro_per_mwh, with_block_as_step
 from actors.fleet.plan import FleetPlan, PlannedStrategy, Position
 from actors.fleet.production import per_mwh, profit
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
@@ -80,7 +81,7 @@ class Result:
     power_mw: float
     """Dispatch: the power that the unit injected. Negative power is withdrawal."""
     profit: float
-    """Revenue of the interval in both stages, less the true cost of the unit. Starts and side payments do not count."""
+    """The settled profit, as in a study's `profits`. A day's starts and uplift count in its last interval."""
     name: str = ""
     """The unit. The strategy of a firm gets a result for each of its units."""
 
@@ -116,6 +117,8 @@ class Unit:
     """The `cost` of each unit for which this object offers, by its name."""
     is_preview: bool = False
     """Whether a plan asks a copy of the object what it would offer. Nothing that the copy learns is kept."""
+    minimum_cost: float = 0.0
+    """The true cost of the unit's minimum power, per MWh. A `UnitOffer` can ask another price for it."""
 
     @property
     def available_mw(self) -> float:
@@ -123,11 +126,23 @@ class Unit:
         return sum(max(0.0, power_mw) for power_mw, _ in self.cost)
 
 
+@dataclass(frozen=True, slots=True)
+class UnitOffer:
+    """The steps of a strategy, with a price of its own for the unit's minimum power."""
+
+    steps: Steps
+    minimum_price: float
+    """In money per MWh. The market weighs this price when it decides if the unit runs."""
+
+
 class Strategy(Protocol):
     """The methods of a strategy. A class needs no base class, and may omit `operate`. A subclass may omit both."""
 
-    def offer(self, unit: Unit) -> Steps:
-        """Return the steps to offer in the next interval, in any order. To withhold power, leave it out."""
+    def offer(self, unit: Unit) -> Steps | UnitOffer:
+        """Return the steps to offer in the next interval, in any order. To withhold power, leave it out.
+
+        Without any step, the whole unit is withheld.
+        """
         return unit.cost
 
     def operate(self, result: Result) -> None:
@@ -194,10 +209,13 @@ class UserStrategy(UserObject):
         super().__init__(given, "offer")
         self._strategy: Strategy = self.made
 
-    def offer(self, unit: Unit) -> Steps:
-        """Return the steps of the next offer, as numbers. Raises FleetError."""
+    def offer(self, unit: Unit) -> Steps | UnitOffer:
+        """Return the next offer, as numbers. Raises FleetError."""
         with self.errors_named(unit.start):
-            return [(float(power_mw), float(price)) for power_mw, price in self._strategy.offer(unit)]
+            offer = self._strategy.offer(unit)
+            given = offer.steps if isinstance(offer, UnitOffer) else offer
+            steps = [(float(power_mw), float(price)) for power_mw, price in given]
+            return UnitOffer(steps, float(offer.minimum_price)) if isinstance(offer, UnitOffer) else steps
 
     def operate(self, result: Result) -> None:
         """Pass on the result of an interval, if the class defines `operate`. Raises FleetError."""
@@ -255,11 +273,29 @@ class _PriceForecast(Sequence[float]):
         return self
 
 
+@dataclass(frozen=True, slots=True)
+class MarkUps:
+    """An agent's action, in micro-units per MWh: one mark-up, or one for each time of the day.
+
+    `time_of_day` has the place in `micro_per_mwh` for the number of each interval.
+    """
+
+    micro_per_mwh: Sequence[int] = (0,)
+    time_of_day: Sequence[int] = ()
+
+    def at(self, number: int) -> int:
+        return self.micro_per_mwh[self.time_of_day[number] if self.time_of_day else 0]
+
+    def __deepcopy__(self, memo: object) -> MarkUps:
+        return self
+
+
 class StrategyOffers:
     """Asks a strategy for offers and tells it results, in the whole numbers of the market. Methods raise FleetError.
 
     `cost` is the true cost of the resource, and `sold` is its day-ahead position. `number` counts the intervals of the
-    briefing. An agent adds `mark_up_micro_per_mwh` to the strategy's offer, or to the cost if there is no strategy.
+    briefing. An agent adds `mark_ups` to the strategy's offer, or to the cost if there is no strategy.
+    With `is_running`, `cost` is that of a committed unit if it runs. The offer of a withheld unit is then `NOTHING`.
     """
 
     def __init__(self, strategy: PlannedStrategy | None, random: Random, briefing: Briefing = _NO_BRIEFING) -> None:
@@ -269,7 +305,7 @@ class StrategyOffers:
         self._random = random
         self._briefing = briefing
         self.past: list[Result] = []
-        self.mark_up_micro_per_mwh = 0
+        self.mark_ups = MarkUps()
         self.is_preview = False
 
     def offer(
@@ -279,11 +315,13 @@ class StrategyOffers:
         sold: Position | None,
         number: int = 0,
         firm_costs: Mapping[str, Curve] | None = None,
+        *,
+        is_running: bool = False,
     ) -> Curve:
         """Return the offer for real time. `firm_costs` replaces the expected ones."""
         if self.user is None:
-            return self._marked_up(cost, cost)
-        unit = self._unit(interval, cost, number, firm_costs)
+            return self._marked_up(self.shown(cost, is_running), cost, number, is_running)
+        unit = self._unit(interval, cost, number, is_running, firm_costs)
         if sold is not None:
             unit = replace(
                 unit,
@@ -291,67 +329,99 @@ class StrategyOffers:
                 position_mw=sold.power_w / W_PER_MW,
                 day_ahead_price=per_mwh(sold.price),
             )
-        return self._asked(self.user, unit, cost)
+        return self._asked(self.user, unit, cost, number, is_running)
 
-    def offer_ahead(self, interval: Interval, cost: Curve, number: int = 0) -> Curve:
+    def offer_ahead(self, interval: Interval, cost: Curve, number: int = 0, *, is_running: bool = False) -> Curve:
         """Return the offer for the day-ahead market."""
         if self.user is None:
-            return self._marked_up(cost, cost)
-        unit = replace(self._unit(interval, cost, number), stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW)
-        return self._asked(self.user, unit, cost)
+            return self._marked_up(self.shown(cost, is_running), cost, number, is_running)
+        unit = self._unit(interval, cost, number, is_running)
+        unit = replace(unit, stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW)
+        return self._asked(self.user, unit, cost, number, is_running)
 
-    def operate(
-        self, interval: Interval, cost: Curve, sold: Position | None, power_w: int, price: int, extra_per_h: float = 0.0
-    ) -> None:
-        """Pass on the price, the power and the profit of an interval. `extra_per_h` is paid besides the price."""
+    def shown(self, cost: Curve, is_running: bool) -> Curve:
+        """Return a cost as the strategy gets it."""
+        return with_block_as_step(cost, self._briefing.rules) if is_running else cost
+
+    def operate(self, interval: Interval, power_w: int, price: int, earned: float) -> None:
+        """Pass on the power, the price and the profit of an interval."""
         if self.user is None:
             return
-        if sold is not None:
-            extra_per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
-        earned = (profit(cost, power_w, per_mwh(price)) + extra_per_h) * (interval.duration_s / SECONDS_PER_HOUR)
         start = datetime.fromtimestamp(interval.start_s, UTC)
-        result = Result(start, per_mwh(price), power_w / W_PER_MW, earned, self.name)
+        # Whole micro-units keep the noise of floats from deciding between a learner's equal choices.
+        result = Result(start, per_mwh(price), power_w / W_PER_MW, round(earned * MICRO) / MICRO, self.name)
         self.user.operate(result)
         self.past.append(result)
 
-    def _unit(self, interval: Interval, cost: Curve, number: int, costs: Mapping[str, Curve] | None = None) -> Unit:
+    def _unit(
+        self, interval: Interval, cost: Curve, number: int, is_running: bool, costs: Mapping[str, Curve] | None = None
+    ) -> Unit:
         briefing = self._briefing
         if costs is None:
             costs = briefing.firm_costs(number) if briefing.firm_costs else {}
         stop = min(number + max(_FORECAST_S // briefing.duration_s, 1), len(briefing.prices_micro_per_mwh))
         numbers = range(number, stop, max(interval.duration_s // briefing.duration_s, 1))
-        steps = _signed_steps(cost)
+        shown = self.shown(cost, is_running)
+        steps = _signed_steps(shown)
         return Unit(
             self.name,
             datetime.fromtimestamp(interval.start_s, UTC),
             interval.duration_s / SECONDS_PER_HOUR,
             steps,
-            idle_power_w(cost) / W_PER_MW,
+            idle_power_w(shown) / W_PER_MW,
             tuple(self.past),
             self._random,
             price_forecast=_PriceForecast(briefing.prices_micro_per_mwh, numbers),
             firm={name: _signed_steps(curve) for name, curve in costs.items()} | {self.name: steps},
             is_preview=self.is_preview,
+            minimum_cost=minimum_cost_micro_per_mwh(cost, briefing.rules) / MICRO if cost.fixed_w > 0 else 0.0,
         )
 
-    def _asked(self, user: UserStrategy, unit: Unit, cost: Curve) -> Curve:
-        steps = user.offer(unit)
-        if problem := _problem(steps, unit):
+    def _asked(self, user: UserStrategy, unit: Unit, cost: Curve, number: int, is_running: bool) -> Curve:
+        answer = user.offer(unit)
+        steps = answer.steps if isinstance(answer, UnitOffer) else answer
+        problem = _problem(steps, unit)
+        if isinstance(answer, UnitOffer):
+            problem = problem or _problem([(0.0, answer.minimum_price)], unit)
+            if not self._prices_minimum:
+                problem = "a gateway offers a unit's minimum at cost, and takes no `minimum_price`; return only steps"
+        if problem:
             raise FleetError(f"strategy of unit {self.name}, interval {unit.start.isoformat()}: {problem}")
         fixed_w = idle_power_w(cost) - watts(_bought_mw(steps))
-        return self._marked_up(Curve(fixed_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h), cost)
+        offer = Curve(fixed_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
+        if isinstance(answer, UnitOffer):
+            return self._marked_up(offer, cost, number, is_running, round(answer.minimum_price * MICRO))
+        if is_running and cost.fixed_w > 0 and not (offer.steps if is_block(cost) else steps):
+            return NOTHING
+        return self._marked_up(offer, cost, number, is_running)
 
-    def _marked_up(self, offer: Curve, cost: Curve) -> Curve:
-        """Add the agent's mark-up to all steps, and the whole mark-up of the first step to the fixed injection."""
+    def _marked_up(
+        self, offer: Curve, cost: Curve, number: int, is_running: bool, minimum_micro_per_mwh: int | None = None
+    ) -> Curve:
+        """Add the agent's mark-up to all prices. A minimum without a price gets the whole mark-up of the first step."""
+        rules = self._briefing.rules
         steps = offer.steps
-        if mark_up := self.mark_up_micro_per_mwh:
-            floor = self._briefing.rules.price_floor_micro_per_mwh
-            cap = self._briefing.rules.price_cap_micro_per_mwh
+        if mark_up := self.mark_ups.at(number):
+            floor = rules.price_floor_micro_per_mwh
+            cap = rules.price_cap_micro_per_mwh
             steps = tuple(Step(width_w, min(max(price + mark_up, floor), cap)) for width_w, price in steps)
-        fixed_cost = offer.fixed_cost_micro_per_h
-        if self._prices_minimum and offer.fixed_w > 0 and steps and cost.steps:
-            fixed_cost += (steps[0].price_micro_per_mwh - cost.steps[0].price_micro_per_mwh) * offer.fixed_w // MILLION
-        return Curve(offer.fixed_w, steps, fixed_cost)
+        if cost.fixed_w <= 0 or not self._prices_minimum:
+            return Curve(offer.fixed_w, steps, offer.fixed_cost_micro_per_h)
+        added_micro_per_mwh = 0
+        if minimum_micro_per_mwh is not None:
+            added_micro_per_mwh = minimum_micro_per_mwh + mark_up - minimum_cost_micro_per_mwh(cost, rules)
+        elif steps and (true_steps := self.shown(cost, is_running).steps):
+            added_micro_per_mwh = steps[0].price_micro_per_mwh - true_steps[0].price_micro_per_mwh
+        fixed_cost = cost.fixed_cost_micro_per_h + added_micro_per_mwh * cost.fixed_w // MILLION
+        return Curve(cost.fixed_w, () if is_block(cost) else steps, fixed_cost)
+
+
+def scheduled_margin(interval: Interval, cost: Curve, sold: Position | None, power_w: int, price: int) -> float:
+    """Return what a schedule and a position earn beyond the cost. A device on a chain knows no more before its bill."""
+    per_h = profit(cost, power_w, per_mwh(price))
+    if sold is not None:
+        per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
+    return per_h * (interval.duration_s / SECONDS_PER_HOUR)
 
 
 def idle_power_w(cost: Curve) -> int:

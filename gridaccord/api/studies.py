@@ -246,11 +246,13 @@ class Study:
         *,
         strategies: Mapping[Any, object] | None = None,
         max_mark_up: float = 100.0,
+        daily: bool = False,
     ) -> MarketEnv:
         """Return a PettingZoo `ParallelEnv` whose `agents` are units, stores or regions. Raises GridAccordError.
 
         By default, each unit and store is an agent. An action is a mark-up per MWh, up to `max_mark_up` either way.
         A dictionary names firms, each with a list of what it owns.
+        With `daily`, a step is a day, and an action has a row of mark-ups for each interval from midnight on.
         """
         if self.scenario.part_days:
             raise ConfigurationError("`part_days` does not work with an environment, whose agents learn; leave it out")
@@ -262,7 +264,7 @@ class Study:
         given, rule = named_strategies(strategies or {}), self._rule(pricing)
         owned = None if agents is None else [part for parts in holdings(agents).values() for part in parts]
         setting_of = partial(self._steered, units_of(given), owned, rule)
-        environment = MarketEnv(setting_of, agents, given, rule, max_mark_up, self._warn)
+        environment = MarketEnv(setting_of, agents, given, rule, max_mark_up, self._warn, daily=daily)
         self._warn(environment.setting.warnings)
         return environment
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
+from actors.fleet.minimums import with_block_as_step
 from actors.fleet.strategies import Briefing
 from coordinator.interval.statements.schedules import Curve
+from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.offers import OfferTables
@@ -54,13 +56,18 @@ class Foreknowledge:
         block, place = divmod(number // self._market.parts, _PERIODS_AT_ONCE)
         if block not in self._prices:
             periods = range(block * _PERIODS_AT_ONCE, len(self._expected.intervals))[:_PERIODS_AT_ONCE]
-            sites = dict.fromkeys(map(self._site_of.__getitem__, self._names))
+            case = self._market.case
+            # Without day-ahead prices, a committed unit weighs a start in real time against this forecast.
+            units = committed_units(case) if self._market.planning.is_committed else ()
+            names = (*self._names, *(case.grid.resource_names[unit] for unit in units))
+            sites = dict.fromkeys(map(self._site_of.__getitem__, names))
             buses = [site for site in sites if site in self._market.case.grid.bus_position]
             self._prices[block] = self._expected.honest_prices(buses, periods)
         return self._prices[block][bus][place]
 
     def _firm_costs(self, firm: Mapping[str, str], number: int) -> dict[str, Curve]:
-        costs = self.costs(number // self._market.parts)
+        costs = dict(self.costs(number // self._market.parts))
+        costs |= {name: with_block_as_step(costs[name], self._market.parameters.rules) for name in self.running}
         return {unit: costs.get(name, Curve(0, ())) for unit, name in firm.items()}
 
 

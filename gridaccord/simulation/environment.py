@@ -2,7 +2,8 @@
 
 An agent's action is a mark-up per MWh for each of its units and stores, which is added to all prices of their offers.
 The action in a day's first interval also counts for that day's plans, and for its day-ahead market.
-A store with a positive mark-up buys more and sells less. The reward is the profit of the interval under the pricing
+In a `daily` environment, a step is a day, and an action has a row of mark-ups for each time of the day.
+A store with a positive mark-up buys more and sells less. The reward is the profit of the step under the pricing
 rule. For a region, it also counts what its loads pay, and the value of their flexible demand.
 """
 
@@ -11,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy, deepcopy
 from datetime import datetime
+from math import ceil
 from numbers import Integral
 from typing import Any, ClassVar
 
@@ -21,6 +23,7 @@ from pettingzoo import ParallelEnv
 
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import interval_at
+from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY
 from gridaccord.simulation import codes
 from gridaccord.simulation.outcome import Outcome
 from gridaccord.simulation.pricing import PricingRule
@@ -30,7 +33,7 @@ from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from gridaccord_base.verdicts import StrictError
-from topology.arrays import IntArray
+from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
 
 MARKET_FEATURES = ("hour_utc", "demand_mw")
@@ -63,6 +66,8 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         rule: PricingRule,
         max_mark_up: float,
         warn: Callable[[Sequence[Diagnostic]], None] | None = None,
+        *,
+        daily: bool = False,
     ) -> None:
         """`setting_of` takes a seed, or None for that of the scenario. Raises ConfigurationError.
 
@@ -83,8 +88,13 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         self.resources = {agent: [setting.resources[one] for one in own] for agent, own in self._steered.items()}
         self.possible_agents = list(self._owned)
         self.agents: list[str] = []
+        intervals = setting.market.intervals
+        if daily and len({timed.duration_s for timed in intervals}) > 1:
+            raise ConfigurationError("`daily` needs intervals of one length; give the series equal steps")
+        self._rows = (ceil(SECONDS_PER_DAY / intervals[0].duration_s),) if daily else ()
         self.action_spaces = {
-            agent: Box(-max_mark_up, max_mark_up, (len(own),), np.float32) for agent, own in self._steered.items()
+            agent: Box(-max_mark_up, max_mark_up, (*self._rows, len(own)), np.float32)
+            for agent, own in self._steered.items()
         }
         self.observation_spaces = {
             agent: Box(-np.inf, np.inf, (len(MARKET_FEATURES) + len(RESOURCE_FEATURES) * len(own),), np.float32)
@@ -147,24 +157,23 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
     def step(
         self, actions: Mapping[str, ArrayLike]
     ) -> tuple[dict[str, _Vector], dict[str, float], dict[str, bool], dict[str, bool], _Infos]:
-        """Run an interval. Actions are clipped to their space, and an agent without one offers honestly."""
+        """Run an interval or a day. Actions are clipped to their space, and an agent without one offers honestly."""
         if not self.agents:
             raise ConfigurationError("no episode is running; call reset first")
-        mark_up = np.zeros(len(self.setting.resources))
+        mark_up = np.zeros((*self._rows, len(self.setting.resources)))
         for agent, action in actions.items():
             values = self._checked(agent, action)
-            mark_up[self._steered[agent]] = values
-        outcome = self._simulation.step(mark_up)
-        log = self._simulation.monitor.log
-        if self._warn and (new_kinds := log.kinds - self._warned):
-            self._warn_once(new_kinds, [notice.text for notice in log.notices() if notice.kind in new_kinds])
-        self._check_strictly(lambda: self._simulation.interval_warnings)
-        profit, is_over = outcome.profit, self._simulation.is_over
+            mark_up[..., self._steered[agent]] = values
+        outcomes = [self._run_interval(mark_up)]
+        while self._rows and not self._is_day_over:
+            outcomes.append(self._run_interval(mark_up))
+        outcome = outcomes[-1]
+        is_over = self._simulation.is_over
+        profit = np.sum([cleared.profit for cleared in outcomes], axis=0) if self._rows else outcome.profit
+        price = np.array([cleared.price_paid for cleared in outcomes]) if self._rows else outcome.price_paid
+        power_mw = np.array([cleared.power_mw for cleared in outcomes]) if self._rows else outcome.power_mw
         rewards = {agent: float(profit[places].sum()) for agent, places in self._owned.items()}
-        infos = {
-            one: {"price": outcome.price_paid[at], "power_mw": outcome.power_mw[at]}
-            for one, at in self._steered.items()
-        }
+        infos = {agent: {"price": price[..., at], "power_mw": power_mw[..., at]} for agent, at in self._steered.items()}
         self.agents = [] if is_over else self.agents
         return (
             self._observations(outcome),
@@ -173,6 +182,19 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             dict.fromkeys(rewards, is_over),
             infos,
         )
+
+    def _run_interval(self, mark_up: FloatArray) -> Outcome:
+        outcome = self._simulation.step(mark_up)
+        log = self._simulation.monitor.log
+        if self._warn and (new_kinds := log.kinds - self._warned):
+            self._warn_once(new_kinds, [notice.text for notice in log.notices() if notice.kind in new_kinds])
+        self._check_strictly(lambda: self._simulation.interval_warnings)
+        return outcome
+
+    @property
+    def _is_day_over(self) -> bool:
+        period, part = divmod(self._simulation.number, self.setting.market.parts)
+        return self._simulation.is_over or (not part and period in self.setting.day_starts)
 
     def render(self) -> None:
         """Do nothing: the environment has no picture."""
@@ -192,8 +214,11 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         if agent not in self._steered:
             raise ConfigurationError(f"there is no agent {agent}{suggestion(str(agent), self._steered)}")
         values, space = np.asarray(action, dtype=np.float64), self.action_spaces[agent]
+        if self._rows and values.shape == self._rows:
+            values = values[:, np.newaxis].repeat(space.shape[1], axis=1)
         if values.shape not in ((), space.shape) or not np.isfinite(values).all():
-            raise ConfigurationError(f"action of {agent}: give {space.shape[0]} finite mark-ups, or one for all")
+            count = " rows of ".join(map(str, space.shape))
+            raise ConfigurationError(f"action of {agent}: give {count} finite mark-ups, or one for all")
         return np.asarray(values.clip(space.low, space.high))
 
     def _observations(self, last: Outcome | None) -> dict[str, _Vector]:

@@ -19,7 +19,6 @@ import numpy as np
 
 from actors.fleet.bidders import Bidder, Store, Strategic
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy, Target
-from actors.fleet.previews import Previews
 from actors.fleet.strategies import Briefing, LiveStrategy, UserStrategy
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
@@ -323,7 +322,15 @@ class Bidders:
         self._in_tables = [name for name in tables.curves if name not in committed]
         _, briefings, running = strategies
         self.strategic = {
-            name: Strategic(plan_of[name], name, one, classes[name], running.get(name, ()), briefings.get(name))
+            name: Strategic(
+                plan_of[name],
+                name,
+                one,
+                classes[name],
+                () if name in committed else running.get(name, ()),
+                briefings.get(name),
+                is_committed=name in running,
+            )
             for name, one in self._honest.items()
             if name in classes
         }
@@ -331,6 +338,8 @@ class Bidders:
         for name, firm in firm_of.items():
             self.strategic[name].firm = [self.strategic[other] for other in firm_of if firm_of[other] == firm]
         self._bidders = [*(self._honest | self.strategic).values()]
+        place_of = {name: place for place, name in enumerate(tables.names)}
+        self._strategic_places = [place_of[name] for name in self.strategic]
         self._offer_at_cost = not (classes or committed)
         self._slots = [0] * len(self._bidders)
 
@@ -345,6 +354,13 @@ class Bidders:
 
         The resources in `instead` have these honest offers. They must not be in tables.
         """
+        offered = self.offers(number, instead)
+        if self._offer_at_cost:
+            return offered, offered
+        return offered, self.costs(number, {name: Curve.of(offer) for name, offer in instead.items()})
+
+    def offers(self, number: int, instead: Mapping[str, Offer]) -> Book:
+        """Return the first of the `books`."""
         given = {name: Curve.of(offer) for name, offer in instead.items()}
 
         def offer(name: str, bidder: Bidder) -> Curve:
@@ -352,20 +368,12 @@ class Bidders:
                 return bidder.offer(number)
             return bidder.offer_within(number, given[name]) if isinstance(bidder, Strategic) else given[name]
 
-        offered = self._book(number, [*map(offer, self._honest, self._bidders)])
-        return offered, offered if self._offer_at_cost else self.costs(number, given)
+        return self._book(number, [*map(offer, self._honest, self._bidders)])
 
     def costs(self, number: int, instead: Mapping[str, Curve] = MappingProxyType({})) -> Book:
         """Return the true costs in the next interval, or those given `instead`. No strategy is asked."""
         honest = [instead[name] if name in instead else one.cost(number) for name, one in self._honest.items()]
         return self._tables.book(number, honest, [len(curve.steps) for curve in honest])
-
-    def expected(self, number: int, previews: Previews | None) -> Book:
-        """Return the offers to expect in the next interval. No strategy is asked."""
-        curves = {name: one.offer(number) for name, one in self._honest.items()}
-        if previews:
-            curves |= {name: one.expected_offer(number, previews) for name, one in self.strategic.items()}
-        return self._book(number, [*curves.values()])
 
     def _book(self, number: int, curves: Sequence[Curve]) -> Book:
         if self._fitted:
@@ -374,11 +382,23 @@ class Bidders:
         self._slots = [max(count, len(curve.steps)) for count, curve in zip(self._slots, curves, strict=True)]
         return self._tables.book(number, curves, self._slots)
 
-    def operate(self, number: int, power_w: FloatArray, price: FloatArray, extra_per_h: FloatArray) -> None:
-        """End the interval. The arrays have an entry for each resource; `price` has the unit of schedules."""
+    def operate(
+        self, number: int, power_w: FloatArray, price: FloatArray, extra_per_h: FloatArray | None = None
+    ) -> None:
+        """End the interval. The arrays have an entry for each resource; `price` has the unit of schedules.
+
+        Strategies then wait for `settle`. A caller that settles nothing gives what it pays besides the price instead.
+        """
         for place, bidder in enumerate(self._bidders, len(power_w) - len(self._bidders)):
             result = number, round(power_w[place]), round(price[place])
-            if isinstance(bidder, Strategic):
-                bidder.operate(*result, float(extra_per_h[place]))
-            else:
+            if not isinstance(bidder, Strategic):
                 bidder.operate(*result)
+            elif extra_per_h is None:
+                bidder.run(*result)
+            else:
+                bidder.operate(*result, float(extra_per_h[place]))
+
+    def settle(self, number: int, profit: FloatArray) -> None:
+        """Tell each strategy its result in the interval that has ended. Raises FleetError."""
+        for bidder, place in zip(self.strategic.values(), self._strategic_places, strict=True):
+            bidder.settle(number, profit.item(place))

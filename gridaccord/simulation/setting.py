@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import cached_property
 from itertools import chain, islice
 
@@ -21,7 +22,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
 from gridaccord.scenario.case_plan import case_intervals
-from gridaccord.scenario.cases import MarketInterval, Row
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.day_ahead.store_outlook import Revision, StoreOutlook
@@ -189,11 +190,15 @@ class Setting:
         return [*(agent for agent in agents if agent in self.steerable), *in_regions]
 
     def _planned(
-        self, expectation: Mapping[str, object], first: int = 0, levels: Mapping[str, int] | None = None
+        self,
+        expectation: Mapping[str, object],
+        first: int = 0,
+        levels: Mapping[str, int] | None = None,
+        revised: Sequence[PlannedDay] = (),
     ) -> tuple[ScenarioMarket, ScenarioMarket]:
         """Return the real market and the one in which resources offer, each with its plans.
 
-        Given the `levels` of the stores, the plans before the period `first` stay as they are.
+        Given the `levels` of the stores, the plans before the period `first` stay, apart from the `revised` ones.
         """
 
         def expecting(market: ScenarioMarket, earlier: StoreOutlook | None, **parts: object) -> ScenarioMarket:
@@ -205,6 +210,8 @@ class Setting:
                 return expecting(market, old.outlook() if old else None)
             market = expecting(market, old.unplanned if old else None, **parts)
             kept = tuple(islice(_plans_of(old).days(), self.day_starts.index(first))) if old else ()
+            if kept and revised:
+                kept = (*kept[:-1], revised[0 if old is self.market else 1])
             market = market.with_plans(chain(kept, DayPlanner(market).planned_days(self.say, kept)))
             return expecting(market, old.outlook() if old else None, **dict.fromkeys(parts))
 
@@ -221,18 +228,25 @@ class Setting:
         # Stores have planned in the zonal market, so the plan for the real grid takes their powers as given.
         return planned(self._unplanned, real, leader=offering.outlook()), offering
 
-    def expecting(self, previews: Previews, first: int = 0, levels: Mapping[str, int] | None = None) -> Setting:
+    def expecting(
+        self,
+        previews: Previews,
+        first: int = 0,
+        levels: Mapping[str, int] | None = None,
+        revised: Sequence[PlannedDay] = (),
+    ) -> Setting:
         """Return the setting whose plans expect these offers.
 
         If this setting has plans, they stay before the period `first`. The stores then have these `levels`.
+        If real time has changed the day before, `revised` has its plan for the real grid, and then any zonal one.
         """
-        if self.previews and self._expects(self.previews, previews, first):
+        if self.previews and not revised and self._expects(self.previews, previews, first):
             return self
         setting = copy(self)
         setting.awaits_previews = False
         setting.previews = previews
         expectation = {**self._expectation, "previews": previews}
-        setting.market, offering = self._planned(expectation, first, levels if self.previews else None)
+        setting.market, offering = self._planned(expectation, first, levels if self.previews else None, revised)
         setting.tables = self.tables.planned_anew(offering)
         return setting
 
@@ -253,6 +267,17 @@ class Setting:
     def day_starts(self) -> list[int]:
         """The first period of each day."""
         return [day.start for day in (self._unplanned.ahead or self._unplanned).days]
+
+    @cached_property
+    def time_of_day(self) -> tuple[int, ...]:
+        """For each interval, the time on the case's clock, in intervals since midnight."""
+        intervals = self.market.intervals
+        starts = (
+            datetime.fromisoformat(timed.time) if timed.time else datetime.fromtimestamp(timed.start_s, UTC)
+            for timed in intervals
+        )
+        seconds = (start.hour * SECONDS_PER_HOUR + start.minute * 60 + start.second for start in starts)
+        return tuple(since_midnight_s // intervals[0].duration_s for since_midnight_s in seconds)
 
     @cached_property
     def told_intervals(self) -> tuple[Interval, ...]:

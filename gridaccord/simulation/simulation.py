@@ -6,18 +6,18 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from copy import copy, deepcopy
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import numpy as np
 
 from actors.fleet.bidders import Asking, Store
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import PlannedStrategy, Target
+from actors.fleet.plan import PlannedStrategy, Settled, Target
 from actors.fleet.previews import Previews
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import offer_from_target
-from actors.fleet.strategies import LiveStrategy
+from actors.fleet.strategies import LiveStrategy, MarkUps
 from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
@@ -187,7 +187,7 @@ class Simulation:
         for name, own in classes.items():
             members = (unit for unit, other in planned.items() if own and own.firm and other.firm == own.firm)
             briefings[name] = setting.foreknowledge.briefing(name, {unit: setting.steerable[unit] for unit in members})
-        return Strategies(classes, briefings, {} if setting.market.ahead else setting.foreknowledge.running)
+        return Strategies(classes, briefings, setting.foreknowledge.running)
 
     def _target(self, name: str, number: int) -> Target:
         return self.setting.target(name, number)
@@ -212,7 +212,8 @@ class Simulation:
             self.days.previews = previews
             previews = Previews(strategies, self.setting.told_periods, market.parts)
         levels = {name: store.level for name, store in self._bidders.stores.items()}
-        setting = self.setting.expecting(previews, self.number // market.parts, levels)
+        revised = self.days.starts.revised_before(self.number) if self.days else []
+        setting = self.setting.expecting(previews, self.number // market.parts, levels, revised)
         if setting is not self.setting:
             self._redispatch_gains.begin_anew()
         self.setting = setting
@@ -261,6 +262,11 @@ class Simulation:
     def settled(self) -> list[Account]:
         """The money of each planned unit on each day that has passed."""
         return self.days.accounts.settled if self.days else []
+
+    @property
+    def strategy_results(self) -> dict[str, list[Settled]]:
+        """What each strategy has been told so far, by its resource."""
+        return {name: bidder.settled for name, bidder in self._bidders.strategic.items()}
 
     @property
     def stored_mwh(self) -> FloatArray:
@@ -314,9 +320,11 @@ class Simulation:
         """Return the offers for the next interval that the resources would make without strategies."""
         if self._awaits_actions:
             return self._bidders.costs(self.number, self._unplanned_costs())
-        if self.days:
-            self._open()
-        return self._bidders.costs(self.number)
+        if not self.days:
+            return self._bidders.costs(self.number)
+        self._open()
+        started = self.days.starts.running(is_zonal=True)
+        return self._bidders.costs(self.number, {name: Curve.of(cost) for name, cost in started.items()})
 
     @property
     def _awaits_actions(self) -> bool:
@@ -339,6 +347,7 @@ class Simulation:
     def step(self, mark_up_per_mwh: FloatArray | None = None) -> ClearedOutcome:
         """Run the next interval. Each resource that an agent controls adds its mark-up to the prices of its offer.
 
+        The mark-ups may have a row for each `time_of_day`. Plans then expect each row at its time.
         Raises FleetError, ConfigurationError, GridError, OfferError, SolverError, RoundLimitError, CertificateError.
         """
         time = self.setting.market.intervals[self.number].time
@@ -353,14 +362,19 @@ class Simulation:
         self._mark_up(mark_up_per_mwh)
         network = self._open()
         setting, timed = self.setting, self.setting.market.intervals[self.number]
-        if self.days and (strategic := self._bidders.strategic):
-            self.days.balance(lambda: self._trial(network, self._bidders.books(self.number)[0]), strategic)
-            self.days.note_offers(strategic)
         # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.
         is_zonal = setting.tables.market is not setting.market
         plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
+        zonal_plan: Mapping[str, Offer] = {}
+        if self.days:
+            clearings = [partial(self._trial, network, plan)]
+            if is_zonal:
+                clearings.append(partial(self._zonal_trial, network))
+            self.days.switch(self._bidders.strategic, clearings)
+            plan = {**plan, **self.days.starts.running()}
+            zonal_plan = self.days.starts.running(is_zonal=True)
         book, honest = self._books(network.refiner, plan)
-        zonal_book = self._books(self._zonal_refiner(), {})[0] if is_zonal else None
+        zonal_book = self._books(self._zonal_refiner(), zonal_plan)[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
         if network.headroom:
@@ -369,12 +383,12 @@ class Simulation:
         auction = Auction.of(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         settlement = self._rule(auction)
         prices, extra, redispatch_mw = settled(self._rule, auction, settlement)
+        if self.days:
+            self.days.end_starts(power_w, power_w - redispatch_mw * W_PER_MW)
         if setting.market.is_saved:
             redispatch_mw = np.nan_to_num(power_mw - setting.saved_mw).round(6)
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
-        # A strategy knows only its costs within the zonal plan.
-        unknown_per_h = cost_per_h - self._bidders.costs(self.number).cost_per_h(power_w) if plan else 0.0
-        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
+        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS))
         self.number += 1
         if stated := cleared.voltages:
             self._keep_taps(stated)
@@ -427,6 +441,8 @@ class Simulation:
             side_payment=side_payment,
             loss_refund=refund,
         )
+        if self._bidders.strategic:
+            self._bidders.settle(self.number - 1, outcome.profit)
         self._watch(self.number - 1, network.venue.network, outcome, due)
         self._energy_mwh += power_mw * hours
         self._cleared_h += hours
@@ -443,10 +459,13 @@ class Simulation:
             return
         strategic = self._bidders.strategic
         names = self.setting.tables.names
-        for name, amount in zip(names, [0.0] * len(names) if per_mwh is None else per_mwh.tolist(), strict=True):
+        per_mwh = np.zeros(len(names)) if per_mwh is None else per_mwh
+        time_of_day = self.setting.time_of_day if per_mwh.ndim > 1 else ()
+        by_resource = np.rint(np.atleast_2d(per_mwh).T * MICRO).astype(np.int64).tolist()
+        for name, micro_per_mwh in zip(names, by_resource, strict=True):
             if name in strategic:
-                strategic[name].strategy.mark_up_micro_per_mwh = round(amount * MICRO)
-            elif amount:
+                strategic[name].strategy.mark_ups = MarkUps(micro_per_mwh, time_of_day)
+            elif any(micro_per_mwh):
                 raise ConfigurationError(f"no agent controls {name}, so it cannot have a mark-up; name it as an agent")
 
     def _watch(self, number: int, network: DcNetwork, outcome: ClearedOutcome, due: Due) -> None:
@@ -482,7 +501,7 @@ class Simulation:
             self._redispatch_gains.note(self.monitor.log, cleared, outcome, self._target)
 
     def _open(self) -> _Network:
-        """Return the network of the next interval. With planned days, also decide once which units run in it."""
+        """Return the network of the next interval. With planned days, also open that interval, once."""
         if self._needs_previews:
             self._preview()
         timed = self.setting.market.intervals[self.number]
@@ -495,17 +514,22 @@ class Simulation:
             if self.number and self.setting.market.intervals[self.number - 1].end_s != timed.start_s:
                 for store in bidders.stores.values():
                     store.begin_anew()
-            previews = self.days.previews
-            self.days.open(
-                self.number, bidders.strategic, lambda: self._trial(network, bidders.expected(self.number, previews))
-            )
+            self.days.open(self.number, bidders.strategic)
         return network
 
-    def _trial(self, network: _Network, book: Book) -> Trial:
+    def _trial(self, network: _Network, plan: Mapping[str, Offer], started: Mapping[str, Offer]) -> Trial:
+        book = self._bidders.offers(self.number, {**plan, **started})
         timed = self.setting.market.intervals[self.number]
         cleared = network.direct.clear(book, any_prices=True)
         cleared = cleared or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         return Trial.of(book, cleared, network.venue.network, network.venue.rules)
+
+    def _zonal_trial(self, network: _Network, started: Mapping[str, Offer]) -> Trial:
+        zonal = self._zonal_refiner().network
+        rules = network.venue.rules
+        book = self._bidders.offers(self.number, started)
+        cleared = DirectClearing(zonal, self.setting.site, rules).clear(book, any_prices=True)
+        return Trial.of(book, cleared, zonal, rules) if cleared else self._trial(network, {}, started)
 
     def _zonal_refiner(self) -> Refiner:
         market = self.setting.tables.market
@@ -521,7 +545,7 @@ class Simulation:
         book, honest = self._bidders.books(self.number, plan)
         curved = {name: one for name, one in tables.other_offers(self.number).items() if one.true_cost}
         for name, bidder in self._bidders.strategic.items() if curved else ():
-            if bidder.strategy.user or bidder.strategy.mark_up_micro_per_mwh:
+            if bidder.strategy.user or bidder.strategy.mark_ups.at(self.number):
                 curved.pop(name, None)
         if parameters.segments or not curved:
             return book, honest

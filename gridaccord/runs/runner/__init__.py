@@ -5,6 +5,7 @@ run_folder     the folder of a run
 stored_diagnostics  keeps the diagnostics of a run in its folder
 run_market     stores the case and the market of a run, and rebuilds them
 network        delays and cuts the links between organizations
+rehearsed_strategies  what strategies have earned in the rehearsal, and the units that have answered them
 real_time      the rehearsal of a run with two stages, and what its devices take from it
 day_ahead      makes and keeps the day-ahead plans of a run
 daily_plans    plans each day while the day before trades

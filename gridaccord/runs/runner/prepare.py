@@ -34,11 +34,13 @@ from gridaccord.runs.runner.groups import can_begin, check_fits, groups_of, runs
 from gridaccord.runs.runner.network import check_network_faults, network_warnings
 from gridaccord.runs.runner.real_time import (
     anchor_ratings_w,
+    one_stage_of,
     rehearse,
-    rehearse_strategies,
     store_real_time,
     stored_real_time,
+    two_stages_of,
 )
+from gridaccord.runs.runner.rehearsed_strategies import store_strategies, stored_strategies
 from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
 from gridaccord.runs.runner.simulated import founding
@@ -118,18 +120,22 @@ def prepare(
     is_daily = bool(folder.manifest().get(PLANNED_DAILY)) if has_begun else _can_plan_daily(scenario, market)
     if scenario.commitment and case is None and not is_daily:
         days, market = stored_plans(folder, market), as_planned(folder, market)
-    elif scenario.day_ahead and case is not None:
-        days, real_time, targets = rehearse(scenario, case, begin_planning(), about_rehearsal.extend)
-        store_real_time(folder, real_time)
-        market = as_planned(folder, market).with_targets(targets)
-    elif scenario.strategies and has_plans and case is not None:
-        days, targets = rehearse_strategies(scenario, case, begin_planning(), about_rehearsal.extend)
-        market = (market.with_plans(days) if days else market).with_targets(targets)
+    elif case is not None and _needs_rehearsal(scenario, market):
+        rehearsal = rehearse(scenario, case, begin_planning(), about_rehearsal.extend)
+        store_strategies(folder, rehearsal)
+        if scenario.day_ahead:
+            days, real_time, targets = two_stages_of(rehearsal)
+            store_real_time(folder, real_time)
+            market = as_planned(folder, market).with_targets(targets)
+        else:
+            days, targets = one_stage_of(rehearsal)
+            market = (market.with_plans(days) if days else market).with_targets(targets)
     elif scenario.commitment and not is_daily:
         market = market.with_plans(days := make_plans(market, begin_planning()))
     if has_begun and not is_daily:
         market = with_stored_targets(folder, market)
-    plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
+    rehearsed = stored_strategies(folder)
+    plans = {region: replace(rehearsed.applied_to(plan), ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
     if case is not None:
         check_sizes(days)
@@ -211,6 +217,13 @@ def _extra_stores(scenario: Scenario, market: ScenarioMarket) -> list[Store]:
 
 def _extra_load_buses(market: ScenarioMarket, case: Case) -> list[str]:
     return sorted({*market.case.load_buses} - {*case.load_buses}) if market.ahead else []
+
+
+def _needs_rehearsal(scenario: Scenario, market: ScenarioMarket) -> bool:
+    """Return whether a run's plans depend on its real time, or a strategy's profit on more than its schedule."""
+    strategic = [entry for plan in market.plans.values() for entry in plan.entries if entry.strategy]
+    gets_refund = scenario.losses and any(entry.withdrawn for entry in strategic)
+    return scenario.day_ahead or bool(strategic and (scenario.commitment or market.parameters.stores or gets_refund))
 
 
 def _can_plan_daily(scenario: Scenario, market: ScenarioMarket) -> bool:

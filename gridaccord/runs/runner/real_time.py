@@ -62,11 +62,9 @@ class RealTime:
 _REAL_TIME = TypeAdapter(RealTime)
 
 
-def rehearse(
-    scenario: Scenario, case: Case, say: Say, warn: _Warn = lambda diagnostics: None
-) -> tuple[list[PlannedDay], RealTime, dict[str, list[Target]]]:
-    """Simulate all days, and return the plans, real time and the stores' targets. Raises as `Simulation.step`."""
-    stages = _simulated(scenario, case, say, warn).stages
+def two_stages_of(rehearsal: Simulation) -> tuple[list[PlannedDay], RealTime, dict[str, list[Target]]]:
+    """Return the plans, real time and the stores' targets."""
+    stages = rehearsal.stages
     assert stages is not None
     offers = list(stages.offers().values())
     real_time = RealTime(
@@ -80,16 +78,14 @@ def rehearse(
     return list(stages.planned), real_time, stages.stores.targets
 
 
-def rehearse_strategies(
-    scenario: Scenario, case: Case, say: Say, warn: _Warn = lambda diagnostics: None
-) -> tuple[list[PlannedDay], dict[str, list[Target]]]:
-    """Return the plans and the stores' targets of a run in one stage. Raises as `Simulation.step`."""
-    simulation = _simulated(scenario, case, say, warn)
-    days = [day.planned for day in simulation.days.accounts.passed] if simulation.days else []
-    return days, simulation.setting.tables.outlook.targets()
+def one_stage_of(rehearsal: Simulation) -> tuple[list[PlannedDay], dict[str, list[Target]]]:
+    """Return the plans and the stores' targets of a run without `day_ahead`."""
+    days = [day.planned for day in rehearsal.days.accounts.passed] if rehearsal.days else []
+    return days, rehearsal.setting.tables.outlook.targets()
 
 
-def _simulated(scenario: Scenario, case: Case, say: Say, warn: _Warn) -> Simulation:
+def rehearse(scenario: Scenario, case: Case, say: Say, warn: _Warn) -> Simulation:
+    """Simulate all days. Raises as `Simulation.step`."""
     simulation = Simulation(Setting(scenario, case, say=say), coupled=True, say=say)
     while not simulation.is_over:
         simulation.step()

@@ -6,6 +6,7 @@ manifest.json    releases, versions, hash of the scenario, seed, times, and the 
 case.npz         the case as it was read, with the scenario's series and changes
 market.json      the convention, the regions, and where quadratic costs have their narrowest steps
 plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
+strategies.json  what strategies have earned in the rehearsal
 stores.json      the limits and targets of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 diagnostics/     how far the results can be trusted

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 
 from actors.fleet.bidders import as_curve, as_output
+from actors.fleet.minimums import is_withheld
+from coordinator.commitment.bands import Band, within
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Unit
+from coordinator.commitment.model import Output, Unit
+from coordinator.commitment.unit_rows import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
 
@@ -15,13 +18,26 @@ from coordinator.market.offers import Offer
 def with_strategies(day: RegionDay, strategic: Container[str], ask: Callable[[str, int, Curve], Curve]) -> RegionDay:
     """Return a day with the offers of strategies. Its look-ahead stays as it is.
 
-    `ask` takes a resource, a period and the true cost, and returns the offer.
+    `ask` takes a resource, a period and the true cost, and returns the offer. Units must have their first state.
     """
 
     def offered_unit(unit: Unit) -> Unit:
-        costs = enumerate(map(unit.output, range(day.assets.count)))
-        outputs = tuple(cost and as_output(ask(unit.name, period, as_curve(cost))) for period, cost in costs)
-        return replace(unit, outputs=outputs if len(set(outputs)) > 1 else outputs[:1])
+        outputs: list[Output | None] = []
+        withheld = set()
+        for period, cost in enumerate(map(unit.output, range(day.assets.count))):
+            if cost is None:
+                outputs.append(None)
+            elif is_withheld(offer := ask(unit.name, period, as_curve(cost)), as_curve(cost)):
+                outputs.append(within(cost, Band(cost.min_w, max(cost.min_w, _ramped_down_w(unit, period + 1)))))
+                withheld.add(period)
+            else:
+                outputs.append(as_output(offer))
+        # A withheld unit is not available, unless its own rules make it run. It then has only its lowest power.
+        if off := {period for period in withheld if _may_be_off(unit, period)}:
+            absent = _with_outputs(unit, [None if period in off else output for period, output in enumerate(outputs)])
+            if is_possible(absent, day.assets.count, day.assets.duration_s):
+                return absent
+        return _with_outputs(unit, outputs)
 
     def offered(period: int, cost: Offer) -> Offer:
         return ask(cost.id, period, Curve.of(cost)).offer(cost.id, cost.bus) if cost.id in strategic else cost
@@ -30,3 +46,17 @@ def with_strategies(day: RegionDay, strategic: Container[str], ask: Callable[[st
     offers = [[offered(period, cost) for cost in costs] for period, costs in enumerate(day.offers)]
     curved = {name: costs for name, costs in day.curved.items() if name not in strategic}
     return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
+
+
+def _with_outputs(unit: Unit, outputs: Sequence[Output | None]) -> Unit:
+    return replace(unit, outputs=tuple(outputs if len(set(outputs)) > 1 else outputs[:1]))
+
+
+def _ramped_down_w(unit: Unit, periods: int) -> int:
+    """Return the power to which a unit's ramp can take it in the first periods of a day, regardless of its minimum."""
+    return unit.before.power_w[1] - periods * unit.ramp_down_w if unit.before.power_w else 0
+
+
+def _may_be_off(unit: Unit, period: int) -> bool:
+    has_stopped = period >= unit.min_up - unit.before.intervals and _ramped_down_w(unit, period) <= unit.stop_w
+    return (has_stopped or not unit.before.on) and not unit.has_to_run(period)

@@ -1,14 +1,14 @@
 """Plans each day of a simulation, and opens and closes its intervals.
 
 With `day_ahead`, a day is sold from the real state, and its units answer what then happens. `commitment` is the case
-without positions: units offer the bands of their plan, so real time has nothing to decide.
+without positions: units offer the bands of their plan. With both, idle units answer offers that no plan has expected.
 
 A `period` is an interval of the plans, and `number` counts the intervals of real time.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
@@ -42,14 +42,13 @@ from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import anchoring_units, planned_costs, positions
 from gridaccord.simulation.day.reserve import HeldReserve
+from gridaccord.simulation.day.revised_plan import ClearWith, UnplannedStarts
 from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
 from gridaccord.simulation.day.stores import RunningStores
 from gridaccord.simulation.day.switching import (
     Clear,
     Trial,
-    continue_transitions,
-    restore_balance,
-    switch_fast_start_units,
+    switch_units,
 )
 from gridaccord.simulation.setting import Setting
 from gridaccord_base.diagnostics import Diagnostic
@@ -89,7 +88,8 @@ class MarketDays:
 
     `planned` has the days so far. `asked` has the costs for which strategies have offered a day ahead, by their
     resource and by the number of the day's first interval. `has_deviated` tells whether any series has differed from
-    its forecast in this day, up to the open interval. `previews` has the strategies' expected offers in real time.
+    its forecast in this day, up to the open interval. `previews` has the offers that stores expect of strategies.
+    Without positions, `starts` has the units that leave the plan.
     """
 
     def __init__(self, setting: Setting, strategic: Collection[str], say: Say = quiet) -> None:
@@ -111,6 +111,9 @@ class MarketDays:
         self.accounts = DayAccounts(self.planned, tables.names, tables.sites, market)
         self.asked: dict[str, dict[int, tuple[tuple[Interval, Curve], ...]]] = {}
         self.has_deviated = False
+        self._has_new_offers = False
+        self._asked_strategies: Mapping[str, Strategic] = {}
+        self.starts = UnplannedStarts(setting)
         self._sums = dict.fromkeys(TOTALS, 0.0)
         self._planned_flexed_cost = 0.0
         self._numbers = range(0)
@@ -130,7 +133,7 @@ class MarketDays:
             site = tables.site.item(self._place[name])
             self.units[name] = RunningUnit(site, duration_s, self._parts, is_fast_start=is_fast_start(rules))
             if name in strategic:
-                self.units[name].as_offered = partial(self._previewed, name)
+                self.units[name].as_offered = partial(self._offered, name)
         self.stores = RunningStores(market)
         holders = sorted(market.case.grid.resource_names.get(holder, holder) for holder in named_holders(market.case))
         self.bidders = {
@@ -155,7 +158,14 @@ class MarketDays:
         """Return what a resource is expected to offer in the open interval."""
         if self.previews is None or name not in self.previews:
             return cost
-        return self.previews.offer(name, self._opened, cost, self.bidders[name].course.positions[self._opened])
+        sold = self.bidders[name].course.positions[self._opened]
+        return self.previews.offer(name, self._opened, cost, sold, is_running=name in self.units)
+
+    def _offered(self, name: str, cost: Curve) -> Curve:
+        """Return a unit's real offer in the open interval. Stores plan before it is made, and get a preview."""
+        if strategic := self._asked_strategies.get(name):
+            return strategic.offer_beyond_ramps(self._opened, cost)
+        return self._previewed(name, cost)
 
     @property
     def day(self) -> PlannedDay:
@@ -172,13 +182,17 @@ class MarketDays:
         self._forgotten_days = len(self.planned)
         self._failures = []
 
-    def open(self, number: int, strategies: Mapping[str, Strategic], clear: Clear) -> None:
-        """Decide which units run in the next interval. If it begins a day, plan that first."""
+    def open(self, number: int, strategies: Mapping[str, Strategic]) -> None:
+        """Let units and stores follow their plans into the next interval. If it begins a day, plan that first."""
+        self._asked_strategies = {}
         market = self._setting.market
         self._opened = number
         if number not in self._numbers:
             self._begin_day(strategies)
         if market.ahead is None:
+            if strategies:
+                zonal_day = self._setting.zonal_day(market.intervals[number])
+                self.starts.open(number, self._numbers, [self.day, zonal_day] if zonal_day else [self.day])
             return
         period = number // self._parts
         outages = market.forced_outages.get(number, {})
@@ -186,6 +200,27 @@ class MarketDays:
         self.has_deviated = self.has_deviated or differs(market.case, forecast, market.intervals[number])
         if outages != self._latest.outages:
             self._recommit(outages, may_decommit=has_returned(self._day_ahead.outages, outages))
+        self._open_units()
+
+    def switch(self, strategies: Mapping[str, Strategic], clearings: Sequence[ClearWith]) -> None:
+        """Take the real offers of the open interval, and decide which units run. Raises FleetError.
+
+        The first of the `clearings` is that of the real grid. A zonal market has a second one.
+        """
+        number = self._opened
+        period = number // self._parts
+        self._asked_strategies = strategies
+        offers = {name: strategic.whole_offer(number) for name, strategic in strategies.items()}
+        if not self._has_new_offers and (previews := self._setting.previews):
+            expected = (strategic.offers_as_expected(number, previews, period) for strategic in strategies.values())
+            self._has_new_offers = not all(expected)
+        if not self.has_positions:
+            # The plan's previews bind nobody, so uplift needs the real offers.
+            self._final_offers = {name: as_output(offers[name]) for name in offers if strategies[name].is_committed}
+            if self._has_new_offers:
+                self.starts.switch(strategies, clearings)
+            return
+        clear = partial(clearings[0], {})
         trial = self._switch_units(clear)
         if not (self.has_deviated or self._is_inexact):
             for name in anchoring_units(self.day, period - self._day_ahead.first, strategies):
@@ -193,38 +228,30 @@ class MarketDays:
         # A stop that lasts beyond this interval may cause a shortage later, so only a plan can decide it.
         if trial and trial.has_surplus and period != self._surplus_period and self._could_stop(trial):
             self._surplus_period = period
-            self._recommit(outages, may_decommit=True)
+            self._recommit(self._latest.outages, may_decommit=True)
+            self._open_units()
             self._switch_units(clear)
 
-    def balance(self, clear: Clear, fixed: Iterable[str] = ()) -> None:
-        """Let units answer offers that `open` has not seen. The units `fixed` have made their own already."""
-        names = set(fixed)
-        if units := [unit for name, unit in self.units.items() if name not in names]:
-            restore_balance(units, clear, clear())
+    @property
+    def _needs_corridor(self) -> bool:
+        """Positions and their prices steer the day-ahead plan's ramps. They know no other plan or shorter interval."""
+        return self._parts > 1 or self._latest is not self._day_ahead
 
-    def note_offers(self, strategies: Mapping[str, Strategic]) -> None:
-        """Keep the planned units' offers in the open interval. Without positions, the plan's previews bind nobody."""
-        names = () if self.has_positions else (unit.name for _, unit, _ in self.day.units if unit.name in strategies)
-        self._final_offers = {name: as_output(strategies[name].whole_offer(self._opened)) for name in names}
-
-    def _switch_units(self, clear: Clear) -> Trial | None:
-        units = list(self.units.values())
-        # Positions and their prices steer the ramps of the day-ahead plan. They know no other plan or shorter interval.
-        needs_corridor = self._parts > 1 or self._latest is not self._day_ahead
+    def _open_units(self) -> None:
         error_w = watts(self._error_mw[self._opened])
-        for unit in units:
+        for unit in self.units.values():
             may_tie = not (self.has_deviated or unit.position.held)
-            unit.open(error_w if needs_corridor or may_tie else None)
+            unit.open(error_w if self._needs_corridor or may_tie else None)
         is_urgent = self._latest is not self._known_to_stores
         self._known_to_stores = self._latest
         is_short = bool(self._latest.outages) and self.day.misses
         self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated or is_short, is_urgent=is_urgent)
-        if not units or not (self.has_deviated or needs_corridor or self._is_inexact):
+
+    def _switch_units(self, clear: Clear) -> Trial | None:
+        is_plan_outdated = self.has_deviated or self._is_inexact or self._has_new_offers
+        if not self.units or not (is_plan_outdated or self._needs_corridor or self._asked_strategies):
             return None
-        trial = continue_transitions(units, clear, clear())
-        if self.has_deviated or self._is_inexact:
-            trial = switch_fast_start_units(units, clear, trial)
-        return restore_balance(units, clear, trial)
+        return switch_units(list(self.units.values()), clear, is_plan_outdated=is_plan_outdated)
 
     @property
     def _is_inexact(self) -> bool:
@@ -241,6 +268,7 @@ class MarketDays:
         index, periods = next(day for day in enumerate(self._days) if self._opened // self._parts in day[1])
         self._numbers = range(periods.start * self._parts, periods.stop * self._parts)
         self.has_deviated = False
+        self._has_new_offers = False
         outages = outages_before(self._setting.market, periods.start)
         if self.has_positions:
             self.planned.append(self._sold_day(periods, outages, strategies))
@@ -349,7 +377,7 @@ class MarketDays:
 
         def begin(day: RegionDay) -> RegionDay:
             sold = self.day.stage.planned[day.region].plan
-            day = planner.as_offered(day, periods.start)
+            day = planner.as_offered(self._in_real_state(day), periods.start)
             assets = self._in_real_state(day).assets
             if not may_decommit:
                 pairs = zip(assets.units, sold.units, strict=True)
@@ -397,6 +425,10 @@ class MarketDays:
                 curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
             yield curve.offer(name, schedule.site)
 
+    def end_starts(self, power_w: FloatArray, zonal_w: FloatArray) -> None:
+        """Note the power in the real grid and before redispatch. `close` must follow."""
+        self.starts.close([power_w, zonal_w], self._final_offers)
+
     def close(
         self,
         power_w: FloatArray,
@@ -426,6 +458,9 @@ class MarketDays:
             for _, offered, sold in self.day.units:
                 instructed += instructions(self.units[offered.name], offered, sold, self._numbers, first)
         zonal_day = self._setting.zonal_day(timed)
+        if revised := self.starts.revised_before(self._opened + 1):
+            self.planned[self._days.index(self._numbers)] = revised[0]
+            zonal_day = zonal_day and revised[-1]
         return self.accounts.close(
             timed,
             power_w,

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from actors.fleet.bidders import ANCHOR_W, Committed, as_curve, as_output, held
+from actors.fleet.minimums import is_withheld, narrowed
 from actors.fleet.plan import Course, Position
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
@@ -35,7 +36,7 @@ class RunningUnit:
     """A unit that starts and stops as scheduled, as far as its real state allows, unless it is told to `switch`.
 
     `model` has the actual limits of the whole day. Decisions use only those of the next interval.
-    If the unit has a strategy, `as_offered` turns its cost in that interval into the offer to expect.
+    If the unit has a strategy, `as_offered` turns its cost in that interval into its offer.
     """
 
     def __init__(self, site: int, duration_s: int, parts: int, *, is_fast_start: bool) -> None:
@@ -121,6 +122,9 @@ class RunningUnit:
         Given the system's forecast error, the unit keeps to a corridor from which it can follow its schedule.
         """
         place = self._place
+        if self.as_offered:
+            running = as_curve(self._output(is_released=True)) if self._may_be_on else _OFF
+            self.bidder.course.running[self._first + place] = running
         self._corridor_w = None if error_w is None else self._corridor(error_w)
         if self.is_wanted(place):
             self.switch(self._may_be_on)
@@ -189,7 +193,19 @@ class RunningUnit:
     @property
     def may_switch(self) -> bool:
         """Whether the unit may do the opposite of `is_on` in the next interval."""
-        return not self._transition and (self._may_pause if self.is_on else self._may_be_on)
+        return not self._transition and (self._may_pause if self.is_on else self._may_be_on and not self._is_withheld)
+
+    @property
+    def _is_withheld(self) -> bool:
+        if self.as_offered is None:
+            return False
+        cost = as_curve(self._output())
+        return is_withheld(self.as_offered(cost), cost)
+
+    def stop_if_withheld(self) -> None:
+        """Stop a unit that offers nothing, unless its schedule or its rules keep it running."""
+        if self.as_offered and self.is_on and not self.is_wanted(self._place) and self.may_switch and self._is_withheld:
+            self.switch(False)
 
     @property
     def has_choice(self) -> bool:
@@ -223,7 +239,8 @@ class RunningUnit:
         """Return the offer for the next interval. An idle unit that may start counts with its average cost."""
         if self.is_on or not self.may_switch or not (most_w := self._offered().max_w):
             if self.as_offered:
-                return held(self.as_offered(self.bidder.cost(self._first + self._place)), self.position)
+                cost = self.bidder.cost(self._first + self._place)
+                return held(narrowed(self.as_offered(cost), cost), self.position)
             return self.bidder.offer(self._first + self._place)
         price = max(round(self.cost_per_mwh * MILLION), rules.price_floor_micro_per_mwh)
         return Curve(0, (Step(most_w, min(price, rules.price_cap_micro_per_mwh)),))
@@ -244,7 +261,7 @@ class RunningUnit:
     def start_cost_per_h(self) -> float:
         """What a start costs, amortized over its first hour.
 
-        This includes the stop, and the losses at day-ahead prices for as long as the unit then has to run. If it would
+        This includes the stop, and the losses at expected prices for as long as the unit then has to run. If it would
         run until its planned start, that start is saved.
         """
         if self.state.on:
@@ -256,9 +273,12 @@ class RunningUnit:
             cost_micro, end = 0, planned
         for later in range(place + spread, end):
             known = min(later, len(self._sold_on) * self._parts - 1)
-            price = self.bidder.course.positions[self._first + known].price >> PRICE_BITS
+            price = self._expected_price_micro_per_mwh(self._first + known)
             cost_micro -= min(_best_margin_micro_per_h(model.output(place) or Output(0), price), 0) * hours
         return cost_micro / MILLION / (spread * hours)
+
+    def _expected_price_micro_per_mwh(self, number: int) -> int:
+        return self.bidder.course.positions[number].price >> PRICE_BITS
 
     def close(self, power_w: int) -> None:
         """End the interval. The bidder must have been operated."""
@@ -272,7 +292,10 @@ class RunningUnit:
 
     def _offered(self) -> Output:
         output = self._output()
-        return as_output(self.as_offered(as_curve(output))) if self.as_offered else output
+        if self.as_offered is None:
+            return output
+        offer = as_output(self.as_offered(as_curve(output)))
+        return within(offer, Band(max(offer.min_w, output.min_w), output.max_w)) if offer.max_w else offer
 
     def _output(self, *, is_released: bool = False) -> Output:
         """Return the power of the running unit. Unless it is released, it can make its next stop from there."""

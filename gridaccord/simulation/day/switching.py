@@ -58,6 +58,20 @@ Clear = Callable[[], Trial]
 """Clears the present offers of the next interval."""
 
 
+def switch_units(units: Sequence[RunningUnit], clear: Clear, *, is_plan_outdated: bool) -> Trial:
+    """Decide which units run in the next interval, and return the last trial.
+
+    A plan has already weighed each start against the prices that it expects. So units switch just to save money only
+    if series or offers have outdated the plan.
+    """
+    for unit in units:
+        unit.stop_if_withheld()
+    trial = continue_transitions(units, clear, clear())
+    if is_plan_outdated:
+        trial = switch_fast_start_units(units, clear, trial)
+    return restore_balance(units, clear, trial)
+
+
 def switch_fast_start_units(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
     """Start or stop, one by one, the units that have a choice, if that lowers the cost. Return the last trial.
 

@@ -17,7 +17,7 @@ import cloudpickle
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
-from actors.fleet.strategies import Result, Steps, Strategy, Unit, UserObject
+from actors.fleet.strategies import Result, Steps, Strategy, Unit, UnitOffer, UserObject
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Owner
 
@@ -41,13 +41,14 @@ def without_memory(planned: PlannedStrategy, seed: int) -> object:
     states: set[object] = set()
 
     @wraps(strategy.offer)
-    def offer(unit: Unit) -> Steps:
+    def offer(unit: Unit) -> Steps | UnitOffer:
         random = Random(f"{seed} {unit.name} {unit.start} {unit.stage}")
-        steps = list(strategy.offer(replace(unit, past=past, random=random)))
+        answer = strategy.offer(replace(unit, past=past, random=random))
+        offered = replace(answer, steps=list(answer.steps)) if isinstance(answer, UnitOffer) else list(answer)
         states.add(_state(strategy))
         if len(states) > 1:
             _refuse(f"{planned.class_name} changes its attributes")
-        return steps
+        return offered
 
     return SimpleNamespace(offer=offer)
 

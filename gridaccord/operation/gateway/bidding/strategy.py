@@ -14,7 +14,7 @@ from typing import NamedTuple
 from actors.fleet.bidders import held
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy, Position
-from actors.fleet.strategies import StrategyOffers
+from actors.fleet.strategies import StrategyOffers, scheduled_margin
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.api.alerts import Kind
@@ -68,7 +68,8 @@ class GuardedStrategy:
             self._strategy = self._unasked
         self._unasked = None
         for asked, row in results:
-            self._strategy.operate(*asked, row.power_w, row.price)
+            margin = scheduled_margin(*asked, row.power_w, row.price)
+            self._strategy.operate(asked.interval, row.power_w, row.price, margin)
         with suppress(Exception):  # An object with an open file, for example, has no copy. It is just asked again.
             self._unasked = deepcopy(self._strategy, {id(self._strategy.past): list(self._strategy.past)})
         curve = self._strategy.offer(*question)

@@ -1,0 +1,132 @@
+"""A unit in real time with `commitment` alone: where its plan leaves it off, it may run between its bands."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+from actors.fleet.plan import Position
+from actors.fleet.strategies import Briefing
+from coordinator.commitment.bands import Band, within
+from coordinator.commitment.model import Output, UnitPlan
+from coordinator.interval.statements.schedules import Curve
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.simulation.day.operating import RunningUnit
+from gridaccord.simulation.day.schedules import Schedule
+
+
+class UnitFacts(NamedTuple):
+    """What a plan does not say about a unit. `briefing` has the prices to expect at its site."""
+
+    site: int
+    is_fast_start: bool
+    briefing: Briefing
+    as_offered: Callable[[Curve], Curve] | None
+
+
+class _WayBack(NamedTuple):
+    """The power from which a unit can return to its plan, and the place at which it then has to stop, if any."""
+
+    band: Band
+    stop: int | None
+
+
+class BandedUnit(RunningUnit):
+    """A unit that runs in the bands of its plan. Between them, it may run as far as it can then keep the next band."""
+
+    def __init__(self, facts: UnitFacts, day: PlannedDay, first: int, schedule: Schedule, plan: UnitPlan) -> None:
+        """The unit of `schedule` has the true costs in the day, which begins with the interval `first`."""
+        super().__init__(facts.site, day.intervals[0].duration_s, 1, is_fast_start=facts.is_fast_start)
+        self.as_offered = facts.as_offered
+        self._briefing = facts.briefing
+        self._plan = plan
+        self._bands = [Band(output.min_w, output.max_w) for output in day.outputs[schedule.unit.name]]
+        self.begin_day(first, schedule.unit, plan, is_continued=False)
+        self.bidder.course.positions.update(dict.fromkeys(range(first, first + len(plan.on)), Position(0, 0, 0)))
+        self._wanted = list(schedule.on)
+        self._corridor_w = None
+        self._ways_back: dict[int, _WayBack | None] = {}
+        for place in reversed(range(len(plan.on))):
+            self._ways_back[place] = None if plan.on[place] else self._way_back(place)
+
+    def _way_back(self, place: int) -> _WayBack | None:
+        model = self.model
+        if (output := model.output(place)) is None:
+            return None
+        limits = Band(output.min_w, output.max_w)
+        later = place + 1
+        if later == len(self._plan.on):
+            return _WayBack(limits, None)
+        if self._plan.on[later]:
+            # The ramps must reach every power of the next band, and the reserve above it.
+            low_w, high_w = self._bands[later]
+            top_w = high_w + self._plan.reserve_w[later]
+            band = _shared(limits, Band(top_w - model.ramp_up_w, low_w + model.ramp_down_w))
+            return _WayBack(band, None) if band else None
+        if way := self._ways_back[later]:
+            reaching = Band(way.band.low_w - model.ramp_up_w, way.band.high_w + model.ramp_down_w)
+            if band := _shared(limits, reaching):
+                return _WayBack(band, way.stop)
+        band = _shared(limits, Band(0, model.stop_w))
+        return _WayBack(band, later) if band and self._has_time_to_rest(later) else None
+
+    def open(self, error_w: int | None = None) -> None:
+        """Follow the plan. After an unplanned start, a fast-start unit runs on, and any other stops once it may."""
+        place = self._place
+        ran_unplanned = place > 0 and self.state.on and not self._plan.on[place - 1]
+        runs_on = ran_unplanned and self._may_be_on and (self._is_fast_start or not self._may_pause)
+        self.switch(self._plan.on[place] or runs_on)
+
+    @property
+    def runs_unplanned(self) -> bool:
+        return self.is_on and not self._plan.on[self._place]
+
+    @property
+    def may_be_off(self) -> bool:
+        return not self._plan.on[self._place] and super().may_be_off
+
+    @property
+    def _may_be_on(self) -> bool:
+        return self._band() is not None
+
+    def _band(self) -> Band | None:
+        """Return the power that the unit may have in the next interval, or None if it may not run."""
+        model = self.model
+        state = self.state
+        place = self._place
+        if self._plan.on[place]:
+            return self._bands[place]
+        if (way := self._ways_back[place]) is None:
+            return None
+        if not state.on:
+            has_time = way.stop is None or place + model.min_up <= way.stop
+            return _shared(way.band, Band(0, model.start_w)) if has_time and state.intervals >= model.min_down else None
+        if state.power_w is None:
+            return way.band
+        return _shared(way.band, Band(state.power_w[1] - model.ramp_down_w, state.power_w[0] + model.ramp_up_w))
+
+    def _output(self, *, is_released: bool = False) -> Output:
+        band = self._band()
+        output = self.model.output(self._place)
+        return within(output, band) if output and band else Output(0)
+
+    def _expected_price_micro_per_mwh(self, number: int) -> int:
+        prices = self._briefing.prices_micro_per_mwh
+        return prices[number] if prices else 0
+
+    def close(self, power_w: int) -> None:
+        """End the interval. A power outside the unit's offer, as in a surplus, counts as the nearest inside."""
+        self.bidder.operate(self._first + self._place, power_w, 0)
+        super().close(self.bidder.last_w or 0)
+
+    @property
+    def revised_plan(self) -> UnitPlan:
+        """After the day: the real course of a unit that has left its plan, or else that plan."""
+        real = self.operated
+        return self._plan if real.on == self._plan.on else replace(self._plan, on=real.on, power_w=real.power_w)
+
+
+def _shared(band: Band, other: Band) -> Band | None:
+    shared = Band(max(band.low_w, other.low_w), min(band.high_w, other.high_w))
+    return shared if shared.low_w <= shared.high_w else None
