@@ -23,7 +23,7 @@ from coordinator.consensus.signing import Ed25519Scheme, KeyRing
 from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
-from coordinator.ledger.errors import GenesisError, KeyFileError, StoreError
+from coordinator.ledger.errors import Flaw, GenesisError, KeyFileError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.api.alerts import (
@@ -54,6 +54,7 @@ from coordinator.node.api.money import money_of
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
+from coordinator.node.api.stuck_alerts import stuck_alerts
 from coordinator.node.api.upkeep_metrics import show_upkeep
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
@@ -497,11 +498,25 @@ class Node:
             *money_alerts([*self._hosts.values(), *self._followed.values()]),
             *difference_alerts(self._interregional.differences),
             *gateway_alerts(self._home.path, now),
-            *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
+            *self._meter_alerts(now),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]
         current = self._causes.without_consequences(current, self._hosts.values())
         return with_clock_alert(current, self._clock_check, self._hosts.values(), now)
+
+    def _meter_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
+        seats = self._interregional.seats
+        for chain_id, intake in self._intakes.items():
+            host = self._hosts[chain_id]
+            seat = seats.get(host.genesis.name)
+            lasting = seat.billing.validation.lasting if seat else ()
+            yield from stuck_alerts(host.genesis.name, host.durable_state.view, lasting, now)
+            # A register that catches up is held back until its rise fits under the ceiling. This needs no remedy.
+            catching_up = {(standstill.device, Flaw.BEYOND_CAPACITY) for standstill in lasting}
+            held = {
+                name: (height, code) for name, (height, code) in intake.held.items() if (name, code) not in catching_up
+            }
+            yield from meter_alerts(host, held)
 
     def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
         links = self._transport.links.values()

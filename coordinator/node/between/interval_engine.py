@@ -111,6 +111,8 @@ class RegionSeat:
         state = self.state
         if self._at_home is None or self._at_home[0] is not state:
             region, time_ms, drafts = state.view, state.header.time_ms, {}
+            if hub is not None:
+                self.billing.follow_hub(hub)
             if (bill := self.billing.due(region, time_ms)) is not None:
                 books = RegionIntervals.of(region)
                 mark = 0 if hub is None else mark_of_bill(HubIntervals.of(hub), books, bill.interval, bill.rows)
