@@ -43,7 +43,7 @@ from benchmarks.cases import (
     timed,
     values,
 )
-from benchmarks.price_range import payment_range, payments_by_seed
+from benchmarks.price_range import payment_range
 from coordinator.market.central import solve_central, solve_central_flowgates
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
@@ -67,9 +67,6 @@ APART = "8387_pegase"
 CENTRAL, COUPLED = "central", "coupled"
 QUICK_ADMM_CASES = ("118_ieee",)
 _SMALL_BUSES = 1_000
-_SEEDS = 4
-_SEED_SECONDS = 10.0
-"""A central flowgate solve that takes longer is not repeated with other seeds."""
 _HOUR_S = 3600
 
 RegionsOption = Annotated[str, typer.Option("--regions", help="Numbers of regions, for example 2,4,8,16.")]
@@ -80,8 +77,7 @@ SegmentsOption = Annotated[int, typer.Option("--segments", help="Number of steps
 class CentralRow:
     """One case cleared centrally. Money is per hour. `spread` is the relative difference of simplex and interior point.
 
-    Payments are those of consumers: at the prices of the price rule, the range over all optimal prices, and the
-    difference that other seeds for the displacements make.
+    Payments are those of consumers: at the prices of the price rule, and the range over all optimal prices.
     """
 
     case: str
@@ -96,7 +92,6 @@ class CentralRow:
     payment_per_h: float
     least_payment_per_h: float
     most_payment_per_h: float
-    seeds_moved_per_h: float | None
     kind: str = CENTRAL
     regions: int = 0
     error: str | None = None
@@ -150,8 +145,6 @@ def clear_centrally(market: MarketCase) -> CentralRow:
     interior, ipm_seconds = timed(lambda: solve_central(problem, "ipm"), repeats)
     flowgates, flowgate_seconds = timed(lambda: solve_central_flowgates(problem), repeats)
     payments = payment_range(problem, flowgates)
-    quick = flowgate_seconds < _SEED_SECONDS
-    by_seed = [payments.chosen_per_h, *payments_by_seed(problem, _SEEDS)] if quick else []
     objective = simplex.objective_micro_per_h
     return CentralRow(
         case=market.name,
@@ -166,7 +159,6 @@ def clear_centrally(market: MarketCase) -> CentralRow:
         payment_per_h=payments.chosen_per_h,
         least_payment_per_h=payments.least_per_h,
         most_payment_per_h=payments.most_per_h,
-        seeds_moved_per_h=max(by_seed) - min(by_seed) if by_seed else None,
     )
 
 
@@ -418,7 +410,6 @@ PAYMENT_COLUMNS = (
     Column("most", "most_payment_per_h", ",.0f"),
     Column("range", "moves", ",.2f"),
     Column("range / payment", "moves_share", ".1e"),
-    Column(f"range over {_SEEDS} seeds", "seeds_moved_per_h", ",.2f"),
 )
 
 

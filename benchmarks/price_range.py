@@ -8,7 +8,7 @@ binding limit:
     price of a bus >= price of every step that is accepted there, <= price of every step that is not fully accepted
     shadow price   >= 0 at a lower limit, <= 0 at an upper one
 
-The market's price rule selects one point of this range by a public hash.
+The market's price rule selects one point of this range.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dataclasses import dataclass
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.central import CentralSolution, rounded_clearing, solve_central_flowgates
+from coordinator.market.central import CentralSolution, rounded_clearing
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.linear_program import LinearProgram
@@ -67,12 +67,6 @@ def payment_range(problem: Problem, solution: CentralSolution) -> PaymentRange:
         )
         ends.append(sign * program.solve().objective)
     return PaymentRange(payment_per_h(problem, clearing), *ends)
-
-
-def payments_by_seed(problem: Problem, seeds: int) -> list[float]:
-    """Return the payment of consumers per hour for several seeds of the displacements."""
-    solutions = (solve_central_flowgates(problem, seed=f"seed {number}".encode()) for number in range(seeds))
-    return [payment_per_h(problem, rounded_clearing(problem, solution)) for solution in solutions]
 
 
 def payment_per_h(problem: Problem, clearing: Clearing) -> float:

@@ -28,6 +28,7 @@ _MOST_ROOM_MW = 0.001
 _ROOM_SHARE = 1e-4
 """The plan stays this share of the demand from limits, so that rounding to watts cannot make power scarce."""
 _SPARE_RAMP, _SPARE_RAMP_IN_DOUBT = 0.0001, 0.02
+_REMAINDER_SHARE = 10 * _SPARE_RAMP
 _WEAR_PER_MWH = 1e-3
 """A tiny cost keeps a store from charging and discharging at once."""
 LIMIT_DOUBT = 0.1
@@ -135,6 +136,11 @@ class DayProgram:
         is_alike = abs(directions[rows] @ directions.T) > _ALIKE
         worse_count = np.tril(is_alike[:, rows], -1).sum(axis=1)
         return [*rows[worse_count <= is_alike[:, limits.added].sum(axis=1)]]
+
+    def buys_remainder(self, solved: Solved) -> bool:
+        """Return whether a solution pays for an amount that is as small as the margins of some ramps."""
+        is_tiny = (solved.values > _LEAST_ROOM_MW) & (solved.values < _REMAINDER_SHARE * solved.values.max(initial=0))
+        return self.program.cost_of(np.flatnonzero(is_tiny).tolist(), solved) > 0
 
     def missing_mw(self, solved: Solved) -> float:
         """Return the most by which a solution misses a balance, a limit or the reserve in the day itself."""

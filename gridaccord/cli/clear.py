@@ -241,7 +241,7 @@ Co2Price = Annotated[
     float, typer.Option(min=0, max=100_000, help="What units pay for each tonne of CO2, on top of their costs.")
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
-Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
+Seed = Annotated[int, typer.Option(help="Seeds the pseudonyms in messages. It changes no price.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
 AllowUnread = Annotated[
     bool,

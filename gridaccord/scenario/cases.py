@@ -89,7 +89,7 @@ class MarketInterval:
 
 
 def price_seed(seed: int) -> bytes:
-    """Return the bytes that break ties between equally good prices. The same seed always gives the same prices."""
+    """Return the bytes that draw one of several optimal prices on chains without `Rule.LAST_MW`."""
     return hashlib.sha256(f"gridaccord study {seed}".encode()).digest()
 
 

@@ -32,8 +32,8 @@ from topology.varying import Values, of_network, varied_grid
 class RegionalMarket:
     """Couples the intervals of all regions one after another. Each interval reuses work from the previous one.
 
-    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `seed` breaks ties
-    between equally good prices. With `groups`, the regions couple in a tree (see `TreeSession`).
+    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. The secrets of
+    regions follow `seed`. With `groups`, the regions couple in a tree (see `TreeSession`).
     """
 
     def __init__(

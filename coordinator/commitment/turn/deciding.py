@@ -33,6 +33,7 @@ from coordinator.market.errors import InfeasibleError
 from coordinator.market.offers import MarketRules
 
 _NOTHING_MW = 1e-6
+_NOISE_W = 0.1
 Say = Callable[[str], None]
 """Receives a line about each step that begins."""
 
@@ -158,13 +159,32 @@ def _decisions(by_region: Mapping[str, Sequence[Running]]) -> tuple[Decision, ..
 def _dispatch(
     disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
 ) -> tuple[DayProgram, Solved]:
-    """Return the dispatch of all decisions. It keeps the margins for rounding, unless they make it miss something."""
+    """Return the dispatch of all decisions. It keeps the margins for rounding, unless they make it miss something.
+
+    If demand rises by exactly a ramp, a dearer offer fills the ramp's margin, and would set the price. The margins then
+    go too, provided that the exact dispatch needs no rounding.
+    """
     with suppress(InfeasibleError):
         day = DayProgram(disclosures, decided, rules)
         if day.missing_mw(solved := day.relaxed()) < _NOTHING_MW:
+            if _may_be_exact(disclosures) and day.buys_remainder(solved):
+                exact = DayProgram(disclosures, decided, rules, is_exact=True)
+                if _has_whole_watts(exactly_solved := exact.relaxed()):
+                    return exact, exactly_solved
             return day, solved
     day = DayProgram(disclosures, decided, rules, is_exact=True)
     return day, day.relaxed()
+
+
+def _may_be_exact(disclosures: Sequence[Disclosure]) -> bool:
+    """Losses and stored energy are always rounded. For a large day, a second dispatch would take too long."""
+    has_stores = any(region.assets.stores for region in disclosures)
+    return is_small_day(disclosures) and not has_stores and not is_in_doubt(disclosures)
+
+
+def _has_whole_watts(solved: Solved) -> bool:
+    power_w = solved.values * MILLION
+    return bool(abs(power_w - power_w.round()).max() < _NOISE_W)
 
 
 def _dispatched(

@@ -107,7 +107,7 @@ class ActiveFlowgate:
     def name(self) -> str:
         """The flowgate's name, which does not depend on how the grid is divided into regions.
 
-        A hash of this name is used to break ties between equally good prices (see `price_rule`).
+        A hash of this name decides which of two equal lines gets a shadow price (see `last_mw`).
         """
         return f"branch/{self.branch}" if self.is_line else self.branch
 

@@ -21,9 +21,10 @@ from coordinator.market.coupling.wire import integers
 from coordinator.market.direct.fair_shares import Room, Steps, bounds_in, effects_in, shared_fairly
 from coordinator.market.direct.program import limits_w
 from coordinator.market.flowgate_program import DUAL_NOISE_MICRO
+from coordinator.market.last_mw import easings
 from coordinator.market.limits import Limits
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MICRO, MarketRules, StepTable
+from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules, StepTable
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 
@@ -68,6 +69,7 @@ class FeederProgram:
         self.base_w = -int(steps.withdrawal_w.sum() + range_w.sum())
         """The export if every column is zero."""
         self.penalty, self._unit_w = rules.line_violation_micro_per_mwh, max(steps.width_w.sum(), 1) / _SCALE
+        self._prices_last_mw = rules.prices_last_mw
         self._effects = effects_in(network, limits, steps.bus, angles)
         angle = angles(network.shift_injection_w - np.append(steps.withdrawal_w, 0.0))
         flow_w = network.susceptance_w_per_rad * (network.incidence @ angle) + network.shift_flow_w
@@ -123,7 +125,10 @@ class FeederProgram:
 
         As under the price rule, shadow prices belong to limits that are wider by different fractions of a watt.
         """
-        wider_w = 0.25 + np.sin(np.arange(len(self._fixed_w))) / 8
+        if self._prices_last_mw:
+            wider_w = easings(0, self._high_w - self._low_w) / MAGNIFICATION
+        else:
+            wider_w = 0.25 + np.sin(np.arange(len(self._fixed_w))) / 8
         shadow_price, duals = np.zeros_like(self._fixed_w), self._solved(price, wider_w)[0].duals[1:] * MICRO
         shadow_price[self._rows] = np.where(np.abs(duals) < DUAL_NOISE_MICRO, 0, duals).clip(
             -self.penalty, self.penalty

@@ -308,7 +308,7 @@ class Study:
 
 
 def _dated(interval: MarketInterval) -> MarketInterval:
-    """The time of an interval decides between equally good prices, so it must be the same in every way of clearing."""
+    """Give an undated interval the time that it has in every other way of clearing."""
     return interval if interval.time or interval.start_s else replace(interval, start_s=int(UNDATED.timestamp()))
 
 

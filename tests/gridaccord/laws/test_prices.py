@@ -44,6 +44,17 @@ def test_the_price_is_zero_if_no_unit_can_produce_less(stage):
     assert simulated(market.with_keys(**STAGES[stage]))["prices", "a"] == pytest.approx([20, 0, 0], abs=0.002)
 
 
+@pytest.mark.parametrize("stage", ["commitment", "day_ahead", "zonal"])
+def test_a_ramp_that_is_just_reached_lets_no_dearer_unit_set_the_price(stage):
+    units = {"coal": ("a", "coal", 20, 200, 0, 20), "oil": ("a", "oil", 0, 100, 0, 80)}
+    ramps = rows(["ramp_up_mw_per_h", "ramp_down_mw_per_h"], coal=(40, 40))
+    market = market_of({"a": "A"}, units, {"demand:a": [60, 100, 90]}).with_tables(**{"commitment/units": ramps})
+    figures = simulated(market.with_keys(**STAGES[stage]))
+    assert figures["prices", "a"][1:] == pytest.approx([20, 20], abs=0.002)
+    assert figures["dispatch", "oil"].tolist() == [0, 0, 0]
+    assert figures["profits", "coal"].sum() == pytest.approx(0, abs=0.01)
+
+
 @pytest.mark.parametrize("stage", MODES)
 def test_the_narrower_of_two_full_lines_has_the_shadow_price(stage):
     units = {"coal": ("a", "coal", 0, 100, 0, 20), "oil": ("c", "oil", 0, 100, 0, 80)}
