@@ -14,13 +14,13 @@ from types import MappingProxyType
 
 from actors.fleet.plan import PlannedStore
 from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.statements.pools import KINDS_THAT_GIVE_BACK, KINDS_WITHOUT_DEMAND
 from coordinator.market.offers import LOAD
 from topology.grid import LINK_LOSSES, Grid
 
 HOUSEHOLD = "household"
 """The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
-_KINDS_THAT_GIVE_BACK = ("battery", "storage", "tank")
-KINDS_OF_STORES = (*_KINDS_THAT_GIVE_BACK, "vehicle", "heat pump", "electrolyser", "water pump")
+KINDS_OF_STORES = (*KINDS_THAT_GIVE_BACK, "vehicle", "heat pump", "electrolyser", "water pump")
 
 
 class Role(StrEnum):
@@ -63,6 +63,11 @@ class Identity:
     kind: str
     gives_back: bool = False
     burns_fuel: bool = False
+
+    @property
+    def is_demand(self) -> bool:
+        """True if the resource's withdrawals share uplift, reserve and the surplus of losses."""
+        return not self.gives_back if self.role is Role.STORE else self.kind not in KINDS_WITHOUT_DEMAND
 
     @staticmethod
     def of_store(store: PlannedStore, own_name: str, kind: str) -> Identity:
@@ -114,7 +119,7 @@ def _registered(name: str, resource: Resource, is_at_bus: bool, store: PlannedSt
     if name.startswith(LOAD):
         return Identity(Role.LOAD, name, resource.kind)
     if is_at_bus and resource.kind in KINDS_OF_STORES:
-        return Identity(Role.STORE, name, resource.kind, gives_back=resource.kind in _KINDS_THAT_GIVE_BACK)
+        return Identity(Role.STORE, name, resource.kind, gives_back=resource.kind in KINDS_THAT_GIVE_BACK)
     role = _role_of_unit(resource.kind, is_at_bus, resource.lowest_w, resource.highest_w)
     return Identity(role, name, resource.kind)
 

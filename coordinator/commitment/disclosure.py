@@ -190,6 +190,8 @@ class RegionDay:
     effort: Effort = USUAL_EFFORT
     apart: frozenset[str] = frozenset()
     may_store_borders: bool = True
+    reserve_sites: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """As in `Sharing`."""
 
     @property
     def listed(self) -> Assets:

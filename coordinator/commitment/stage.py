@@ -21,7 +21,9 @@ from coordinator.commitment.pricing.borders import with_borders
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
 from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
 from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
-from coordinator.commitment.pricing.step import bids_of, price_day
+from coordinator.commitment.pricing.sharing import Sharing, planned_uplift_micro
+from coordinator.commitment.pricing.sold_losses import sold_losses
+from coordinator.commitment.pricing.step import bids_of, price_day, price_day_with_uplift
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, extreme_rehearsal, rehearsal, rehearse
 from coordinator.commitment.rehearsal.feeder_limits import FeederLimits
 from coordinator.commitment.reserves import check_reserves
@@ -67,6 +69,7 @@ class Planned(NamedTuple):
     is_settled: bool
     priced: Priced | None = None
     focus_w: Focus | None = None
+    sharing: Sharing | None = None
 
     @property
     def misses(self) -> bool:
@@ -148,7 +151,7 @@ def region_stage(
         turn = checks.run(with_new_bound, turn, earlier if is_settled else disclosures, rules, day.effort)
     planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
     if day.reserves is None:
-        return planned
+        return planned._replace(sharing=checks.run(_sharing_without_prices, disclosures, turn.plans))
     leader = order[0]
     has_loss_rows = prices_losses and known.has_losses
     grid = known.with_marginal_losses(order) if has_loss_rows else (known.networks, known.states)
@@ -166,13 +169,15 @@ def region_stage(
         turn = replace(turn, cost_micro=again.cost_micro, bound_micro=again.bound_micro)
     if has_loss_rows:
         disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
-    priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules, checks)
+    priced, uplift_micro = yield from price_day_with_uplift(day, leader, disclosures, turn.plans, grid, rules, checks)
     if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
         registered = priced.book.bids
         numbers = missed if day.may_shed else ()
         day = with_last_resort(day, numbers, rules)
         disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
-        priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules, checks)
+        priced, uplift_micro = yield from price_day_with_uplift(
+            day, leader, disclosures, turn.plans, grid, rules, checks
+        )
         priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
     if has_loss_rows:
         flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
@@ -180,7 +185,19 @@ def region_stage(
     if finds_borders and len(order) > 1:
         priced = yield from with_borders(priced, known, leader, checks, may_store=day.may_store_borders)
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
-    return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
+    losses = sold_losses(priced, known.latest) if has_loss_rows else None
+    sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses)
+    plan = with_positions(planned.plan, priced.positions)
+    return planned._replace(plan=plan, turn=turn, priced=priced, sharing=sharing)
+
+
+def _sharing_without_prices(disclosures: Sequence[Disclosure], plans: Sequence[Plan]) -> Sharing:
+    prices = [price for region in disclosures for period in region.periods for _, _, price in period.steps]
+    outputs = (output for region in disclosures for unit in region.assets.units for output in unit.outputs if output)
+    lowest_price = min([0, *prices, *(price for output in outputs for _, price in output.steps)])
+    pairs = zip(disclosures, plans, strict=True)
+    uplift_micro = sum(sum(planned_uplift_micro(region.assets, plan, None, lowest_price)) for region, plan in pairs)
+    return Sharing(tuple(sorted(region.region for region in disclosures)), uplift_micro, lowest_price=lowest_price)
 
 
 def _explore_feeders(

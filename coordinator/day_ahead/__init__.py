@@ -6,7 +6,9 @@ newer_records  refuses records that are too new for a chain's version
 board     the hub's module: rounds in which regions exchange their messages
 planning  accepts the models of units, and the region's plan
 reserve   keeps awarded reserve free, and notes the available power of its holders
+reserve_charges  who pays for each reserve, also for studies
 settling  pays positions and reserves
+pooling   passes on the hub's transfers for uplift and reserve
 fitting   fits the offers of each interval to the plan
 uplift    the credits and debits at the end of a day, also for studies
 paying    collects what uplift needs, and pays it

@@ -27,6 +27,7 @@ from coordinator.commitment.bands import begun, state_after
 from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Directive, Output, Plan, Powers, Store, Unit
 from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid, Priced
+from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.commitment.reserves import Holder
 from coordinator.commitment.storage import energies_wh
 from coordinator.interval.statements.topics import Interval
@@ -83,15 +84,17 @@ class DayPlan(Record):
 
     A plan that is `priced` has the region's result of the day-ahead market. If the plan `expects_trade` with absent
     regions, nobody has agreed to the other side of its positions. They then guide the offers, but are not paid.
+    Without `sharing`, the region bears its uplift alone.
     """
 
-    ADDED = 2
+    ADDED = 3
     day: Interval
     assets: Assets
     plan: Plan
     reserve_w: Powers
     priced: Priced | None = None
     expects_trade: bool = False
+    sharing: Sharing | None = None
 
     @property
     def models(self) -> Models:

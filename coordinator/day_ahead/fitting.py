@@ -16,8 +16,9 @@ from dataclasses import replace
 from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
 from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
+from coordinator.day_ahead.pooling import contribute_without_bills
 from coordinator.day_ahead.reserve import hold_reserve
-from coordinator.day_ahead.settling import note_refunds
+from coordinator.day_ahead.settling import note_refunds, note_sold_losses
 from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.connections import resource_at_gate
@@ -48,6 +49,8 @@ def fit_offers(context: Context) -> None:
     given = region.offers(gate)
     held = hold_reserve(DayAhead(context.records), planned, gate, given)
     note_refunds(region, planned, gate)
+    note_sold_losses(region, planned, gate)
+    contribute_without_bills(region, planned, gate)
     if region.is_suspended(gate):
         return
     offers = _with_owners(region, gate, held) if planned.priced else _within_plan(context, planned, gate, given)

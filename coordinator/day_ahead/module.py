@@ -25,9 +25,10 @@ from coordinator.day_ahead.books import DERATES, INSTRUCT, MODELS, NAME, PLAN, R
 from coordinator.day_ahead.fitting import fit_offers, guard_schedule
 from coordinator.day_ahead.paying import on_billed
 from coordinator.day_ahead.planning import on_instructions, on_models, on_plan, on_release
+from coordinator.day_ahead.pooling import on_delivered
 from coordinator.day_ahead.reserve import on_derates
 from coordinator.day_ahead.settling import on_dispatch
-from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTERVAL_REGION
+from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, DISPATCH_EVENT, INTERVAL_REGION
 from coordinator.interval.statements.signed import STATEMENT
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.state import Module
@@ -45,7 +46,7 @@ DAY_AHEAD = Module(
     handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release, INSTRUCT: on_instructions, DERATES: on_derates},
     since={INSTRUCT: Rule.UPLIFT_FOR_FOLLOWING.since, DERATES: Rule.FREE_RESERVE.since},
     guards={STATEMENT: guard_schedule},
-    listeners={DISPATCH_EVENT: on_dispatch, BILLED_EVENT: on_billed},
+    listeners={DISPATCH_EVENT: on_dispatch, BILLED_EVENT: on_billed, DELIVERED_EVENT: on_delivered},
     end_of_block=fit_offers,
     genesis=_genesis,
 )

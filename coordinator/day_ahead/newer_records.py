@@ -1,4 +1,4 @@
-"""Keeps the records of protocol versions 4 and 5 from chains whose nodes may be unable to decode them."""
+"""Keeps the records of protocol versions 4 to 6 from chains whose nodes may be unable to decode them."""
 
 from __future__ import annotations
 
@@ -34,6 +34,9 @@ def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()
         raise DecodeError(f"{problem}; raise the chain's version")
     if isinstance(record, DayPlan) and record.expects_trade and not Rule.PLANS_EXPECT_TRADE.applies(view):
         problem = f"a plan that expects trade needs protocol version {Rule.PLANS_EXPECT_TRADE.since}"
+        raise DecodeError(f"{problem}; raise the chain's version")
+    if isinstance(record, DayPlan) and record.sharing and not Rule.SHARED_BY_DEMAND.applies(view):
+        problem = f"a plan that shares its charges needs protocol version {Rule.SHARED_BY_DEMAND.since}"
         raise DecodeError(f"{problem}; raise the chain's version")
     priced = record.priced if isinstance(record, DayPlan) else None
     terms = record.terms if isinstance(record, Result) else priced and priced.terms

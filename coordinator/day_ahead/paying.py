@@ -26,12 +26,14 @@ from coordinator.day_ahead.books import (
 )
 from coordinator.day_ahead.settling import settle
 from coordinator.day_ahead.uplift import DELIVERED_PERCENT as DELIVERED_PERCENT
-from coordinator.day_ahead.uplift import day_lines
+from coordinator.day_ahead.uplift import day_lines, uplift_parts
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
 from coordinator.interval.chain.region.books import SCHEDULE_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note, share, withdrawals_wh
-from coordinator.interval.chain.region.sites import has_carriers, site_of_resource
+from coordinator.interval.chain.region.pools import contribute
+from coordinator.interval.chain.region.sites import has_carriers, region_carriers, site_of_resource
+from coordinator.interval.statements.pools import Contribution, Pool
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
@@ -69,10 +71,16 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
         Delivery(one.owner, one.power_w, one.price, one.metered_wh, *more) if one else None for one, more in found
     )
     context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
-    for carrier in (ELECTRICITY, *sorted({*_other_carriers(context, planned).values()})):
+    for carrier in (ELECTRICITY, *_counted_carriers(context, planned)):
         for owner, energy_wh in withdrawals_wh(region, interval, positions, carrier).items():
             key = _withdrawn_prefix(planned.day, carrier) + owner.encode()
             set_sum(context.records, key, money(context.records, key) + energy_wh)
+
+
+def _counted_carriers(context: Context, planned: DayPlan) -> list[str]:
+    """Return the carriers besides electricity whose demand may pay uplift, also for the units of other regions."""
+    shared = region_carriers(RegionIntervals(context))[1:] if planned.sharing else ()
+    return sorted({*_other_carriers(context, planned).values(), *shared})
 
 
 def _other_carriers(context: Context, planned: DayPlan) -> dict[str, str]:
@@ -117,7 +125,7 @@ def _pay(context: Context, planned: DayPlan) -> None:
     billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in intervals]
     withdrawn_wh = _take_withdrawn_wh(context, day, ELECTRICITY)
     carrier_of = _other_carriers(context, planned)
-    others_wh = {carrier: _take_withdrawn_wh(context, day, carrier) for carrier in sorted({*carrier_of.values()})}
+    others_wh = {carrier: _take_withdrawn_wh(context, day, carrier) for carrier in _counted_carriers(context, planned)}
     books = DayAhead(records)
     released = {name for name in planned.names if books.released(day, name) is not None}
     covers_own_losses = not books.rules(day).has(Rule.UPLIFT_FOR_FOLLOWING)
@@ -139,6 +147,9 @@ def _pay(context: Context, planned: DayPlan) -> None:
             pay(RegionIntervals(context), line.owner, line.amount)
     if any(line.amount < 0 for line in lines) and Rule.SHARES_FOLLOW_CORRECTIONS.applies(context.view):
         _keep_lines(RegionIntervals(context), day, lines, list(compress(intervals, billed)))
+    if planned.sharing and planned.sharing.uplift_micro:
+        parts = uplift_parts(planned, lines)
+        contribute(RegionIntervals(context), day, Contribution(Pool.UPLIFT, planned.sharing.regions, parts))
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(PAID_EVENT, SidePayments(day, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
     for interval in intervals:

@@ -46,6 +46,8 @@ from coordinator.market.offers import MarketRules
 PLANS_AHEAD_MAX = 7
 _NAME_BYTES_MAX = KEY_MAX - len(PREFIX + OFFER_KEY) - INTERVAL_BYTES
 _INSTRUCTION_BYTES_MAX = LARGE.transaction_bytes
+_REGIONS_BYTES_MAX = 2**14
+"""A shipment must be able to name the regions of a plan."""
 _SWITCH_MAX_MICRO = 10**15
 
 
@@ -152,6 +154,10 @@ def on_plan(context: Context, content: bytes) -> None:
     _check_registered(given, books)
     if len(given.reserve_w) != assets.count or min(given.reserve_w) < 0:
         raise Rejected("bad_plan", "give a required reserve of 0 W or more for each interval")
+    if given.sharing and given.sharing.losses and not given.sharing.losses.has_intervals(assets.count):
+        raise Rejected("bad_plan", "give the flows and losses of the positions for each interval")
+    if given.sharing and sum(len(name.encode()) + 2 for name in given.sharing.regions) > _REGIONS_BYTES_MAX:
+        raise Rejected("bad_plan", "it shares its charges with too many regions; name those that have planned it")
     try:
         check_plan(assets, given.plan)
         if given.priced is not None:

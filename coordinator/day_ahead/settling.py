@@ -13,14 +13,20 @@ from collections.abc import Callable, Mapping
 from functools import cache, lru_cache, partial
 
 from coordinator.commitment.pricing.availability import missing_reserve_w
+from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments, reserve_refunds_micro
 from coordinator.day_ahead.books import DUE_KEY, PLAN_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.day_ahead.reserve import declared_w, offered_ranges
+from coordinator.day_ahead.reserve_charges import ReserveCharges
 from coordinator.interval.chain.region import RegionIntervals, pay
 from coordinator.interval.chain.region.books import REFUNDS_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note
+from coordinator.interval.chain.region.demand import is_demand
+from coordinator.interval.chain.region.loss_surplus import SOLD_LOSSES_KEY, SoldInterval
+from coordinator.interval.chain.region.pools import contribute
 from coordinator.interval.chain.region.recovery import expect_payment
 from coordinator.interval.chain.region.sites import electric_demand_w, has_carriers
+from coordinator.interval.statements.pools import Contribution, Pool, PoolPart
 from coordinator.interval.statements.positions import REFUND_MAX_MICRO, Refunds
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
@@ -70,8 +76,31 @@ def note_refunds(region: RegionIntervals, planned: DayPlan, gate: Interval) -> N
         region.records.put(REFUNDS_KEY, Refunds(gate, possible).encode())
 
 
-def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval, refund_micro: int) -> dict[str, Payment]:
-    """Return the payment of each resource that has a position and a real-time price."""
+def note_sold_losses(region: RegionIntervals, planned: DayPlan, gate: Interval) -> None:
+    """Store the losses of an interval's positions, so that its schedule can state the surplus of both stages."""
+    if planned.priced and planned.sharing and planned.sharing.losses and not planned.expects_trade:
+        terms = planned.priced.terms
+        losses = planned.sharing.losses.only((gate.start_s - planned.day.start_s) // terms.duration_s)
+        sold = SoldInterval(gate, losses, terms.digest if len(terms.regions) > 1 else None)
+        region.records.put(SOLD_LOSSES_KEY, sold.encode())
+
+
+def reserve_charges(region: RegionIntervals, planned: DayPlan, interval: Interval) -> ReserveCharges:
+    """Return the payers of an interval's reserves."""
+    assert planned.priced is not None
+
+    def demand_w(position: Position, power_w: int) -> int:
+        withdrawn_w = electric_demand_w(region, position.site, power_w)
+        return withdrawn_w if withdrawn_w and is_demand(region, position.name) else 0
+
+    after_s = interval.start_s - planned.day.start_s
+    return ReserveCharges(planned.priced, planned.sharing, after_s, interval.duration_s, demand_w)
+
+
+def _payments(
+    region: RegionIntervals, planned: DayPlan, interval: Interval, refund_micro: int
+) -> tuple[dict[str, Payment], tuple[PoolPart, ...]]:
+    """Return the payment of each resource that has a position and a real-time price, and the sums for each reserve."""
     assert planned.priced is not None
     scheduled, after_s = region.positions(interval), interval.start_s - planned.day.start_s
     price_of = {name: one.price for name, one in scheduled.items()}
@@ -80,6 +109,12 @@ def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval, ref
     if rules.has(Rule.CHARGES_BY_CARRIER) and has_carriers(region):
         demand_w = partial(electric_demand_w, region)
     missing_w = _missing_w(region, planned, interval, {name: one.available_w for name, one in scheduled.items()})
+    parts: tuple[PoolPart, ...] = ()
+    shares_micro = None
+    if rules.has(Rule.SHARED_BY_DEMAND):
+        payers = reserve_charges(region, planned, interval)
+        parts = payers.parts(missing_w, refund_micro)
+        shares_micro = payers.shares_micro({part.subject: part.amount_micro for part in parts})
     found = payments(
         planned.priced,
         after_s,
@@ -88,8 +123,9 @@ def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval, ref
         demand_w,
         missing_w,
         refund_micro,
+        shares_micro,
     )
-    return {name: payment for name, payment in found.items() if name in scheduled}
+    return {name: payment for name, payment in found.items() if name in scheduled}, parts
 
 
 def have_lapsed(view: View, interval: Interval) -> bool:
@@ -116,7 +152,8 @@ def due_micro(context: Context, interval: Interval) -> int | None:
         return None
     if have_lapsed(context.view, interval):
         return None
-    return sum(payment.total for payment in _payments(region, planned, interval, _last_refund_micro(region)).values())
+    due, _ = _payments(region, planned, interval, _last_refund_micro(region))
+    return sum(payment.total for payment in due.values())
 
 
 def _last_refund_micro(region: RegionIntervals) -> int:
@@ -141,7 +178,7 @@ def settle(context: Context, planned: DayPlan, interval: Interval) -> dict[str, 
         return {}
     context.records.delete(DUE_KEY + interval.encode())
     region, sums = RegionIntervals(context), Counter[tuple[str, Reason]]()
-    found = _payments(region, planned, interval, int.from_bytes(entry.removeprefix(_DUE), signed=True))
+    found, parts = _payments(region, planned, interval, int.from_bytes(entry.removeprefix(_DUE), signed=True))
     scheduled = region.positions(interval)
     for name, payment in found.items():
         sums[scheduled[name].owner, Reason.POSITIONS] += payment.day_ahead + payment.bought_back
@@ -151,6 +188,8 @@ def settle(context: Context, planned: DayPlan, interval: Interval) -> dict[str, 
         if amount:
             pay(region, owner, amount)
             note(region, reason, interval, owner, Charge(amount, interval.start_s))
+    if parts and planned.sharing:
+        contribute(region, interval, Contribution(Pool.RESERVE, planned.sharing.regions, parts))
     lines = [SettledLine(name, *payment) for name, payment in found.items() if any(payment)]
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(SETTLED_EVENT, Settled(interval, tuple(lines[first : first + _LINES_PER_EVENT])).encode())

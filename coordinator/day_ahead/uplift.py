@@ -21,7 +21,9 @@ from coordinator.commitment.costs import (
 )
 from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output
 from coordinator.commitment.pricing.settlement import amount_micro
+from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, Instruction, SidePayment
+from coordinator.interval.statements.pools import PoolPart, signed_shares_micro
 from coordinator.market.fixed_point import PRICE_BITS
 from topology.grid import ELECTRICITY
 
@@ -49,8 +51,9 @@ def day_lines(
     their energy in `other_withdrawn_wh`.
     A plan from before protocol version 4 has no such payer, and `covers_own_losses` too.
     """
+    others = {*carrier_of.values(), *other_withdrawn_wh} - {ELECTRICITY}
     withdrawn = {ELECTRICITY: withdrawn_wh}
-    withdrawn |= {carrier: other_withdrawn_wh.get(carrier, {}) for carrier in sorted({*carrier_of.values()})}
+    withdrawn |= {carrier: other_withdrawn_wh.get(carrier, {}) for carrier in sorted(others)}
     no_consumers = {} if operator is None else {operator: 1}
     weights = {carrier: own_wh if any(own_wh.values()) else no_consumers for carrier, own_wh in withdrawn.items()}
     credits = []
@@ -67,6 +70,34 @@ def day_lines(
         for payer, share in zip(payers, shares_micro(total, [*payers.values()]), strict=True):
             debits.append(SidePayment(payer, -share, withdrawn_wh=withdrawn[carrier].get(payer, 0), carrier=carrier))
     return [*(line for line in debits if line.amount or line.withdrawn_wh), *credits]
+
+
+def uplift_parts(planned: DayPlan, lines: Sequence[SidePayment]) -> tuple[PoolPart, ...]:
+    """Return a region's parts of the pool, by carrier. Uplift that the plan does not explain stays in the region."""
+    if planned.sharing is None:
+        return ()
+    explained_micro = planned_uplift_micro(planned.assets, planned.plan, planned.priced, planned.sharing.lowest_price)
+    most_micro = dict(zip(planned.names, explained_micro, strict=False))
+    parts = []
+    for carrier in sorted({line.carrier for line in lines}):
+        of_carrier = [line for line in lines if line.carrier == carrier]
+        shared_micro = sum(min(line.amount, most_micro[line.resource]) for line in of_carrier if line.resource)
+        demand_wh = sum(line.withdrawn_wh for line in of_carrier)
+        parts.append(PoolPart(carrier, -shared_micro, demand_wh, planned.sharing.uplift_micro))
+    return tuple(parts)
+
+
+def with_transfers(lines: Sequence[SidePayment], received_micro: Mapping[str, int]) -> list[SidePayment]:
+    """Return a day's lines after its payers have got the transfers from other regions, which are given by carrier."""
+    after = list(lines)
+    for carrier, amount in received_micro.items():
+        payers = {place: line for place, line in enumerate(lines) if line.carrier == carrier and not line.resource}
+        total = sum(line.amount for line in payers.values()) + amount
+        # Only the operator's line has no energy, and it stands alone.
+        shares = signed_shares_micro(total, [line.withdrawn_wh or 1 for line in payers.values()])
+        for place, share in zip(payers, shares, strict=True):
+            after[place] = replace(lines[place], amount=share)
+    return after
 
 
 class _UnitDay:

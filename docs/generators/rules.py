@@ -73,6 +73,8 @@ BEFORE = {
     Rule.RENEWED_LOSS_SLOPES: "They belong to the average flows of the first four passes.",
     Rule.DELIVERABLE_RESERVE: "Each award is paid in full.",
     Rule.OWN_COMPENSATION: "They pay it by their schedules. The difference changes what the exporters are paid.",
+    Rule.SHARED_BY_DEMAND: "Each region shares its own amounts by all withdrawals, also those of stores, and outside a "
+    "reserve's area. It refunds only a positive surplus of real time.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
     Rule.DEVIATIONS: "A deviation is a deficit or a surplus of the region that makes up for it.",

@@ -45,6 +45,7 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book, shed_w
+from gridaccord.simulation.commitment import NOTABLE_UPLIFT_MICRO
 from gridaccord.simulation.incidents.causes import ALONE, LINE_OUTAGE
 from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Roster
 from gridaccord.simulation.incidents.feeders import note_feeder_losses, note_reactive_prices
@@ -129,8 +130,8 @@ def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:
     paying = {
         region.name
         for region in record.regions
-        for day in region.day_ahead.days.values()
-        if any(line.amount and not (line.resource or line.withdrawn_wh) for line in day.lines or ())
+        for day in region.day_ahead.days
+        if any(-line.amount > NOTABLE_UPLIFT_MICRO and not line.withdrawn_wh for line in region.side_payments(day))
     }
     if paying:
         problem = "regions whose operator pays the side payments, because they have no consumers"

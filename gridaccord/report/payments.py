@@ -25,6 +25,7 @@ from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.payments import (
     deficits,
     note_deficits,
+    note_loss_prices,
     note_losses,
     note_missing_reserve,
     note_uplift,
@@ -48,9 +49,12 @@ class RunPayments:
         outcome = self._record.outcomes[interval]
         refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
         if outcome.losses is not None:
-            sold = [day for region in regions for day in _sold_days(region, interval)]
-            of_positions = surplus_of_positions(cleared, outcome.losses, self._region_of_bus, sold) if sold else 0.0
-            note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund, of_positions)
+            if all(region.shares_by_demand(interval) for region in regions):
+                note_loss_prices(monitor, cleared, outcome.losses, outcome.flow_w)
+            else:
+                sold = [day for region in regions for day in _sold_days(region, interval)]
+                of_positions = surplus_of_positions(cleared, outcome.losses, self._region_of_bus, sold) if sold else 0.0
+                note_losses(monitor, cleared, outcome.losses, outcome.flow_w, refund, of_positions)
             if outcome.alone:
                 causes = {f"{ALONE}, so no market saw all flows": [regions[number].name for number in outcome.alone]}
                 unbought_mwh = self._unbought_mwh(outcome, cleared.interval.hours)
@@ -97,8 +101,9 @@ class RunPayments:
         ):
             rents[round(row["interval"].timestamp())][row["region"]] = row["value"] or 0.0
         for region in self._record.regions:
-            for span, day in region.day_ahead.days.items():
-                of_operator = sum(line.amount for line in day.lines or () if not (line.resource or line.withdrawn_wh))
+            for span in region.day_ahead.days:
+                lines = region.side_payments(span)
+                of_operator = sum(line.amount for line in lines if not (line.resource or line.withdrawn_wh))
                 last = rents[span.end_s - region.parameters.duration_s]
                 last[region.name] = last.get(region.name, 0.0) - of_operator / MICRO
         return rents
@@ -114,7 +119,7 @@ def _sold_days(region: RegionHistory, interval: Interval) -> Iterator[tuple[int,
 def _uplift(region: RegionHistory, last: Interval) -> Iterator[Uplift]:
     """Yield what the consumers of each carrier pay for the day that ends with an interval."""
     for span, day in region.day_ahead.days.items():
-        lines = (day.lines or ()) if span.end_s == last.end_s else ()
+        lines = region.side_payments(span) if span.end_s == last.end_s else ()
         for carrier in sorted({line.carrier for line in lines if line.amount and line.withdrawn_wh}):
             energy_bill = 0
             gain = Counter[str]()
@@ -123,11 +128,13 @@ def _uplift(region: RegionHistory, last: Interval) -> Iterator[Uplift]:
             for interval in day.planned.intervals_of(last.duration_s):
                 paid = _paid_micro(region, interval)
                 billed_wh = {row.resource: row.energy_wh for bill in region.bills_of(interval) for row in bill.rows}
-                taken_wh = region.withdrawn_wh(interval, billed_wh, carrier)
+                taken_wh = region.demand_wh(interval, billed_wh, carrier)
                 energy_bill -= sum(paid[name] for name, net_wh in billed_wh.items() if net_wh < 0 and taken_wh[name])
                 gain.update(paid)
                 withdrawn_wh.update(taken_wh)
                 sellers.update(name for name, net_wh in billed_wh.items() if net_wh > 0)
+            if region.shares_by_demand(last):
+                sellers.clear()
             trades = {name: (withdrawn_wh[name], gain[name] / MICRO) for name in sorted(sellers) if withdrawn_wh[name]}
             yield Uplift.of(region.name, carrier, lines, 1 / MICRO, energy_bill / MICRO, trades)
 

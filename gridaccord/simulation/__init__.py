@@ -22,7 +22,8 @@ day/         plans each day, runs its units in real time, and closes it
 incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 connections  the export and import limits of connections
 ac_check     the AC check of the dispatches
-transfers    the payments between regions, and the refunds of losses
+transfers    the payments between regions
+loss_refunds  shares the surplus of losses
 tally        fills the tables of `figures`, and adds them up
 headroom     warns if units lack the room to pick up their share of an outage
 simulation   offers, clearing and payments, one interval after another

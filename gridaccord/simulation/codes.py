@@ -67,12 +67,12 @@ HIGH_UPLIFT = Code(
     "high-uplift",
     Kind.EVENT,
     "the consumers of a region pay more uplift than their energy costs",
-    "choose larger `regions`, so that more consumers share it",
+    "check the start costs and minimums of these units",
 )
 STORE_UPLIFT = Code(
     "store-uplift",
     Kind.INEXACT_RESULT,
-    "stores pay a share of the uplift, which their plans do not expect",
+    "before protocol version 6, stores pay a share of the uplift, which their plans do not expect",
     "for their gain by trading alone, add this amount to their profit",
     ("dispatch", "payments"),
 )
@@ -86,14 +86,14 @@ INEXACT_LOSS_PRICE = Code(
 LOSS_SURPLUS_IN_RENT = Code(
     "loss-surplus-in-rent",
     Kind.INEXACT_RESULT,
-    "`congestion_rent` includes a surplus from losses that is not refunded",
+    "before protocol version 6, `congestion_rent` includes a surplus from losses that is not refunded",
     "for the rent of congestion alone, subtract this amount",
     ("payments",),
 )
 LOSS_DEFICIT_IN_RENT = Code(
     "loss-deficit-in-rent",
     Kind.INEXACT_RESULT,
-    "`congestion_rent` covers a deficit from losses",
+    "before protocol version 6, `congestion_rent` covers a deficit from losses",
     "for the rent of congestion alone, add this amount",
     ("payments",),
 )
@@ -134,7 +134,7 @@ STORE_REDISPATCH_GAIN = Code(
 OPERATOR_PAYS_UPLIFT = Code(
     "operator-pays-uplift",
     Kind.EVENT,
-    "a region has no consumers, so its operator pays the side payments",
+    "a region has no consumers, so its operator pays the side payments that other regions do not share",
     "choose `regions` that each have consumers",
 )
 RECOMMITMENT_FAILED = Code(

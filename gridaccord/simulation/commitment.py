@@ -12,9 +12,13 @@ import numpy as np
 
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
 from coordinator.commitment.pricing.availability import missing_reserve_w
+from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.pricing.settlement import Payment, net_refunds_micro, payments, reserve_refunds_micro
+from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
-from coordinator.day_ahead.uplift import day_lines
+from coordinator.day_ahead.reserve_charges import ReserveCharges
+from coordinator.day_ahead.uplift import day_lines, uplift_parts, with_transfers
+from coordinator.interval.statements.pools import Pool, transfers_micro
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.market.fixed_point import PRICE_BITS
@@ -30,6 +34,9 @@ from topology.units import RATIO_BITS, W_PER_MW
 
 Operated = Sequence[tuple[str, Unit, UnitPlan]]
 """Each planned unit of a day: its region, its true model in real time, and when and at what power it ran."""
+NOTABLE_UPLIFT_MICRO = 10_000
+"""Rounding can leave so much uplift beyond the plan."""
+_Transfers = Mapping[tuple[str, str], int]
 _ELECTRIC = Site()
 _AMOUNTS = Payment._fields.index("missing_reserve_w")
 """A `Payment` begins with so many amounts of money."""
@@ -100,11 +107,12 @@ class Uplift(NamedTuple):
     ) -> Uplift:
         """Return the sum of a day's side payments for one carrier. `scale` is the money in a micro-unit.
 
-        `trades` has the withdrawn Wh and the gain of each payer that has also sold energy.
+        `trades` has the withdrawn Wh and the gain of each payer that has also sold energy. Only ledgers from before
+        protocol version 6 need these, because their stores have paid uplift.
         """
         credits = [line for line in lines if line.resource and line.amount and line.carrier == carrier]
-        units = [line.resource for line in sorted(credits, key=lambda line: -line.amount)]
-        amount = sum(line.amount for line in credits) * scale
+        units = [line.resource for line in sorted(credits, key=lambda line: -line.amount)] or ["other regions' units"]
+        amount = -sum(line.amount for line in lines if not line.resource and line.carrier == carrier) * scale
         per_wh = amount / max(1, sum(line.withdrawn_wh for line in lines if line.carrier == carrier))
         traders = {name: Trader(per_wh * withdrawn_wh, gain) for name, (withdrawn_wh, gain) in trades.items()}
         return Uplift(region, amount, energy_bill, units, traders)
@@ -115,6 +123,7 @@ class Due(NamedTuple):
 
     `missing_reserve_w` has what holders could not deliver, and `uplift` what consumers pay as their day ends.
     `redispatch_payment` is for the starts and stops that differ from those of a zonal market.
+    `pooled_reserve` and `pooled_uplift` are by region: what each receives from the others for its consumers.
     """
 
     switching_cost: FloatArray
@@ -123,6 +132,9 @@ class Due(NamedTuple):
     missing_reserve_w: Mapping[str, int] = MappingProxyType({})
     uplift: Sequence[Uplift] = ()
     redispatch_payment: FloatArray | float = 0.0
+    pooled_reserve: FloatArray | float = 0.0
+    pooled_uplift: FloatArray | float = 0.0
+    sold_losses: Mapping[str, SoldLosses] = MappingProxyType({})
 
 
 class _Billed(NamedTuple):
@@ -150,6 +162,8 @@ class DayAccounts:
         self._days = days
         self._place = {name: place for place, name in enumerate(names)}
         self._regions = [market.region_of_site[site] for site in sites] if market else []
+        self._region_names = list(market.regions) if market else []
+        self._is_demand = [market is None or market.identities[name].is_demand for name in names]
         self._buses = tuple(market.case.grid.bus_position) if market else ()
         self._billed: dict[int, _Billed] = {}
         self._special_sites = sites_of_network(market.network_of(market.case.grid)) if market else {}
@@ -211,8 +225,8 @@ class DayAccounts:
         if not self._days:
             return due
         day = next(day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s)
-        paid, refunds_micro = (
-            self._positions_paid(day, timed, price, highest_w, lowest_w, declared_w) if day.priced else ({}, {})
+        paid, refunds_micro, pooled_micro = (
+            self._positions_paid(day, timed, price, highest_w, lowest_w, declared_w) if day.priced else ({}, {}, {})
         )
         self._last_power_w = {timed.end_s: power_w}
         for_energy = paid_per_h * timed.hours
@@ -221,6 +235,8 @@ class DayAccounts:
             for_energy = sold.day_ahead_payment + sold.real_time_payment
             missing_w = {name: payment.missing_reserve_w for name, payment in paid.items() if payment.missing_reserve_w}
             due = due._replace(sold=sold, missing_reserve_w=missing_w)
+            pooled = self._by_region(pooled_micro) * timed.hours * SECONDS_PER_HOUR / timed.duration_s / MILLION
+            due = due._replace(pooled_reserve=pooled, sold_losses=_sold_losses(day, timed))
         else:
             mean_price = _mean_price(power_w, paid_per_h)
             places = ((name, self._place[name]) for name in day.outputs)
@@ -247,7 +263,7 @@ class DayAccounts:
                 if zonal_day:
                     billed[-1], paid_for_switching = self._with_switching_paid(billed[-1], day, zonal_day)
                     due = due._replace(redispatch_payment=paid_for_switching)
-                due = due._replace(uplift=self._end_day(day, billed, operated, instructions, due))
+                due = self._end_day(day, billed, operated, instructions, due)
         return due
 
     def _with_switching_paid(self, last: _Billed, day: PlannedDay, zonal_day: PlannedDay) -> tuple[_Billed, FloatArray]:
@@ -269,8 +285,8 @@ class DayAccounts:
         highest_w: FloatArray | None,
         lowest_w: IntArray | None,
         declared_w: Mapping[str, int],
-    ) -> tuple[dict[str, Payment], dict[str, int]]:
-        """Return the payment of each resource, and each region's net refund for undeliverable reserve."""
+    ) -> tuple[dict[str, Payment], dict[str, int], _Transfers]:
+        """Return the payment of each resource, each region's net refund for missing reserve, and the transfers."""
         price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
         after_s = timed.start_s - day.intervals[0].start_s
         paid: dict[str, Payment] = {}
@@ -291,17 +307,33 @@ class DayAccounts:
                 )
                 given_micro[region] = reserve_refunds_micro(priced, after_s, timed.duration_s, missing_w[region])
         refunds_micro = net_refunds_micro(priced.terms.regions, given_micro)
+        payers = {
+            region: ReserveCharges(priced, day.stage.planned[region].sharing, after_s, timed.duration_s, self._demand_w)
+            for region, priced in day.priced.items()
+        }
+        parts = {name: own.parts(missing_w.get(name, {}), refunds_micro.get(name, 0)) for name, own in payers.items()}
+        pooled_micro = transfers_micro(Pool.RESERVE, parts)
         for region, priced in day.priced.items():
+            amounts_micro = {
+                part.subject: part.amount_micro + pooled_micro.get((region, part.subject), 0) for part in parts[region]
+            }
             paid |= payments(
                 priced,
                 after_s,
                 timed.duration_s,
                 lambda position: price_of[position.name],
-                lambda site, power_w: self._special_sites.get(site, _ELECTRIC).withdrawn(power_w),
-                missing_w.get(region, {}),
-                refunds_micro.get(region, 0),
+                missing_w=missing_w.get(region, {}),
+                reserve_shares_micro=payers[region].shares_micro(amounts_micro),
             )
-        return paid, refunds_micro
+        return paid, refunds_micro, pooled_micro
+
+    def _demand_w(self, position: Position, power_w: int) -> int:
+        is_demand = not position.name or self._is_demand[self._place[position.name]]
+        return self._special_sites.get(position.site, _ELECTRIC).withdrawn(power_w) * is_demand
+
+    def _by_region(self, transfers: _Transfers) -> FloatArray:
+        sums = [sum(amount for (to, _), amount in transfers.items() if to == name) for name in self._region_names]
+        return np.array(sums, np.float64)
 
     def _sold(
         self,
@@ -356,8 +388,8 @@ class DayAccounts:
         operated: Operated | None,
         instructions: Sequence[Instruction],
         due: Due,
-    ) -> list[Uplift]:
-        """Enter the costs of starts and stops, and the side payments, into `due`. Return what consumers pay."""
+    ) -> Due:
+        """Return `due` with the costs of starts and stops, and with the side payments."""
         power_w = np.array([interval.power_w for interval in billed]).T
         duration_s = billed[0].timed.duration_s
         operated = operated or [
@@ -365,15 +397,14 @@ class DayAccounts:
             for region, unit, plan in day.units
         ]
         products = {unit.name: self._sites[self._place[unit.name]].product for _, unit, _ in day.units}
+        demand_w = power_w.T * self._is_demand
         withdrawn_wh = {
-            carrier: (withdrawn_w(self._sites, power_w.T, carrier).sum(axis=0) * duration_s // SECONDS_PER_HOUR)
+            carrier: (withdrawn_w(self._sites, demand_w, carrier).sum(axis=0) * duration_s // SECONDS_PER_HOUR)
             for carrier in {ELECTRICITY, *products.values()}
         }
         energy_bill = -np.sum([interval.for_energy * (interval.power_w < 0) for interval in billed], axis=0)
-        gain = np.sum([interval.for_energy for interval in billed], axis=0)
-        has_sold = np.asarray((power_w > 0).any(axis=1))
-        uplift = []
-        credit_of: dict[str, SidePayment] = {}
+        lines_of = {}
+        parts = {}
         for region, planned in plans_for_chains(day).items():
             names = [unit.name for unit in planned.assets.units]
             deliveries = [Deliveries(tuple(interval.deliveries[name] for name in names)) for interval in billed]
@@ -383,26 +414,37 @@ class DayAccounts:
                 for carrier, all_wh in withdrawn_wh.items()
             }
             carrier_of = {name: products[name] for name in names if products[name] != ELECTRICITY}
-            lines = day_lines(
+            lines_of[region] = day_lines(
                 planned, deliveries, own_wh[ELECTRICITY], instructions, carrier_of=carrier_of, other_withdrawn_wh=own_wh
             )
-            for carrier in sorted(own_wh):
-                if payers := {name: self._place[name] for name, energy_wh in own_wh[carrier].items() if energy_wh}:
-                    trades = {name: (own_wh[carrier][name], gain[at]) for name, at in payers.items() if has_sold[at]}
-                    paid = energy_bill[[*payers.values()]].sum()
-                    uplift.append(Uplift.of(region, carrier, lines, day.scale, paid, trades))
+            parts[region] = uplift_parts(planned, lines_of[region])
+        pooled_micro = transfers_micro(Pool.UPLIFT, parts)
+        uplift = []
+        credit_of: dict[str, SidePayment] = {}
+        for region, own_lines in lines_of.items():
+            received_micro = {carrier: amount for (to, carrier), amount in pooled_micro.items() if to == region}
+            lines = with_transfers(own_lines, received_micro)
+            for carrier in sorted({line.carrier for line in lines if line.withdrawn_wh}):
+                payers = [self._place[line.owner] for line in lines if line.withdrawn_wh and line.carrier == carrier]
+                uplift.append(Uplift.of(region, carrier, lines, day.scale, energy_bill[payers].sum(), {}))
             for line in lines:
                 if line.resource:
                     credit_of[line.resource] = line
                 if name := line.resource or line.owner:
                     due.side_payment[self._place[name]] += line.amount * day.scale
-                else:
+                elif -line.amount > NOTABLE_UPLIFT_MICRO:
                     self._without_consumers |= {region}
         accounts = [day.account(region, unit, real, credit_of[unit.name]) for region, unit, real in operated]
         for account in accounts:
             due.switching_cost[self._place[account.unit]] = account.switching_cost
         self.passed.append(RealDay(day, [interval.timed for interval in billed], operated, accounts, instructions))
-        return uplift
+        return due._replace(uplift=uplift, pooled_uplift=self._by_region(pooled_micro) * day.scale)
+
+
+def _sold_losses(day: PlannedDay, timed: MarketInterval) -> dict[str, SoldLosses]:
+    period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
+    plans = day.stage.planned.items()
+    return {region: plan.sharing.losses.only(period) for region, plan in plans if plan.sharing and plan.sharing.losses}
 
 
 def withdrawn_w(sites: Sequence[Site], power_w: IntArray, carrier: str) -> IntArray:

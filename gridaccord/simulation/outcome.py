@@ -66,3 +66,6 @@ class ClearedOutcome(Outcome):
     extra_payment: FloatArray
     side_payment: FloatArray
     loss_refund: FloatArray
+    pooled: FloatArray | float = 0.0
+    """What each region receives from the others for reserve and losses."""
+    pooled_uplift: FloatArray | float = 0.0

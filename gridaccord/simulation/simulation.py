@@ -48,19 +48,18 @@ from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
 from gridaccord.simulation.incidents.payments import (
     deficits,
     note_deficits,
-    note_losses,
+    note_loss_prices,
     note_missing_reserve,
     note_uplift,
-    surplus_of_positions,
 )
 from gridaccord.simulation.incidents.redispatch import RedispatchGains
+from gridaccord.simulation.loss_refunds import LossRefunds
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders, Strategies
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, settled
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.tally import Tally
-from gridaccord.simulation.transfers import loss_refunds_per_h
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
@@ -165,6 +164,7 @@ class Simulation:
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
         self.tally = Tally(setting)
+        self._loss_refunds = LossRefunds(setting, self.tally.resources)
         self._other_totals_before: Mapping[str, float] = {}
         self._stored_values_before: Mapping[str, float] = {}
         self._connections = Connections(setting)
@@ -404,9 +404,11 @@ class Simulation:
             due = self.days.close(power_w, lmp, paid_per_h, book.fixed_w + book.offered_w, book.fixed_w, reach_w)
         switching_cost, side_payment, sold = due[:3]
         refund = nothing
+        pooled = due.pooled_reserve
         extra_payment = extra * hours + due.redispatch_payment
         if self._rule is nodal and network.venue.network.resistance is not None:
-            refund = loss_refunds_per_h(cleared, self.tally.resources, setting.site) * hours
+            refund, for_losses = (per_h * hours for per_h in self._loss_refunds.per_h(cleared, due.sold_losses))
+            pooled = pooled + for_losses
             sold = sold and sold._replace(side_payment=side_payment + refund)
         unserved_w = shed_w(book, power_w) * ~is_store
         stores = self._bidders.stores.values()
@@ -440,6 +442,8 @@ class Simulation:
             extra_payment=extra_payment,
             side_payment=side_payment,
             loss_refund=refund,
+            pooled=pooled,
+            pooled_uplift=due.pooled_uplift,
         )
         if self._bidders.strategic:
             self._bidders.settle(self.number - 1, outcome.profit)
@@ -480,13 +484,7 @@ class Simulation:
         note_uplift(self.monitor, cleared, due.uplift)
         flow_w = outcome.cleared.flow_w
         if (losses := outcome.cleared.losses) is not None and self._rule is nodal:
-            of_positions: FloatArray | float = 0.0
-            if self.days and outcome.sold:
-                day = self.days.day
-                regions = [self.setting.market.region_of_site[bus] for bus in network.bus_ids]
-                sold = ((day.intervals[0].start_s, priced) for priced in day.priced.values())
-                of_positions = surplus_of_positions(cleared, losses, regions, sold)
-            note_losses(self.monitor, cleared, losses, flow_w, outcome.loss_refund.sum(), of_positions)
+            note_loss_prices(self.monitor, cleared, losses, flow_w)
         if stated := outcome.cleared.voltages:
             note_feeder_losses(self.monitor, cleared, stated, flow_w)
             if self._rule is nodal:

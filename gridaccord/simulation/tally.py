@@ -99,7 +99,7 @@ class Tally:
     def rents(self, outcome: ClearedOutcome, timed: MarketInterval) -> dict[str, float]:
         """Return the `congestion_rent` of each region in one interval, before any uplift that its operator pays."""
         tables = self._tables([_Waiting(outcome, timed, {})])
-        rents = congestion_rent(tables) + tables.by_region(tables.side_payment)
+        rents = congestion_rent(tables) + tables.by_region(tables.side_payment) - outcome.pooled_uplift
         return dict(zip(self.resources.regions, rents[0].tolist(), strict=True))
 
     def _tables(self, intervals: Sequence[_Waiting]) -> Tables:
@@ -123,6 +123,9 @@ class Tally:
             at_prices = stack("price_paid") * stack("redispatch_mw") * hours
             optional["redispatch_payment"] = stack("extra_payment") + at_prices
         optional["transfers"] = self._transfers.of_one_stage(dispatches, stack, hours)
+        if "side_payment" in optional or "loss_refund" in optional:
+            for row, outcome in enumerate(outcomes):
+                optional["transfers"][row] += outcome.pooled + outcome.pooled_uplift
         if sold := [(outcome.cleared, outcome.sold.sales) for outcome in outcomes if outcome.sold]:
             optional["transfers"] += np.array([self._transfers.for_positions(*stages) for stages in sold]) * hours
         return Tables(

@@ -1,4 +1,4 @@
-"""The money that chains move besides bills: the payments between regions, and the refunds of the surplus of losses."""
+"""The money that chains move besides bills: the payments between regions for their flows and positions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from coordinator.interval.statements.positions import Sales, for_flows
 from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
-from coordinator.market.sites import electric_shares
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.pricing import nodal
@@ -25,22 +24,6 @@ Stack = Callable[[str], FloatArray]
 """Returns an attribute of some outcomes, with a row for each."""
 _PER_MWH = MICRO << PRICE_BITS
 _ROUNDING_SHARE = 1e-6
-
-
-def _loss_surpluses_per_h(cleared: Dispatch) -> list[float]:
-    """Return what each region's prices collect beyond the cost of its losses. Without losses, return a single zero."""
-    return [losses.surplus_exact() / (MICRO**2 << PRICE_BITS) for losses in cleared.regional_losses] or [0.0]
-
-
-def loss_refunds_per_h(cleared: Dispatch, resources: Resources, site: IntArray) -> FloatArray:
-    """Return each resource's part of the surplus of its region's loss prices, as in `chain.region.loss_surplus`."""
-    assert cleared.network is not None, "a simulation's dispatch has its network"
-    electric_w = cleared.power_w * np.array([*electric_shares(cleared.network).values()])[site]
-    refunds = np.zeros(len(cleared.power_w))
-    for region, surplus in enumerate(_loss_surpluses_per_h(cleared)):
-        withdrawn_w = np.maximum(-electric_w, 0) * (resources.region == region)
-        refunds += max(surplus, 0) * withdrawn_w / (withdrawn_w.sum() or 1)
-    return refunds
 
 
 class Transfers:

@@ -99,24 +99,44 @@ def _is_close(stated: Sequence[int], own: Border, cleared: Cleared) -> bool:
 def _own_injections_w(priced: Priced, intervals: Sequence[Rehearsed]) -> Iterator[Numbers]:
     grids = {id(rehearsed.grid): rehearsed.grid for rehearsed in intervals}
     reductions = {key: KronReduction(grid) for key, grid in grids.items() if not grid.joined}
-    for number, cleared in enumerate(priced.terms.intervals):
-        rehearsed = intervals[number]
+    for number, rehearsed in enumerate(intervals[: len(priced.terms.intervals)]):
         grid = rehearsed.grid
-        place_of = site_position(grid)
-        site_w = np.zeros(len(grid.network.site_ids), np.int64)
-        for position in (position for position in priced.positions if position.power_w[number]):
-            site_w[place_of[position.site]] += position.power_w[number]
-        bus_w = injection_at_buses(grid.network, site_w) + grid.network.shift_injection_w - rehearsed.loss_w
-        for end in grid.link_ends:
-            bus_w[end.bus] += end.sign * cleared.link_w[end.link]
-        if rehearsed.losses is not None and rehearsed.loss_rows is not None:
-            links = zip(priced.terms.networks[cleared.network].links, cleared.link_w, strict=True)
-            more_loss_w = {link.name: power_w for link, power_w in links}
-            zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
-            own_w = [more_loss_w.get(name, 0) for name, zone in zones if zone.region == grid.index]
-            bus_w -= rehearsed.losses.shares() @ np.array(own_w, np.float64)
+        bus_w = sold_injection_w(priced, number, rehearsed) - sold_loss_w(priced, number, rehearsed)
+        bus_w += grid.network.shift_injection_w
         stated_w = bus_w[grid.buses] if grid.joined else reductions[id(grid)].boundary_injection(bus_w)
         yield tuple(np.rint(stated_w).astype(np.int64).tolist())
+
+
+def sold_injection_w(priced: Priced, number: int, rehearsed: Rehearsed) -> FloatArray:
+    """Return what positions and links inject at each of a region's buses."""
+    grid = rehearsed.grid
+    place_of = site_position(grid)
+    site_w = np.zeros(len(grid.network.site_ids), np.int64)
+    for position in (position for position in priced.positions if position.power_w[number]):
+        site_w[place_of[position.site]] += position.power_w[number]
+    bus_w = np.array(injection_at_buses(grid.network, site_w), np.float64)
+    for end in grid.link_ends:
+        bus_w[end.bus] += end.sign * priced.terms.intervals[number].link_w[end.link]
+    return bus_w
+
+
+def sold_loss_w(priced: Priced, number: int, rehearsed: Rehearsed) -> FloatArray:
+    """Return the losses that the day-ahead market withdraws at each of a region's buses."""
+    if rehearsed.losses is None or rehearsed.loss_rows is None:
+        return rehearsed.loss_w
+    cleared = priced.terms.intervals[number]
+    links = zip(priced.terms.networks[cleared.network].links, cleared.link_w, strict=True)
+    more_loss_w = {link.name: power_w for link, power_w in links}
+    zone_w = np.array([more_loss_w.get(name, 0) for name in own_loss_rows(rehearsed)], np.float64)
+    own = rehearsed.own_zones
+    return np.asarray(rehearsed.loss_w + rehearsed.losses.shares()[:, own] @ zone_w[own])
+
+
+def own_loss_rows(rehearsed: Rehearsed) -> list[str]:
+    """Return the name of the row for each zone of `rehearsed.losses`."""
+    assert rehearsed.loss_rows is not None, "the market has losses"
+    zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
+    return [name for name, zone in zones if zone.region == rehearsed.grid.index]
 
 
 def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_own: bool) -> tuple[Border, ...]:

@@ -80,10 +80,28 @@ def reserve_refunds_micro(
     if not (missing_w and terms.borders):
         return ()
     number = start_s // priced.duration_s
-    sides = priced.book.reserves.sides()
-    lacking = [award for name in missing_w for award in zip(sides.get(name, NO_SIDES), missing_w[name], strict=True)]
-    unheld_w = [sum(power_w for side, power_w in lacking if one.name in side.counts_for) for one in terms.products]
+    unheld_w = [*unheld_reserves_w(priced, missing_w).values()]
     return tuple(amount_micro(_reserve_bill(terms, part, number, unheld_w), duration_s) for part in terms.parts)
+
+
+def unheld_reserves_w(priced: Priced, missing_w: Mapping[str, tuple[int, int]]) -> dict[str, int]:
+    """Return what a region's holders lack of each product."""
+    sides = priced.book.reserves.sides() if missing_w else {}
+    lacking = [award for name in missing_w for award in zip(sides.get(name, NO_SIDES), missing_w[name], strict=True)]
+    return {
+        product.name: sum(power_w for side, power_w in lacking if product.name in side.counts_for)
+        for product in priced.terms.products
+    }
+
+
+def reserve_bill_micro(
+    priced: Priced, number: int, duration_s: int, missing_w: Mapping[str, tuple[int, int]], refund_micro: int
+) -> int:
+    """Return a region's bill for reserves, less what its holders cannot deliver, and less its net refund."""
+    terms = priced.terms
+    bill = _reserve_bill(terms, terms.parts[terms.regions.index(priced.book.region)], number)
+    withheld = _worth(terms.intervals[number].reserve_prices, [*unheld_reserves_w(priced, missing_w).values()])
+    return max(0, amount_micro(bill - withheld, duration_s) - refund_micro)
 
 
 def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence[int]]) -> dict[str, int]:
@@ -109,12 +127,13 @@ def payments(
     electric_demand_w: Callable[[str, int], int] = any_withdrawal_w,
     missing_w: Mapping[str, tuple[int, int]] = MappingProxyType({}),
     refund_micro: int = 0,
+    reserve_shares_micro: Sequence[int] | None = None,
 ) -> dict[str, Payment]:
     """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
 
-    Real-time prices are in 2**-20 micro-units per MWh. Consumers pay for reserves by the `electric_demand_w` of their
-    site and position. `missing_w` has the upward and downward reserve that is not paid, and lowers their bill. So does
-    the region's net refund from other regions.
+    Real-time prices are in 2**-20 micro-units per MWh. `missing_w` has the upward and downward reserve that is not
+    paid. `reserve_shares_micro` has each position's charge for reserve, as a negative amount. Without them, as before
+    protocol version 6, positions share the `reserve_bill_micro` by their `electric_demand_w`.
     """
     terms = priced.terms
     number = start_s // priced.duration_s
@@ -128,11 +147,12 @@ def payments(
         return earned, sum(award_w * side.price for side, award_w in awards)
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
-    bill = _reserve_bill(terms, terms.parts[terms.regions.index(priced.book.region)], number)
-    bill_micro = amount_micro(bill - sum(earned for earned, _ in withheld.values()), duration_s) - refund_micro
-    demands_w = [electric_demand_w(position.site, position.power_w[number]) for position in priced.positions]
+    if reserve_shares_micro is None:
+        bill_micro = reserve_bill_micro(priced, number, duration_s, missing_w, refund_micro)
+        demands_w = [electric_demand_w(position.site, position.power_w[number]) for position in priced.positions]
+        reserve_shares_micro = [-share for share in shares_micro(bill_micro, demands_w)]
     found = {}
-    for position, charge in zip(priced.positions, shares_micro(max(0, bill_micro), demands_w), strict=True):
+    for position, charge in zip(priced.positions, reserve_shares_micro, strict=True):
         if name := position.name:
             power_w = position.power_w[number]
             earned, asked = for_awards(name, (position.up_w[number], position.down_w[number]))
@@ -141,7 +161,7 @@ def payments(
                 amount_micro(power_w * prices[position.site][number], duration_s),
                 -amount_micro(power_w * real_time_price(position), duration_s, PRICE_BITS),
                 amount_micro(earned - not_earned, duration_s),
-                -charge,
+                charge,
                 amount_micro(asked - not_asked, duration_s),
                 sum(missing_w.get(name, ())),
                 amount_micro(not_earned - not_asked, duration_s),

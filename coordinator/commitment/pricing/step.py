@@ -36,6 +36,7 @@ from coordinator.commitment.pricing.result import (
     Terms,
     with_positions,
 )
+from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.commitment.pricing.solving import Market, Region, solve
 from coordinator.commitment.reserves import Reserves, total_requirements
 from coordinator.commitment.storage import energies_wh
@@ -119,13 +120,36 @@ def price_day(
     checks: Checks = OWN_CHECKS,
 ) -> Generator[bytes, Mapping[str, bytes], Priced]:
     """Take a region through the round. `plans` are those of the last turn. Raises MessageError, SolverError."""
+    priced, _ = yield from price_day_with_uplift(day, leader, disclosures, plans, grid, rules, checks)
+    return priced
+
+
+def price_day_with_uplift(
+    day: RegionDay,
+    leader: str,
+    disclosures: Sequence[Disclosure],
+    plans: Sequence[Plan],
+    grid: Grid,
+    rules: MarketRules,
+    checks: Checks,
+) -> Generator[bytes, Mapping[str, bytes], tuple[Priced, int]]:
+    """Like `price_day`, but also return the sum of all regions' `planned_uplift_micro`."""
     heard = yield solution(disclosures, plans, rules) if day.region == leader else b""
     try:
         found = checks.run(checked, heard[leader], disclosures, plans, rules)
     except (CommitmentError, DecodeError) as error:
         raise MessageError(leader, str(error)) from None
     place = found.terms.regions.index(day.region)
-    return _own_result(day, disclosures[place], found.terms, found.positions[place], *grid)
+    priced = _own_result(day, disclosures[place], found.terms, found.positions[place], *grid)
+    return priced, checks.run(_uplift_micro, found, disclosures, plans)
+
+
+def _uplift_micro(solved: Solution, disclosures: Sequence[Disclosure], plans: Sequence[Plan]) -> int:
+    total_micro = 0
+    for region, positions in zip(map(_region, disclosures, plans), solved.positions, strict=True):
+        priced = Priced(region.book, solved.terms, positions, site_prices(region.book, solved.terms))
+        total_micro += sum(planned_uplift_micro(region.assets, region.plan, priced))
+    return total_micro
 
 
 def market_of(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Market:

@@ -20,6 +20,7 @@ region_grids    changes that the operator announces for the region's grid
 region/         a region's transactions: offers, schedules, bills
 suspension/     settles the energy that flowed beyond what a coupling paid for
 tree/           the steps of an interval on the hubs of a tree of groups
+hub_pools       evens out the regions' uplift, reserve and surplus of losses
 terms           the hub's change that lets regions join or leave, and changes the tie-lines
 hub             the hub's transactions, and the rules that run at the end of each block
 """

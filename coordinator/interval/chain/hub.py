@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import Chains
-from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
+from coordinator.interval.chain import hub_claims, hub_exchange, hub_pools, hub_shipments, hub_totals
 from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
 from coordinator.interval.chain.hub_agreement import (
     check_agreement,
@@ -106,7 +106,9 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
         return
     if topic.step is Step.SHIPMENTS:
         hub_shipments.forward(books, number, message)
-        suspension.add_billed(books, number, Batch.decode(message))
+        batch = Batch.decode(message)
+        suspension.add_billed(books, number, batch)
+        hub_pools.add_contributions(books, number, batch)
         return
     if topic.step is Step.TOTALS:
         hub_totals.on_totals(books, hub_exchange.Exchanges(books).rules_in(topic.interval), topic, number, message)
@@ -391,6 +393,11 @@ def _end_of_block(context: Context) -> None:
         _start_attempt(books, running, ())
 
 
+def _on_interval_end(context: Context, payload: bytes) -> None:
+    hub_pools.close_overdue(HubIntervals(context))
+    suspension.on_interval_end(context, payload)
+
+
 def _change_rules(context: Context, content: bytes) -> None:
     books = HubIntervals(context)
     change = CouplingChange.decode(content)
@@ -404,7 +411,7 @@ INTERVAL_HUB = Module(
     handlers={STATEMENT: _on_statement},
     changes={"coupling_rules": _change_rules, TERMS: change_terms},
     since={TERMS: Rule.NEW_TERMS.since},
-    listeners={END_EVENT: suspension.on_interval_end, hub_exchange.EXCHANGE_EVENT: suspension.on_metered_exchange},
+    listeners={END_EVENT: _on_interval_end, hub_exchange.EXCHANGE_EVENT: suspension.on_metered_exchange},
     end_of_block=_end_of_block,
     genesis=initialize,
     dated=(suspension.ACCOUNT_KEY,),

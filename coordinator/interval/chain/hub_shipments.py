@@ -72,7 +72,7 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     # repayment need collateral.
     most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
-        if shipment.cargo.is_of_suspension:
+        if shipment.cargo.is_with_hub:
             continue  # These are for the hub itself. If it forwarded them, a region could forge an award.
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0
         if shipment.region in reachable and sent + amount <= most:

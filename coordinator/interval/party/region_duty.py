@@ -13,6 +13,7 @@ from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import STATED_KEY
+from coordinator.interval.chain.region.loss_surplus import sold_losses_of
 from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.chain.region.taps import taps_at_gate
 from coordinator.interval.party.absence import (
@@ -305,9 +306,26 @@ class RegionDuty:
         """Return the agreed schedule. If a region is excluded, it says so, because that region's power may flow on."""
         message = self._party.message(topic)
         running = on_hub.running
+        has_losses = self.known.grid.network.resistance is not None
+        if message is not None and has_losses and here.applies(Rule.SHARED_BY_DEMAND, topic.interval):
+            message = self._with_shared_losses(Schedule.decode(message), topic.interval, on_hub, here).encode()
         if message is None or running is None or not on_hub.missing(running) or not can_suspend(on_hub, here):
             return message
         return replace(Schedule.decode(message), suspension=Suspension()).encode()
+
+    def _with_shared_losses(
+        self, schedule: Schedule, interval: Interval, on_hub: HubIntervals, here: RegionIntervals
+    ) -> Schedule:
+        """Add the surplus of the positions, and the coupled regions if the hub can pool their sums."""
+        losses = schedule.losses
+        if losses is None:
+            return schedule
+        if on_hub.tree is None and (sold := sold_losses_of(here, interval, schedule)):
+            losses = replace(losses, of_positions=self._party.surplus_of_positions_micro(sold, interval.duration_s))
+        if on_hub.running is not None and Rule.SHARED_BY_DEMAND.applies(on_hub.context.view):
+            coupled = (number for number in on_hub.taking_part(on_hub.running) if not on_hub.member(number).levels)
+            losses = replace(losses, shared_among=tuple(on_hub.parameters.regions[number] for number in coupled))
+        return replace(schedule, losses=losses)
 
     def _with_limits(self, message: bytes, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes:
         """Return a schedule with the limits of its connections, if the region gives any."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, connection_limits
@@ -36,6 +37,7 @@ from coordinator.interval.statements.decisions import (
     Transfer,
 )
 from coordinator.interval.statements.schedules import Curve, Schedule
+from coordinator.interval.statements.shipments import within_int64
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Step, Topic, message_interval
 from coordinator.market.clearing import Clearing
@@ -230,6 +232,17 @@ class RegionParty:
         linked = {network.bus_ids[bus] for bus in (*(end.bus for end in grid.link_ends), *grid.network.conversions.bus)}
         feeders = [one for one in network.feeders if linked.isdisjoint(one.bus_ids[1:])]
         return replace(schedule, limits=connection_limits(feeders, rules, resources, awards)).encode()
+
+    def surplus_of_positions_micro(self, sold: SoldLosses, duration_s: int) -> int:
+        """Return what the positions of one interval add to the surplus of losses in the agreed schedule."""
+        assert self._agent is not None, "the coupling has made a schedule"
+        clearing = self._agent.clearing
+        assert clearing.losses is not None, "the schedule has losses"
+        network = self._known.grid.network
+        lines = (*network.branch_ids, *self._public.interconnection.tie_ids)
+        line_prices = dict(zip(lines, clearing.losses.line_price(len(lines)).tolist(), strict=True))
+        lmps = dict(zip(network.bus_ids, clearing.price.tolist(), strict=True))
+        return within_int64(sold.added_surplus_micro(0, line_prices, lmps, duration_s))
 
     def on_hub_message(self, topic: Topic, message: HubMessage) -> None:
         """Process the hub's next statement. If that fails, abstain until the next attempt."""

@@ -150,8 +150,8 @@ def _schedule(message: bytes) -> Split:
     exact: list[object] = [choices, schedule.suspension, schedule.voltages and schedule.voltages.taps]
     numbers = [(UNITS, [row.price for row in rows])]
     if losses := schedule.losses:
-        exact.append(replace(losses, surplus=0, shadow_price=()))
-        numbers += [(UNITS, [losses.surplus]), (UNITS, [*losses.shadow_price])]
+        exact.append(replace(losses, surplus=0, of_positions=0, shadow_price=()))
+        numbers += [(UNITS, [losses.surplus, losses.of_positions]), (UNITS, [*losses.shadow_price])]
     if limits := schedule.limits:
         exact.append((limits.rules, [(row.resources, row.is_below_floor) for row in limits.rows]))
         numbers += [

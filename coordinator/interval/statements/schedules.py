@@ -136,9 +136,12 @@ class ScheduledLosses(Record):
 
     `surplus` is what the prices collect for marginal losses beyond the cost of the losses, in micro-units. The first
     two lists have an entry for each line end in the region, and the others for each connected part of the region.
+
+    From protocol version 6 on, day-ahead positions add `of_positions`. The regions `shared_among` pool their sums.
     """
 
     MAGIC: ClassVar[bytes] = b"\xffL"
+    ADDED: ClassVar[int] = 2
     surplus: Int64
     around_w: _Numbers
     near_w: _Numbers
@@ -146,6 +149,8 @@ class ScheduledLosses(Record):
     passes: _Numbers
     loss_w: _Numbers
     shadow_price: _Numbers
+    of_positions: Int64 = 0
+    shared_among: tuple[str, ...] = ()
 
     def check(self) -> None:
         """Raise DecodeError unless the lists fit together."""

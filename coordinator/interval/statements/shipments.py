@@ -4,7 +4,7 @@ All shipments travel through the hub. Between a region and the hub, each directi
 The sending chain stores the queue. The region's validators read both chains, and copy queued shipments to the receiving
 chain with a SHIPMENTS statement. The numbering ensures that shipments arrive exactly once, and in order.
 
-The same queues carry the sums with which a region and the hub settle a suspension or a deviation.
+The same queues carry the sums with which a region and the hub settle a suspension, a deviation or a pool.
 
 Key                     entry
 <prefix>counts          Counts
@@ -21,6 +21,7 @@ from typing import Annotated
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.types import RegionName
+from coordinator.interval.statements.pools import Contribution, PoolResult
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Int64, Record, Size
@@ -59,6 +60,19 @@ class Cargo(IntEnum):
     """To the hub: a change of that deviation, in Wh."""
     ASSUMED_WH = 13
     """To the hub: the net injection that the interval's bills now assume for stuck registers. It moves no money."""
+    CONTRIBUTION = 14
+    """To the hub: the region's sums for a pool."""
+    POOL_RESULT = 15
+    """From the hub: the transfer that evens out a pool."""
+
+    @property
+    def is_of_pool(self) -> bool:
+        return self in (Cargo.CONTRIBUTION, Cargo.POOL_RESULT)
+
+    @property
+    def is_with_hub(self) -> bool:
+        """True if the hub itself receives or sends this, and forwards none."""
+        return self.is_of_suspension or self.is_of_pool
 
     @property
     def is_of_deviation(self) -> bool:
@@ -87,6 +101,7 @@ class Shipment(Record):
     certificates will cover the consumption at `meter`.
     """
 
+    ADDED = 2
     cargo: Cargo
     region: RegionName
     party: str
@@ -95,6 +110,8 @@ class Shipment(Record):
     resource: str = ""
     meter: str = ""
     carrier: Annotated[str, Size(0, 256)] = ELECTRICITY
+    contribution: Contribution | None = None
+    result: PoolResult | None = None
 
     @staticmethod
     def of_suspension(cargo: Cargo, region: str, amount: int, interval: Interval) -> Shipment:
@@ -103,7 +120,10 @@ class Shipment(Record):
 
     def check(self) -> None:
         """Raise DecodeError for an amount or a name that the destination could not store."""
-        if self.amount <= 0 and not self.cargo.is_of_suspension:
+        for cargo, details in ((Cargo.CONTRIBUTION, self.contribution), (Cargo.POOL_RESULT, self.result)):
+            if (self.cargo is cargo) != (details is not None):
+                raise DecodeError("the sums of a pool do not fit the shipment's cargo")
+        if self.amount <= 0 and not self.cargo.is_with_hub:
             raise DecodeError(f"a shipment has the amount {self.amount}; it must be positive")
         try:
             for name in (self.party, *filter(None, (self.resource, self.meter))):
@@ -198,6 +218,9 @@ class Channel:
         has_stuck = any(shipment.cargo is Cargo.ASSUMED_WH for shipment in batch.shipments)
         if has_stuck and not Rule.STUCK_REGISTERS.applies(self.records.view):
             raise DecodeError(f"the energy of stuck registers needs protocol version {Rule.STUCK_REGISTERS.since}")
+        has_pool = any(shipment.cargo.is_of_pool for shipment in batch.shipments)
+        if has_pool and not Rule.SHARED_BY_DEMAND.applies(self.records.view):
+            raise DecodeError(f"the sums of a pool need protocol version {Rule.SHARED_BY_DEMAND.since}")
         if batch.first != counts.received or batch.received < counts.confirmed:
             rule = f"start with shipment {counts.received} and confirm at least {counts.confirmed} shipments"
             raise Rejected("again", f"the batch is out of sequence; it must {rule}")

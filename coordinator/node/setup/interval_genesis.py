@@ -396,7 +396,10 @@ def resources_of(
         region = region_of[resource.bus]
         owner = resource.owner or settings.owners.get(region, first)
         entry = {"name": resource.name, "bus": resource.bus, "owner": owner, "kind": resource.kind}
-        limits = _limits_w(settings.connections.get(resource.name, Connection()), ratings_w.get(resource.name))
+        connection = settings.connections.get(resource.name, Connection())
+        limits = _limits_w(connection, ratings_w.get(resource.name))
+        if connection.is_demand is not None:
+            limits["is_demand"] = connection.is_demand
         found[region].append(entry | limits | ({"agent": resource.agent} if resource.agent else {}))
     for name in settings.connections:
         if name not in known:

@@ -24,8 +24,6 @@ intervals:
   contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
   fallback: zero_exchange            # an excluded region stops importing and exporting; `held` keeps its last exchange
   suspension_price: 80000000         # micro-units per MWh while a region is not coupled; default: its usual price
-  price_seed: 1f3a...                # for simulations: a fixed seed of 32 bytes for choosing among equally good prices;
-                                     # the default seed is a block's digest, which nobody can predict
   tie_meters:                        # settle differences between metered and scheduled exchange; off by default
     tolerance_wh: 1000               # if the readings at the two ends differ by at most this, their mean is used
     disagreement: schedule           # if they differ more, use: mean, smaller, larger, from_end, to_end or schedule
@@ -97,6 +95,8 @@ class Connection(Strict):
     """The most power that the resource can take from the grid."""
     injects_mw: Annotated[float, Field(ge=0)] | None = None
     """The most power that the resource can feed into the grid."""
+    is_demand: bool | None = None
+    """False if its withdrawals share no uplift, reserve or losses. Default: false for battery, storage and tank."""
 
 
 class TieMeters(Strict):
@@ -160,8 +160,7 @@ class IntervalSettings(Strict):
     least_score: Annotated[int, Field(ge=0, le=1000)] = 200
     """Owners with a lower score cannot sell energy."""
     price_seed: Annotated[str, Field(pattern="^[0-9a-f]{64}$")] | None = None
-    """For simulations only: determines the choice among equally good prices. By default the choice depends on the block
-    that closes the gate, which nobody can predict."""
+    """Before protocol version 6, for simulations: draws one of several optimal prices. Later versions ignore it."""
     connections: dict[str, Connection] = Field(default_factory=dict)
     """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
     convention: Convention | None = None

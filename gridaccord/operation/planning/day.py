@@ -301,7 +301,9 @@ class DayInPlanning:
         assert outcome.day is not None
         priced = priced and only_registered(priced, self._registered, self._selling)
         expects_trade = outcome.expects_trade and Rule.PLANS_EXPECT_TRADE.applies(self._views.region)
-        return DayPlan(self._request.day, self._assets, plan, tuple(outcome.day.reserve_w), priced, expects_trade)
+        sharing = outcome.planned.sharing if self._applies(Rule.SHARED_BY_DEMAND) else None
+        reserve_w = tuple(outcome.day.reserve_w)
+        return DayPlan(self._request.day, self._assets, plan, reserve_w, priced, expects_trade, sharing)
 
     def result_of(self, outcome: Outcome, planned: DayPlan) -> Result:
         """Return the result for the caller."""

@@ -67,8 +67,8 @@ def certificate_rows(region: RegionHistory) -> Iterator[Row]:
 
 def side_payment_rows(region: RegionHistory) -> Iterator[Row]:
     """Yield a row for each paid day and each unit or consumer."""
-    for day, found in region.day_ahead.days.items():
-        for line in found.lines or ():
+    for day in region.day_ahead.days:
+        for line in region.side_payments(day):
             of_unit = (line.resource, line.cost / MICRO, line.revenue / MICRO, None)
             basis = of_unit if line.resource else (None, None, None, line.withdrawn_wh / 10**6)
             yield (day.start_s * 1000, region.name, line.owner, *basis, line.amount, line.amount / MICRO)
@@ -140,7 +140,7 @@ def position_rows(
             _planned_costs_per_h(planned, priced, true_days(planned.day).get(region.name), identities),
         )
         for interval, number in _intervals(region, planned):
-            lines = region.day_ahead.settled.get(interval)
+            lines = region.settled_positions(interval) if interval in region.day_ahead.settled else None
             line_of = {line.resource: line for line in lines or ()}
             for one in (one for one in priced.positions if one.name):
                 who = (interval.start_s * 1000, region.name, one.name, one.site, region.resources[one.name].kind)

@@ -24,10 +24,11 @@ from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
+from coordinator.interval.chain.hub_pools import is_current
 from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
 from coordinator.interval.chain.suspension.accounts import accounts_around
-from coordinator.interval.chain.suspension.debts import suspension_nonce, unpaid_micro
+from coordinator.interval.chain.suspension.debts import debts_micro, suspension_nonce, unpaid_micro
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.fallback import fixed_injection_w
@@ -159,6 +160,9 @@ class Shipments:
     """The shipments that the hub has forwarded or returned to each region."""
     unnetted_micro: dict[str, int] = field(default_factory=dict)
     """The amount that the next netting must pay to each region."""
+    late: set[tuple[str, Interval]] = field(default_factory=set, kw_only=True)
+    """The regions and intervals whose contributions came after the hub's deadline."""
+    _followed: int = field(default=0, kw_only=True)
 
     def follow(self, books: HubIntervals) -> None:
         """Read the hub's outgoing queues. Call this after every block, because the hub deletes delivered shipments."""
@@ -166,6 +170,10 @@ class Shipments:
             known = self.forwarded.setdefault(name, [])
             known += channel(books, number).queued(len(known))
         self.unnetted_micro = unnetted_micro(books)
+        for sender, shipment in self.sent[self._followed :]:
+            if shipment.contribution and not is_current(books, shipment.interval):
+                self.late.add((sender, shipment.interval))
+        self._followed = len(self.sent)
 
 
 class _FixedPrice(NamedTuple):
@@ -209,7 +217,7 @@ class Suspensions:
             }
         if self.deviations_from_s is None and Rule.DEVIATIONS.applies(books.context.view):
             self.deviations_from_s = books.first_open_s
-        if self.stakes:
+        if self.stakes or self.unpaid_micro or debts_micro(books):
             self.unpaid_micro = {name: unpaid_micro(books, k) for k, name in enumerate(books.parameters.regions)}
 
     def fixed_prices_between(self, coupled_s: int, until_ms: int) -> set[int | None]:

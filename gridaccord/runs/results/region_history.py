@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
@@ -10,8 +11,10 @@ from math import ceil
 from typing import Any
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.day_ahead.books import FITTED_EVENT
+from coordinator.day_ahead.books import FITTED_EVENT, SettledLine, SidePayment
 from coordinator.day_ahead.history import DayAheadHistory
+from coordinator.day_ahead.settling import reserve_charges
+from coordinator.day_ahead.uplift import with_transfers
 from coordinator.economy import origin
 from coordinator.economy.origin import Certificates
 from coordinator.economy.remittances import REMITTED_EVENT, Remitted
@@ -23,10 +26,13 @@ from coordinator.escrow.protocol.types import decode_event as decode_escrow_even
 from coordinator.format2 import predecessor
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
 from coordinator.interval.chain.region.books import LOSS_REFUND_EVENT, OFFER_KEY
+from coordinator.interval.chain.region.demand import is_demand
+from coordinator.interval.chain.region.pools import POOLED_EVENT, Pooled
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
+from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Batch, Shipment
@@ -153,6 +159,8 @@ class RegionHistory:
     """The deficit of the neutral account that the owners of each interval have covered."""
     payouts: list[tuple[int, PaidOut]] = field(default_factory=list)
     """The payouts of a surplus, each after the number of bills that came before it."""
+    pooled: dict[tuple[Pool, Interval], list[Pooled]] = field(default_factory=dict, kw_only=True)
+    """The transfers for shared charges, by their interval or day."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -224,6 +232,47 @@ class RegionHistory:
         ratios = self.carrier_ratios(interval, carrier)
         return {name: max(0, ceil(-energy_wh * ratios.get(name, 1))) for name, energy_wh in energies_wh.items()}
 
+    @cached_property
+    def without_demand(self) -> frozenset[str]:
+        """The resources whose withdrawals share no charges, from protocol version 6 on."""
+        books = RegionIntervals.of(self.view)
+        return frozenset(name for name in self.resources if not is_demand(books, name))
+
+    def shares_by_demand(self, interval: Interval) -> bool:
+        return RegionIntervals.of(self.view).applies(Rule.SHARED_BY_DEMAND, interval)
+
+    def demand_wh(self, interval: Interval, energies_wh: Mapping[str, int], carrier: str) -> dict[str, int]:
+        """Return the part of `withdrawn_wh` by which uplift and the surplus of losses are shared."""
+        exempt = self.without_demand if self.shares_by_demand(interval) else frozenset()
+        withdrawn_wh = self.withdrawn_wh(interval, energies_wh, carrier)
+        return {name: 0 if name in exempt else energy_wh for name, energy_wh in withdrawn_wh.items()}
+
+    def passed_on_micro(self, pool: Pool, interval: Interval) -> Counter[str]:
+        """Return what owners have got from other regions, by carrier or reserve."""
+        sums_micro = Counter[str]()
+        for transfer in self.pooled.get((pool, interval), ()):
+            sums_micro[transfer.subject] += transfer.passed_on_micro
+        return sums_micro
+
+    def side_payments(self, day: Interval) -> list[SidePayment]:
+        """Return the lines of a planned day, after the transfers between regions."""
+        return with_transfers(self.day_ahead.days[day].lines or (), self.passed_on_micro(Pool.UPLIFT, day))
+
+    def settled_positions(self, interval: Interval) -> list[SettledLine]:
+        """Return the lines of an interval's positions, after the transfers between regions for reserve."""
+        lines = self.day_ahead.settled.get(interval, [])
+        transfers = self.pooled.get((Pool.RESERVE, interval), ())
+        received_micro = {item.subject: item.received_micro for item in transfers if item.passed_on_micro}
+        if not (lines and received_micro):
+            return lines
+        planned = self.day_ahead.days[
+            max(day for day in self.day_ahead.days if day.start_s <= interval.start_s)
+        ].planned
+        assert planned.priced is not None, "only a plan with prices has positions"
+        shares_micro = reserve_charges(RegionIntervals.of(self.view), planned, interval).shares_micro(received_micro)
+        more = {sold.name: share for sold, share in zip(planned.priced.positions, shares_micro, strict=True)}
+        return [replace(line, reserve_charge=line.reserve_charge + more[line.resource]) for line in lines]
+
     def for_positions_micro(self, interval: Interval) -> int:
         """Return what the neutral account has paid for the positions and reserves of an interval."""
         return sum(line.total for line in self.day_ahead.settled.get(interval, ()))
@@ -257,13 +306,24 @@ class RegionHistory:
                 self.recovered_micro += Remitted.decode(event.payload).amount
             elif event.kind == LOSS_REFUND_EVENT:
                 refund = Paid.decode(event.payload)
-                self.loss_refunds_micro[refund.interval] = -refund.amount
+                self._add_loss_refund(refund.interval, -refund.amount)
                 self.recovered_micro += refund.amount
+            elif event.kind == POOLED_EVENT:
+                self._add_pooled(Pooled.decode(event.payload))
             elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT, ADJUSTED_EVENT):
                 paid = Paid.decode(event.payload)
                 self.recovered_micro += paid.amount
                 if event.kind == RECOVERED_EVENT:
                     self.deficits_micro[paid.interval] = self.deficits_micro.get(paid.interval, 0) + paid.amount
+
+    def _add_loss_refund(self, interval: Interval, amount_micro: int) -> None:
+        self.loss_refunds_micro[interval] = self.loss_refunds_micro.get(interval, 0) + amount_micro
+
+    def _add_pooled(self, transfer: Pooled) -> None:
+        self.pooled.setdefault((transfer.pool, transfer.interval), []).append(transfer)
+        self.recovered_micro -= transfer.passed_on_micro
+        if transfer.pool is Pool.LOSSES and transfer.interval in self.schedules:
+            self._add_loss_refund(transfer.interval, transfer.passed_on_micro)
 
     def _add_offers(self, given: Offers) -> None:
         self.offers.setdefault(given.interval, {}).update((name, _shared(curve)) for name, curve in given.curves)

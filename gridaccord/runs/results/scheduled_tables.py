@@ -156,7 +156,7 @@ class ScheduledTables:
     def _position_payments(self) -> FloatArray:
         payment = self.zeros()
         for row, interval, region in self._schedules():
-            for line in region.day_ahead.settled.get(interval, ()):
+            for line in region.settled_positions(interval):
                 if (place := self.column.get((region.name, line.resource))) is not None:
                     payment[row, place] = line.total / MICRO
         return payment
@@ -167,6 +167,8 @@ class ScheduledTables:
         for row, interval, region in self._schedules():
             for name, ratio in region.carrier_ratios(interval, carrier).items():
                 ratios[row, self.column[region.name, name]] = ratio
+            for name in region.without_demand if region.shares_by_demand(interval) else ():
+                ratios[row, self.column[region.name, name]] = 0
         return np.maximum(-energy_mwh * ratios, 0)
 
     def _side_payments(self, withdrawn_mwh: Callable[[str], FloatArray]) -> FloatArray:
@@ -174,10 +176,10 @@ class ScheduledTables:
         payment = self.zeros()
         owners = np.array([one.owner for region in self._regions for one in region.resources.values()], object)
         for number, region in enumerate(self._regions):
-            for day, planned in region.day_ahead.days.items():
+            for day in region.day_ahead.days:
                 rows = [row for interval, row in self.row.items() if day.start_s <= interval.start_s < day.end_s]
                 of_day_mwh: dict[str, FloatArray] = {}
-                for line in (planned.lines or ()) if rows else ():
+                for line in region.side_payments(day) if rows else ():
                     if line.resource:
                         payment[rows[-1], self.column[region.name, line.resource]] += line.amount / MICRO
                     else:

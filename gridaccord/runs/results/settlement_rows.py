@@ -83,7 +83,7 @@ def _leg_rows(netting: Netting, hub: str) -> Iterator[Row]:
 
 def _owner_rows(interval: Interval, region: RegionHistory) -> Iterator[Row]:
     """Yield a row with each owner's total credit, by the latest version of each bill, and one for its positions."""
-    day_ahead = {line.resource: line.total for line in region.day_ahead.settled.get(interval, ())}
+    day_ahead = {line.resource: line.total for line in region.settled_positions(interval)}
     for reason, amounts in (("bills", credits(region, interval)), ("day_ahead", day_ahead)):
         sums: dict[str, int] = {}
         for name, amount in amounts.items():

@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from actors.fleet.plan import BATTERY, LOAD, drawn
-from actors.fleet.roles import HOUSEHOLD
+from actors.fleet.roles import HOUSEHOLD, Identity
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS, LAST_GATE
 from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.statements.pools import KINDS_WITHOUT_DEMAND
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
 from coordinator.market.tree.layout import Groups
@@ -91,8 +92,13 @@ def _interval_settings(
     extra: tuple[ExtraResource, ...],
     contracts: tuple[ContractTerms, ...],
     ratings_w: Mapping[str, int],
+    identities: Mapping[str, Identity],
 ) -> IntervalSettings:
     market, first = scenario.market, intervals[0]
+    connections = {name: Connection(injects_mw=rating_w / W_PER_MW) for name, rating_w in ratings_w.items()}
+    for name, identity in identities.items():
+        if identity.is_demand == (identity.kind in KINDS_WITHOUT_DEMAND):
+            connections[name] = connections.get(name, Connection()).model_copy(update={"is_demand": identity.is_demand})
     return IntervalSettings(
         grid=scenario.case,
         allow_unread=scenario.allow_unread,
@@ -110,7 +116,7 @@ def _interval_settings(
         stepper=owners,
         owners=owners,
         resources=extra,
-        connections={name: Connection(injects_mw=rating_w / W_PER_MW) for name, rating_w in ratings_w.items()},
+        connections=connections,
         renewable_kinds=(*RENEWABLE_KINDS, HOUSEHOLD),
         collateral=market.collateral,
         step_s=market.step_s,
@@ -222,6 +228,7 @@ def write_consortium(
     *,
     load_buses: Sequence[str] = (),
     ratings_w: Mapping[str, int] | None = None,
+    identities: Mapping[str, Identity] | None = None,
     case: Case | None = None,
     warn: Callable[[Diagnostic], None] = lambda diagnostic: None,
 ) -> None:
@@ -231,7 +238,7 @@ def write_consortium(
     """
     case = case or scenario.read_case()
     consortium = consortium_of(
-        scenario, case, region_of_bus, intervals, stores, meters, ports, groups, load_buses, ratings_w
+        scenario, case, region_of_bus, intervals, stores, meters, ports, groups, load_buses, ratings_w, identities
     )
     create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn)
 
@@ -247,11 +254,13 @@ def consortium_of(
     groups: Groups | None,
     load_buses: Sequence[str],
     ratings_w: Mapping[str, int] | None = None,
+    identities: Mapping[str, Identity] | None = None,
 ) -> Consortium:
     """Return the organizations, chains and contracts of a run. Raises ConfigurationError.
 
     `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
     a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
+    `identities` tell which stores count as demand, where their kinds do not.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -311,7 +320,7 @@ def consortium_of(
             for name, port in zip(scenario.organizations, ports, strict=True)
         ),
         chains=(hub, *chains.values()),
-        intervals=_interval_settings(scenario, intervals, owners, extra, contracts, ratings_w or {}),
+        intervals=_interval_settings(scenario, intervals, owners, extra, contracts, ratings_w or {}, identities or {}),
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )

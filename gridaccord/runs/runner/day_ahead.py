@@ -79,7 +79,8 @@ def stored_plans(folder: RunFolder, market: ScenarioMarket, *, may_lack_days: bo
         given = market.region_days(numbers.start, len(numbers))
         inputs = {region: replace(given[region], assets=own.assets) for region, own in day.plans}
         planned = {
-            region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled, own.priced) for region, own in day.plans
+            region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled, own.priced, sharing=own.sharing)
+            for region, own in day.plans
         }
         made = PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0))
         found.append(made.at_true_costs(given) if market.parameters.running else made)

@@ -162,6 +162,7 @@ def prepare(
                 folder.consortium,
                 tree,
                 load_buses=_extra_load_buses(market, case),
+                identities=market.identities,
                 ratings_w=anchor_ratings_w(market),
                 case=case,
             )

@@ -27,7 +27,7 @@ from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.case_plan import StoreSite, case_intervals
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
-from gridaccord.scenario.day_ahead.reserves import region_reserves, required_parts_w, reserve_rows
+from gridaccord.scenario.day_ahead.reserves import paying_sites, region_reserves, required_parts_w, reserve_rows
 from gridaccord.scenario.day_ahead.stores import record_of
 from gridaccord.scenario.stores import CaseStore
 from gridaccord.scenario.units import within_limits
@@ -148,6 +148,7 @@ def region_days(
             own[region],
             list(reserve_w[region]),
             reserves=bought.get(region),
+            reserve_sites=paying_sites(case, region_of_site, region) if day_ahead else (),
             effort=effort,
             curved={} if segments else {name: own for name, own in curved[region].items() if _is_curved(own, rules)},
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import accumulate, pairwise
 from statistics import fmean
 from typing import NamedTuple
@@ -328,6 +328,7 @@ def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:
             day.stage.planned[region].plan,
             tuple(own.reserve_w),
             day.priced.get(region),
+            sharing=day.stage.planned[region].sharing,
         )
         for region, own in day.inputs.items()
     }
@@ -397,19 +398,25 @@ def planned_days(
     all_days = days(intervals)
     for count, numbers in enumerate(all_days[len(done) :], start=len(done) + 1):
         true = inputs_of(numbers.start, len(numbers))
-        inputs = {region: as_offered(day, numbers.start) if as_offered else day for region, day in true.items()}
-        if last is not None and last.intervals[-1].end_s == intervals[numbers.start].start_s:
-            for region, day in inputs.items():
-                before = last.inputs[region].assets, last.stage.planned[region].plan
-                if intervals[numbers.start].start_s in seams_s:
-                    assets = _with_continued_units(day.assets, *before)
-                else:
-                    assets = continued(day.assets, *before)
-                inputs[region] = replace(day, assets=assets)
+        start_s = intervals[numbers.start].start_s
+        before = last if last is not None and last.intervals[-1].end_s == start_s else None
+        begin = partial(_continued_day, last=before, is_seam=start_s in seams_s)
+        inputs = {region: begin(day) for region, day in true.items()}
+        if as_offered:
+            # The first state decides what a unit can withhold. An offer of less power may then ease that state.
+            inputs = {region: begin(as_offered(day, numbers.start)) for region, day in inputs.items()}
         day_say = headed(f"day {count} of {len(all_days)}: ", say)
         last = planned_day(intervals[numbers.start :], inputs, cut_with, rules, day_say).after(last)
         last = last.at_true_costs(true) if as_offered else last
         yield last
+
+
+def _continued_day(day: RegionDay, last: PlannedDay | None, is_seam: bool) -> RegionDay:
+    if last is None:
+        return day
+    before = last.inputs[day.region].assets, last.stage.planned[day.region].plan
+    assets = _with_continued_units(day.assets, *before) if is_seam else continued(day.assets, *before)
+    return replace(day, assets=assets)
 
 
 def _with_continued_units(assets: Assets, earlier: Assets, plan: Plan) -> Assets:

@@ -101,6 +101,15 @@ def region_reserves(
     }
 
 
+def paying_sites(case: Case, region_of_site: Mapping[str, str], region: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return a region's sites in the areas of each reserve that has some. A converter belongs to its input's area."""
+    area_of = {bus.id: bus.area for bus in case.grid.buses}
+    area_of |= {converter.id: area_of[converter.from_bus] for converter in case.grid.converters}
+    own = [site for site in area_of if region_of_site.get(site) == region]
+    rows = (row for row in reserve_rows(case) if row.areas)
+    return tuple((row.id, tuple(site for site in own if area_of[site] in row.areas)) for row in rows)
+
+
 def counted_for(case: Case, unit: str, bus: str) -> tuple[str, ...]:
     """Return the reserves for which a unit or store at a bus counts."""
     area = case.grid.buses[case.grid.bus_position[bus]].area if bus in case.grid.bus_position else None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 import numpy as np
 
@@ -30,7 +31,7 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
     """Note the uplift that exceeds its payers' energy bill or lowers a store's gain, with its day's last interval."""
     for uplift in (uplift for uplift in days if uplift.amount > max(uplift.energy_bill, 0) + _CENT):
         causes = {
-            "a region's own consumers cover the losses of {}": [*map(monitor.shown, uplift.units)],
+            "consumers cover the losses of {}": [*map(monitor.shown, uplift.units)],
             "their energy costs {}": [f"{uplift.energy_bill:,.2f} in {uplift.region}"],
         }
         monitor.log.add(Kind.UPLIFT, cleared.interval, {uplift.region: uplift.amount}, causes)
@@ -45,6 +46,23 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
     monitor.log.add(Kind.STORE_UPLIFT, cleared.interval, shares, {cause: []})
 
 
+def note_loss_prices(monitor: Monitor, cleared: ClearedInterval, losses: Losses, flow_w: FloatArray) -> None:
+    """Note the zones whose surplus from losses does not fit their flows."""
+    worth_per_w = _loss_prices(losses) / W_PER_MW * cleared.interval.hours
+    cost = worth_per_w * losses.true_w(np.rint(flow_w).astype(np.int64))
+    error = np.abs(worth_per_w * losses.limit_w - cost)
+    cause = "a linear market jumps between offers that differ by less than their marginal losses, or finds a limit late"
+    _note_zones(monitor, cleared, losses, Kind.LOSS_PRICE, error * (error > _SURPLUS_TOLERANCE * np.abs(cost)), cause)
+
+
+def _note_zones(
+    monitor: Monitor, cleared: ClearedInterval, losses: Losses, kind: Kind, amounts: FloatArray, cause: str
+) -> None:
+    zones = np.flatnonzero(amounts > _CENT)
+    sizes = {cleared.network.bus_ids[np.argmax(losses.zone == zone)]: amounts.item(zone) for zone in zones}
+    monitor.log.add(kind, cleared.interval, sizes, {cause: []})
+
+
 def note_losses(
     monitor: Monitor,
     cleared: ClearedInterval,
@@ -53,22 +71,14 @@ def note_losses(
     refund: float,
     of_positions: FloatArray | float = 0.0,
 ) -> None:
-    """Note the zones whose surplus from losses does not fit their flows, or is not the `refund` of all regions.
+    """Like `note_loss_prices`, for ledgers from before protocol version 6. Their `refund` may miss the surplus.
 
     `of_positions` is the `surplus_of_positions`.
     """
+    note_loss_prices(monitor, cleared, losses, flow_w)
+    note = partial(_note_zones, monitor, cleared, losses)
     worth_per_w = _loss_prices(losses) / W_PER_MW * cleared.interval.hours
-    cost = worth_per_w * losses.true_w(np.rint(flow_w).astype(np.int64))
     surplus = worth_per_w * losses.limit_w
-
-    def note(kind: Kind, amounts: FloatArray, cause: str) -> None:
-        zones = np.flatnonzero(amounts > _CENT)
-        sizes = {cleared.network.bus_ids[np.argmax(losses.zone == zone)]: amounts.item(zone) for zone in zones}
-        monitor.log.add(kind, cleared.interval, sizes, {cause: []})
-
-    error = np.abs(surplus - cost)
-    cause = "a linear market jumps between offers that differ by less than their marginal losses, or finds a limit late"
-    note(Kind.LOSS_PRICE, error * (error > _SURPLUS_TOLERANCE * np.abs(cost)), cause)
     is_kept = np.zeros(len(losses), np.bool_)
     if np.maximum(surplus, 0).sum() > refund + _CENT:
         consumers = cleared.site[(cleared.power_w < 0) & (cleared.site < len(losses.zone))]
@@ -132,7 +142,7 @@ def note_missing_reserve(monitor: Monitor, cleared: ClearedInterval, missing_w: 
 def deficits(cleared: ClearedInterval, rents: Mapping[str, float], loss_refund: float) -> dict[str, float]:
     """Return the deficit of each region that has one. Rounding, and other losses than a day ahead, do not count."""
     rounding = TOLERANCE_W / W_PER_MW * cleared.interval.hours * np.abs(np.nan_to_num(cleared.lmp)).max()
-    return {region: -rent for region, rent in rents.items() if -rent > loss_refund + rounding + _CENT}
+    return {region: -rent for region, rent in rents.items() if -rent > abs(loss_refund) + rounding + _CENT}
 
 
 def note_deficits(

@@ -35,13 +35,13 @@ def test_a_right_forecast_costs_what_one_stage_costs():
 def test_a_dearer_unit_sells_ahead_if_it_saves_losses():
     result = far_coal(COAL | {"gas": ("south", 0, 120, 30.5)}).simulate()
     assert result.positions["gas"].tolist() == pytest.approx([120] * 3)
-    assert result.totals["operator_surplus"] > 0
+    assert result.totals["loss_refund"] > 0
 
 
 def test_marginal_losses_collect_twice_the_cost_of_the_losses():
-    """The line loses 8.33 MW, which cost 750 in three hours. The south refunds its half; the north has no consumer."""
+    """The line loses 8.33 MW, which cost 750 in three hours. The only consumer gets all of the surplus."""
     totals = far_coal().simulate().totals
-    assert [totals["operator_surplus"], totals["loss_refund"]] == pytest.approx([375, 375], rel=0.05)
+    assert [totals["operator_surplus"], totals["loss_refund"]] == pytest.approx([0, 750], rel=0.05, abs=0.01)
 
 
 @pytest.mark.parametrize("seed", [None, *range(4)])

@@ -9,6 +9,7 @@ import gridaccord as ga
 from coordinator.day_ahead.books import PlanRules
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.collect import read_run
+from tests.gridaccord.laws.markets import hourly, market_of
 from tests.gridaccord.runs.runner.support import events, of_kind
 from tests.gridaccord.simulation.stages import random_days, series, two_areas
 from tests.support.diagnostics import raised
@@ -173,18 +174,21 @@ def test_consumer_payments_include_uplift(key):
     assert ga.Study(gas(), **{key: True}).simulate().totals["consumer_payments"] == pytest.approx(240 * 20 + 4000)
 
 
-def test_the_operator_of_a_region_without_consumers_pays():
-    with pytest.warns(match="operator pays the side payments.*north"):
-        result = ga.Study(gas(bus="north"), commitment=True).simulate()
-    assert result.profits["it"].sum() == pytest.approx(0, abs=0.01)
-    assert result.totals["operator_surplus"] == pytest.approx(-4000)
-    assert raised("operator-pays-uplift", result.diagnostics).subjects == ("north",)
+def test_the_importer_pays_for_the_plan_of_a_region_without_consumers():
+    result = ga.Study(gas(bus="north"), commitment=True).simulate()
+    assert result.side_payments.sum()[["it", "load-south"]].tolist() == pytest.approx([4000, -4000])
 
 
 @pytest.mark.slow
-def test_that_operator_also_pays_on_its_chain(tmp_path):
-    study = ga.Study(gas(bus="north"), commitment=True, organizations=1, devices={"meters": 8, "flexible_share": 0})
-    assert_paid(study.run(output=tmp_path / "run", in_process=True), 4000)
+@pytest.mark.filterwarnings("ignore")
+def test_a_start_outside_the_plan_stays_with_its_region_even_without_consumers(tmp_path):
+    units = {"coal": ("s", "coal", 0, 100, 0, 20), "turbine": ("n", "gas", 10, 100, 0, 60)}
+    market = market_of({"n": "N", "s": "S"}, units, {"demand:s": [80]}, {"ns": ("n", "s", 0.1, 500)}, {"turbine": 300})
+    market = market.with_tables(actual=hourly({"demand:s": [150]})).with_keys(day_ahead=True)
+    result = market.study().simulate()
+    assert result.side_payments.sum().to_dict() == pytest.approx({"coal": 0, "turbine": 300, "load-s": 0}, abs=0.1)
+    for way in (result, market.run(tmp_path)):
+        assert raised("operator-pays-uplift", way.diagnostics).subjects == ("N",)
 
 
 def after_an_outage(seed, minutes, hours=12):

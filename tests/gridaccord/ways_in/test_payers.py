@@ -107,10 +107,12 @@ def test_uplift_beyond_the_energy_bill_gets_a_warning(tmp_path):
     units = {"plant": unit("n", 50, 200, 30), "oil": unit("s", 0, 300, 200)}
     market = market_of(TWO_REGIONS, units, {"demand:n": [1] * 2, "demand:s": [150] * 2}, TIE, {"plant": 20_000})
     study, run = in_both_ways(market, tmp_path)
-    assert sums(study.side_payments) == {"plant": 20_000, "oil": 0, "load-n": -20_000, "load-s": 0}
+    assert sums(study.side_payments) == {"plant": 20_000, "oil": 0, "load-n": -132.45, "load-s": -19_867.55}
     for result in (study, run):
-        assert "losses of plant; their energy costs 60.00 in N" in warning(result, "pay 20,000 of uplift")
-    assert raised("high-uplift", study.diagnostics).subjects == ("N",)
+        assert all(
+            words in warning(result, "pay 20,000 of uplift") for words in ("plant", "60.00 in N", "9,000.00 in S")
+        )
+    assert raised("high-uplift", study.diagnostics).subjects == ("S", "N")
 
 
 def test_each_carrier_pays_the_uplift_of_its_own_units(tmp_path):

@@ -36,49 +36,45 @@ def test_offers_that_differ_by_less_than_the_marginal_losses_get_a_warning(tmp_p
     assert raised("inexact-loss-price", study.diagnostics)
 
 
-def test_a_region_without_consumers_names_the_surplus_in_its_rent(tmp_path):
+@pytest.fixture
+def run_of_version_5(tmp_path, monkeypatch):
+    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 5)
+    return lambda market: market.run(tmp_path)
+
+
+def test_an_earlier_region_without_consumers_names_the_surplus_in_its_rent(run_of_version_5):
     """The north has half of 0.05 * 102.6**2 / 100 MW of losses, at 50 for two hours."""
-    study, (text,) = in_both_ways(with_losses(90, 0), tmp_path)
-    rent = study.regions["congestion_rent"]["N"].sum()
+    run = run_of_version_5(with_losses(90, 0))
+    rent = run.totals["congestion_rent_eur"]
     assert rent == pytest.approx(263, 0.06)
-    assert text.startswith(f"congestion_rent includes {rent:.2f}".rstrip("0"))
-    assert "(near bus n)" in text
-    assert raised("loss-surplus-in-rent", study.diagnostics).subjects == ("n",)
+    assert run.warnings[0].startswith(f"congestion_rent includes {rent:.2f}".rstrip("0"))
+    assert raised("loss-surplus-in-rent", run.diagnostics).subjects == ("n",)
 
 
-@pytest.mark.parametrize(
-    ("south_mw", "words", "rent"),
-    [(101, None, -5.7), (80, "includes", 115), (130, "lacks", -2577)],
-    ids=["calm", "less demand", "a peaker"],
-)
-def test_a_refund_of_losses_that_the_positions_have_not_paid_gets_a_warning(tmp_path, south_mw, words, rent):
-    """A day ahead, the line loses 5.3 MW at about 52.7, so prices collect 277. Then the second hour deviates.
+def test_only_an_earlier_run_refunds_losses_that_the_positions_have_not_paid(run_of_version_5):
+    """A day ahead, the line loses 5.3 MW at about 52.7, so prices collect 277 an hour. Then the second hour deviates.
 
-    With 80 MW, it loses 3.3 MW, and 174 are refunded. With 130 MW, 110 flow, and lose 6.05 MW at about 474.
-    The deviations themselves add only 12 and 13 to what prices collect.
+    110 MW flow, and lose 6.05 MW at about 474. The deviation itself adds only about 13 to what prices collect.
     """
     market = with_losses(500, 10).with_keys(day_ahead=True)
     market = market.with_tables(
-        units=market.tables["units"].assign(max_mw=[123.025, 300]), actual=hourly({"demand:s": [100, south_mw]})
+        units=market.tables["units"].assign(max_mw=[123.025, 300]), actual=hourly({"demand:s": [100, 130]})
     )
-    study, texts = in_both_ways(market, tmp_path)
-    found = study.totals["congestion_rent"]
-    # Marginal losses may belong to flows that are off by 5 %.
-    assert found == pytest.approx(rent, rel=0.1)
-    assert [text.split()[1] for text in texts] == [words] * bool(words)
-    for text in texts:
-        assert float(text.split()[2].replace(",", "")) == pytest.approx(abs(found), rel=0.03)
-        assert "the refund follows real time" in text
+    study = market.study().simulate()
+    assert study.totals[["congestion_rent", "loss_refund"]].tolist() == pytest.approx([0, 567], rel=0.05, abs=0.02)
+    assert not study.warnings
+    run = run_of_version_5(market)
+    assert run.totals["congestion_rent_eur"] == pytest.approx(-2577, rel=0.1)
+    text = raised("loss-deficit-in-rent", run.diagnostics)
+    assert float(text.split()[2].replace(",", "")) == pytest.approx(-run.totals["congestion_rent_eur"], rel=0.03)
 
 
-def test_losses_at_negative_prices_name_their_deficit(tmp_path):
+def test_an_earlier_run_names_its_deficit_from_losses_at_negative_prices(run_of_version_5):
     """The line loses 5.26 MW for two hours, at about -21."""
     market = with_losses(90, 10)
-    market = market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-20, 90]))
-    study, (text,) = in_both_ways(market, tmp_path)
-    assert study.totals["operator_deficit"] == pytest.approx(222, rel=0.06)
-    assert text.startswith(f"congestion_rent lacks {study.totals['operator_deficit']:.2f}".rstrip("0"))
-    assert raised("loss-deficit-in-rent", study.diagnostics)
+    run = run_of_version_5(market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-20, 90])))
+    assert run.totals["operator_deficit_eur"] == pytest.approx(222, rel=0.06)
+    assert "at negative prices" in raised("loss-deficit-in-rent", run.diagnostics)
 
 
 def lane(folder, demand_mvar, lowest_pu):
@@ -156,20 +152,18 @@ def test_a_feeder_on_a_larger_transmission_grid_gets_the_warning_too(tmp_path, s
     assert sum("2 (bar, end)" in str(one.message) for one in caught) == 1
 
 
-@pytest.mark.parametrize(("start_cost", "is_warned"), [(2500, True), (250, True), (25, False)])
-def test_a_store_that_loses_a_part_of_its_gain_to_uplift_gets_a_warning(tmp_path, start_cost, is_warned):
-    """The store buys 10 MWh at 30, and sells them at 35. That is a 25th of all withdrawals, so it pays that share."""
+def test_a_store_pays_uplift_only_in_an_earlier_run(run_of_version_5):
+    """The store buys 10 MWh at 30, and sells them at 35. That is a 25th of all withdrawals."""
     units = {"base": unit("a", 0, 120, 30), "plant": unit("a", 10, 100, 35)}
-    market = market_of({"a": "A"}, units, {"demand:a": [80, 160]}, starts={"plant": start_cost})
+    market = market_of({"a": "A"}, units, {"demand:a": [80, 160]}, starts={"plant": 2500})
     columns = ["bus", "max_mwh", "initial_mwh", "charge_mw", "discharge_mw"]
     market = market.with_tables(stores=rows(columns, lake=("a", 10, 0, 10, 10)))
-    study, texts = in_both_ways(market.with_keys(commitment=True, look_ahead_h=0), tmp_path)
-    assert study.payments["storage-lake"].sum() == pytest.approx(50 - start_cost / 25, abs=0.01)
-    assert [text.partition(",")[0] for text in texts] == [f"stores pay {start_cost // 25} of uplift"] * is_warned
-    shares = {"base": 0, "plant": start_cost, "load-a": -start_cost * 24 / 25, "storage-lake": -start_cost / 25}
-    assert study.side_payments.sum().to_dict() == pytest.approx(shares, abs=0.01)
-    if is_warned:
-        assert raised("store-uplift", study.diagnostics).subjects == ("storage-lake",)
+    market = market.with_keys(commitment=True, look_ahead_h=0)
+    study = market.study().simulate()
+    assert study.payments["storage-lake"].sum() == pytest.approx(50, abs=0.01)
+    assert study.side_payments["load-a"].sum() == pytest.approx(-2500, abs=0.01)
+    assert not study.warnings
+    assert raised("store-uplift", run_of_version_5(market).diagnostics).startswith("stores pay 100 of uplift")
 
 
 def test_a_run_warns_of_a_gas_contract_at_the_mean_price_of_electricity(tmp_path):

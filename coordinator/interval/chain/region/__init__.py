@@ -4,11 +4,13 @@ books        the entries, for anyone to read
 sites        stores the carriers at the buses and converters
 taps         where tap changers stand when an interval begins
 gates        which intervals are open
+demand       which resources count as demand for shared charges
 connections  resources with their owners, agents and limits
 offers       checks and stores offers
 meters       who may register which meter
 ceilings     the most energy that a resource's meters can count
 charges      payments besides the bills of resources, and their shares
+pools        ships the sums of shared charges, and books the hub's transfers
 loss_surplus  returns the surplus of marginal loss prices to consumers
 silence      the resources that have stopped making offers
 stuck        the registers that bills have found stuck

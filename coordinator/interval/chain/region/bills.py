@@ -19,7 +19,7 @@ from coordinator.interval.chain.region.books import (
     RegionIntervals,
 )
 from coordinator.interval.chain.region.charges import Charge, Reason, follow_withdrawals, note, pay, withdrawals_wh
-from coordinator.interval.chain.region.loss_surplus import refund_loss_surplus
+from coordinator.interval.chain.region.loss_surplus import pool_loss_surplus, refund_loss_surplus
 from coordinator.interval.chain.region.stuck import keep_stuck
 from coordinator.interval.chain.region.suspension import ship_bill
 from coordinator.interval.chain.region_records import (
@@ -75,6 +75,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         pay(books, before.owner, amount - before.credited)
         paid += amount - before.credited
     _keep_flows(books, interval, bill)
+    pool_loss_surplus(books, interval, positions)
     withdrawn_wh = withdrawals_wh(books, interval, positions)
     if refunds := refund_loss_surplus(books, interval, withdrawn_wh):
         for owner, amount in refunds.items():

@@ -20,6 +20,7 @@ from coordinator.commitment.costs import shares_micro
 from coordinator.escrow.ledger.money import money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
+from coordinator.interval.chain.region.demand import is_demand
 from coordinator.interval.chain.region.sites import has_carriers, region_carriers, site_of_resource
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.sites import Site
@@ -140,6 +141,8 @@ def share(
     energies_wh: Mapping[str, int],
     more: int = 0,
     carrier: str = ELECTRICITY,
+    *,
+    from_s: int | None = None,
 ) -> int:
     """Share the sum of an interval's lines and `more` anew, and pay the differences. Return what the owners got."""
     lines = charges(books, reason, interval, carrier)
@@ -147,7 +150,8 @@ def share(
     weights_wh = [max(0, energies_wh.get(owner, 0)) for owner in owners]
     if not any(weights_wh):
         weights_wh = [lines[owner].energy_wh if owner in lines else 0 for owner in owners]
-    from_s, sign = min([interval.start_s, *(line.from_s for line in lines.values())]), 1 if total > 0 else -1
+    from_s = min([interval.start_s if from_s is None else from_s, *(line.from_s for line in lines.values())])
+    sign = 1 if total > 0 else -1
     due = {}
     for owner, energy_wh, amount in zip(owners, weights_wh, shares_micro(abs(total), weights_wh), strict=True):
         due[owner] = sign * amount - (lines[owner].amount if owner in lines else 0)
@@ -165,14 +169,29 @@ def share(
 def withdrawals_wh(
     books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str = ELECTRICITY
 ) -> Counter[str]:
-    """Return what the resources of each owner withdrew from a carrier. Before protocol version 5, all count as one."""
+    """Return the sum of `demands_wh` for each owner."""
+    by_owner = Counter[str]()
+    for name, energy_wh in demands_wh(books, interval, positions, carrier).items():
+        by_owner[positions[name].owner] += energy_wh
+    return by_owner
+
+
+def demands_wh(
+    books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str = ELECTRICITY
+) -> dict[str, int]:
+    """Return each resource's demand for a carrier.
+
+    Before protocol version 6, any withdrawal is demand. Before version 5, all carriers count as one.
+    """
     is_mixed = books.applies(Rule.CHARGES_BY_CARRIER, interval) and has_carriers(books)
+    exempts_stores = books.applies(Rule.SHARED_BY_DEMAND, interval)
     electric = Site()
-    found = Counter[str]()
+    by_resource = {}
     for name, position in positions.items():
         site = site_of_resource(books, name) if is_mixed else electric
-        found[position.owner] += site.withdrawn(position.metered_wh, carrier)
-    return found
+        energy_wh = site.withdrawn(position.metered_wh, carrier)
+        by_resource[name] = 0 if energy_wh and exempts_stores and not is_demand(books, name) else energy_wh
+    return by_resource
 
 
 def follow_withdrawals(

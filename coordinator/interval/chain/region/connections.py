@@ -12,6 +12,7 @@ from coordinator.interval.chain.region.books import (
     SINCE_KEY,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.demand import is_demand, put_is_demand
 from coordinator.interval.chain.region.gates import (
     are_offers_final,
     horizon_end_s,
@@ -90,6 +91,8 @@ def put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
         raise Rejected("name_taken", f"{name} is a tie-line; a resource needs another name, because both have meters")
     before = books.resource(name)
     check_connection(name, resource, before)
+    if before is not None and before.kind != resource.kind and Rule.SHARED_BY_DEMAND.applies(books.context.view):
+        put_is_demand(books, name, is_demand(books, name))
     books.records.put(RESOURCE_KEY + name.encode(), resource.encode())
     if before is None and books.gate is not None and Rule.BILLS_WITHOUT_OFFERS.applies(books.context.view):
         first = Interval(books.first_open_s, books.parameters.duration_s)

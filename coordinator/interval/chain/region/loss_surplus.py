@@ -1,24 +1,88 @@
 """Returns the surplus of marginal loss prices to a region's consumers.
 
 Losses grow with the square of the flow, so prices for marginal losses collect about twice what the losses cost. The
-schedule states the difference. With the interval's first bill, it goes to the owners of resources in proportion to the
-electricity that they withdrew. Later versions of the bill change the shares (`charges`), but not their sum. At negative
-prices there is a deficit instead, which stays on the neutral account like any other.
+schedule states the difference. With the interval's first bill, it goes to the owners in proportion to their electric
+demand. Later versions of the bill change the shares (`charges`), but not their sum.
+
+From protocol version 6 on, the sum covers both stages, can have either sign, and is pooled with the coupled regions.
+
+Key                    entry
+sold_losses            SoldInterval of the last gate whose positions have paid for losses
+loss_pool/<interval>   the Contribution without its sums; kept until the first bill
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 
-from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region.books import LOSS_SURPLUS_KEY, RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, demands_wh, share, withdrawals_wh
+from coordinator.interval.chain.region.pools import book_transfer, contribute, transfers_in
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.pools import Contribution, Pool, PoolPart, signed_shares_micro
+from coordinator.interval.statements.schedules import Schedule
+from coordinator.interval.statements.shipments import Shipment, within_int64
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Hash, Record
+from coordinator.ledger.machine.versions import Rule
+from coordinator.market.fixed_point import PRICE_BITS
+from topology.units import W_PER_MW
+
+LOSS_POOL_KEY = b"loss_pool/"
+SOLD_LOSSES_KEY = b"sold_losses"
 
 
-def keep_loss_surplus(books: RegionIntervals, interval: Interval, surplus_micro: int) -> None:
+@dataclass(frozen=True, slots=True)
+class SoldInterval(Record):
+    """The losses of an interval's positions. With a `digest`, they count only if the hub settles that result."""
+
+    interval: Interval
+    losses: SoldLosses
+    digest: Hash | None
+
+
+def sold_losses_of(books: RegionIntervals, interval: Interval, schedule: Schedule) -> SoldLosses | None:
+    """Return the losses of the positions that count with a schedule."""
+    sold = books.records.find(SOLD_LOSSES_KEY, SoldInterval)
+    settled = schedule.for_positions.digest if schedule.for_positions else None
+    return sold.losses if sold and sold.interval == interval and sold.digest in (None, settled) else None
+
+
+def keep_loss_surplus(
+    books: RegionIntervals, interval: Interval, surplus_micro: int, shared_among: tuple[str, ...] = ()
+) -> None:
     """Note an interval's surplus until its first bill."""
-    set_sum(books.records, LOSS_SURPLUS_KEY + interval.encode(), max(0, surplus_micro))
+    if not books.applies(Rule.SHARED_BY_DEMAND, interval):
+        surplus_micro = max(0, surplus_micro)
+    set_sum(books.records, LOSS_SURPLUS_KEY + interval.encode(), within_int64(surplus_micro))
+    if shared_among:
+        books.records.put(LOSS_POOL_KEY + interval.encode(), Contribution(Pool.LOSSES, shared_among, ()).encode())
+
+
+def pool_loss_surplus(books: RegionIntervals, interval: Interval, positions: Mapping[str, Position]) -> None:
+    """Ship the surplus and the demand of an interval, unless that is done."""
+    pool = books.records.find(LOSS_POOL_KEY + interval.encode(), Contribution)
+    if pool is None:
+        return
+    books.records.delete(LOSS_POOL_KEY + interval.encode())
+    demand_wh = demands_wh(books, interval, positions)
+    worth = sum(energy_wh * positions[name].price for name, energy_wh in demand_wh.items())
+    surplus_micro = money(books.records, LOSS_SURPLUS_KEY + interval.encode())
+    part = PoolPart.of_losses(surplus_micro, sum(demand_wh.values()), worth // (W_PER_MW << PRICE_BITS))
+    contribute(books, interval, replace(pool, parts=(part,)))
+
+
+def pass_on_loss_transfers(books: RegionIntervals, shipments: Iterable[Shipment]) -> None:
+    """Change the owners' refunds by the hub's transfers."""
+    for transfer in transfers_in(shipments, Pool.LOSSES):
+        interval = transfer.interval
+        demand_wh = withdrawals_wh(books, interval, books.positions(interval))
+        passed_on_micro = share(books, Reason.LOSS_REFUND, interval, demand_wh, transfer.received_micro)
+        book_transfer(books, replace(transfer, passed_on_micro=passed_on_micro))
 
 
 def refund_loss_surplus(books: RegionIntervals, interval: Interval, withdrawn_wh: Counter[str]) -> dict[str, int]:
@@ -29,4 +93,5 @@ def refund_loss_surplus(books: RegionIntervals, interval: Interval, withdrawn_wh
         return {}
     set_sum(books.records, key, 0)
     owners = sorted(+withdrawn_wh)
-    return dict(zip(owners, shares_micro(surplus_micro, [withdrawn_wh[owner] for owner in owners]), strict=True))
+    refunds_micro = signed_shares_micro(surplus_micro, [withdrawn_wh[owner] for owner in owners])
+    return dict(zip(owners, refunds_micro, strict=True))

@@ -40,6 +40,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import fields, replace
+from typing import cast
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.region.books import (
@@ -71,6 +72,7 @@ from coordinator.interval.chain.region.books import (
 )
 from coordinator.interval.chain.region.charges import CHARGE_KEY
 from coordinator.interval.chain.region.connections import change_resource, connect, on_mandate, put_resource
+from coordinator.interval.chain.region.demand import put_is_demand
 from coordinator.interval.chain.region.gates import (
     check_open,
     horizon_end_s,
@@ -217,6 +219,9 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
         if books.resource(name) is not None:
             raise GenesisError(f"{NAME}: resource {name} is listed twice; remove one")
         put_resource(books, name, resource)
+    for entry in cast("list[dict[str, object]]", section["resources"]):
+        if "is_demand" in entry:
+            put_is_demand(books, str(entry["name"]), bool(entry["is_demand"]))
     if isinstance(limits := section.get(CONNECTION_LIMITS), dict):
         rules = LimitRules(*(number_of(limits, one.name, NAME, least=0) for one in fields(LimitRules)))
         try:

@@ -26,7 +26,7 @@ from coordinator.interval.chain.region.books import (
 from coordinator.interval.chain.region.ceilings import update_ceiling
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.interval.chain.region.gates import close_missed_gate
-from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
+from coordinator.interval.chain.region.loss_surplus import LOSS_POOL_KEY, keep_loss_surplus, pool_loss_surplus
 from coordinator.interval.chain.region.silence import note_silent
 from coordinator.interval.chain.region.stuck import forget_stuck
 from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, note_suspension, write_off
@@ -78,6 +78,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         keep_scheduled_taps(books, schedule.voltages.taps)
     if has_additions(schedule.for_positions) and not books.applies(Rule.DELIVERABLE_RESERVE, interval):
         raise DecodeError(f"refunds for reserve need protocol version {Rule.DELIVERABLE_RESERVE.since}")
+    if has_additions(schedule.losses) and not books.applies(Rule.SHARED_BY_DEMAND, interval):
+        raise DecodeError(f"a shared surplus of losses needs protocol version {Rule.SHARED_BY_DEMAND.since}")
     has_reactive = any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
     if has_reactive and not books.applies(Rule.REACTIVE_SETPOINTS, interval):
         raise DecodeError(f"reactive set points need protocol version {Rule.REACTIVE_SETPOINTS.since}")
@@ -117,8 +119,10 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         _emit_root(books, DISPATCH_EVENT, interval, setpoints(interval, schedule.rows, books.context.view.tree.secret))
     if schedule.limits is not None:
         _set_limits(books, interval, schedule.limits)
-    if schedule.losses is not None:
-        keep_loss_surplus(books, interval, schedule.losses.surplus)
+    if (losses := schedule.losses) is not None:
+        keep_loss_surplus(books, interval, losses.surplus + losses.of_positions, losses.shared_among)
+        if not (schedule.rows or schedule.unoffered):
+            pool_loss_surplus(books, interval, {})  # No bill will follow.
     _prune(books, interval)
 
 
@@ -170,7 +174,7 @@ def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
     prefixes = SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY, SUSPENDED_KEY
-    for prefix in (*prefixes, EXCHANGED_KEY, *(one.prefix for one in Reason)):
+    for prefix in (*prefixes, EXCHANGED_KEY, LOSS_POOL_KEY, *(one.prefix for one in Reason)):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break

@@ -13,6 +13,8 @@ from coordinator.interval.chain.region.gates import (
     check_open,
     close_gate,
 )
+from coordinator.interval.chain.region.loss_surplus import pass_on_loss_transfers
+from coordinator.interval.chain.region.pools import book_lost_transfers
 from coordinator.interval.chain.region.scheduling import set_schedule
 from coordinator.interval.chain.region.suspension import book_exchange, take_results
 from coordinator.interval.statements.signed import check_quorum, read_statement
@@ -46,7 +48,10 @@ def on_statement(context: Context, content: bytes) -> None:
     elif topic.step is Step.SUSPECTS:
         _suspect(books, topic, statement.message)
     elif topic.step is Step.SHIPMENTS:
-        take_results(books, books.shipments.receive(statement.message))
+        shipments = books.shipments.receive(statement.message)
+        take_results(books, shipments)
+        book_lost_transfers(books, shipments)
+        pass_on_loss_transfers(books, shipments)
         context.emit(DELIVERED_EVENT, statement.message)
     elif topic.step in SETTLEMENT_STEPS:
         _check_settlement_step(books, topic)

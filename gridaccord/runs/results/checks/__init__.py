@@ -15,6 +15,7 @@ transfer_rules       recomputes the payments between regions, by the documented 
 registers            meter readings, as they were known at any block
 energy               does the energy in bills follow from the readings?
 economy              do contracts, certificates and shipments follow from the transactions?
+pools                do the regions state their shared charges, and does the hub even them out?
 day_ahead/           do units keep their limits, and are positions and side payments right?
 suspension_prices    do the schedules have the suspension price, and the price of lost load only in real scarcity?
 suspension_payments  do the regions state what they billed, and pay each other by the rule?

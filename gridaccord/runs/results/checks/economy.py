@@ -54,7 +54,7 @@ def check_deliveries(check: Check, region: RegionHistory, shipped: _Shipped) -> 
     own = [one for sender, one in shipped if sender == region.name]
     known.update(one for one in own if one.cargo is Cargo.MONEY)
     known.update(replace(one, cargo=Cargo.REFUSED) for one in own if one.cargo is Cargo.CLAIM)
-    for one, count in Counter(shipment for shipment in region.delivered if not shipment.cargo.is_of_suspension).items():
+    for one, count in Counter(shipment for shipment in region.delivered if not shipment.cargo.is_with_hub).items():
         element = f"shipment for {one.party}"
         check.add_condition(count <= known[one], one.interval, region.name, element, "the hub did not forward it")
 

@@ -21,6 +21,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.sites import region_carriers
 from coordinator.interval.statements.decisions import ROUNDED_FLOWS
+from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import ESCROW, Escrow
 from coordinator.ledger.machine.accounts import balance
@@ -219,7 +220,11 @@ class MoneyChecks:
         for bill in (bill for bill in region.bills if bill.version == 1):
             if (losses := region.schedules[bill.interval].schedule.losses) is not None:
                 billed_wh = {row.resource: row.energy_wh for row in bill.rows}
-                due = max(0, losses.surplus) * any(region.withdrawn_wh(bill.interval, billed_wh, ELECTRICITY).values())
+                due = max(0, losses.surplus)
+                if region.shares_by_demand(bill.interval):
+                    due = losses.surplus + losses.of_positions
+                due *= any(region.demand_wh(bill.interval, billed_wh, ELECTRICITY).values())
+                due += region.passed_on_micro(Pool.LOSSES, bill.interval).total()
                 refund = region.loss_refunds_micro.get(bill.interval, 0)
                 self.paid.add_deviation(abs(refund - due), bill.interval, region.name, "surplus of loss prices")
         self._shares(region)
@@ -251,9 +256,7 @@ class MoneyChecks:
                 for one in spanned:
                     positions = books.positions(one)
                     metered_wh = {name: position.metered_wh for name, position in positions.items()}
-                    counted_wh = (
-                        metered_wh if reason is Reason.DEFICIT else region.withdrawn_wh(one, metered_wh, carrier)
-                    )
+                    counted_wh = metered_wh if reason is Reason.DEFICIT else region.demand_wh(one, metered_wh, carrier)
                     for name, energy_wh in counted_wh.items():
                         energies_wh[positions[name].owner] += abs(energy_wh)
                 is_whole = energies_wh.total() and not region.snapshot_height and not books.is_settled(spanned[0])

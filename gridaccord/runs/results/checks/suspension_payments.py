@@ -19,6 +19,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
+from gridaccord.runs.results.checks.pools import check_pools
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import HubHistory, Purpose
@@ -33,9 +34,11 @@ _Totals = Counter[tuple[Cargo, Interval]]
 class SuspensionPayments:
     """The check `suspension_payments` of one run."""
 
-    def __init__(self, record: RunRecord) -> None:
+    def __init__(self, record: RunRecord, transfers: Check | None = None) -> None:
+        """Pools use the same channels and debts. Their findings go to the check `transfers`."""
         self._record = record
         self.check = Check("suspension_payments", 0.0, "micro-units")
+        self._transfers = transfers or self.check
         self.unchecked: list[str] = []
 
     def run(self) -> None:
@@ -43,8 +46,9 @@ class SuspensionPayments:
         for region in self._record.regions:
             self._region(region, self._record.hub.hub_of(region.name))
         for hub in self._record.hub.hubs.values():
-            if hub.suspensions.stakes:
+            if hub.suspensions.unpaid_micro:
                 self._hub(hub)
+        self.unchecked += check_pools(self._transfers, self._record)
 
     def _region(self, region: RegionHistory, hub: HubHistory) -> None:
         books = RegionIntervals.of(region.view)
@@ -71,9 +75,10 @@ class SuspensionPayments:
             self._owners(region)
         forwarded = Counter(hub.shipments.forwarded.get(region.name, ()))
         for shipment, times in Counter(region.delivered).items():
-            if shipment.cargo.is_of_suspension:
+            if shipment.cargo.is_with_hub:
                 is_sent = times <= forwarded[shipment]
-                self.check.add_condition(is_sent, shipment.interval, region.name, "award", "the hub did not make it")
+                check = self._transfers if shipment.cargo.is_of_pool else self.check
+                check.add_condition(is_sent, shipment.interval, region.name, "award", "the hub did not make it")
         if open_sum := round(open_micro(books) / MICRO, 2):
             state = "still expects" if open_sum > 0 else "holds back"
             reason = "; groups do not settle this with each other" if self._record.hub.parts else ""
@@ -113,6 +118,8 @@ class SuspensionPayments:
             if shipment.cargo.is_of_bill:
                 sums[sender][shipment.cargo, shipment.interval] += shipment.amount
         received = Counter[str]()
+        for name, shipments in hub.shipments.forwarded.items():
+            received[name] = sum(shipment.amount for shipment in shipments if shipment.result)
         billed = {shipment.interval for _, shipment in hub.shipments.sent if shipment.cargo.is_of_bill}
         forgotten = len(billed - hub.suspensions.stakes.keys())
         for interval, stored in hub.suspensions.stakes.items():
@@ -140,7 +147,8 @@ class SuspensionPayments:
         ]
         for name, unpaid in hub.suspensions.unpaid_micro.items():
             paid = sum(leg.amount for leg in legs if leg.account == collateral_account(name))
-            self.check.add_deviation(abs(paid + unpaid - received[name]), None, name, "nettings and debts")
+            check = self.check if hub.suspensions.stakes else self._transfers
+            check.add_deviation(abs(paid + unpaid - received[name]), None, name, "nettings and debts")
 
     def _results(self, interval: Interval, by_name: Mapping[str, Stake]) -> None:
         """Check how an interval's difference is borne, as far as the other intervals have not made up for it."""

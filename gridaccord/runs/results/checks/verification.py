@@ -44,7 +44,7 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None, spread: S
     stores.run()
     suspension_prices = SuspensionPrices(record)
     suspension_prices.run()
-    suspension_payments = SuspensionPayments(record)
+    suspension_payments = SuspensionPayments(record, money.transfers)
     suspension_payments.run()
     checks = (
         *market.checks,

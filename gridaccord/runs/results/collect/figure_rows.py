@@ -48,6 +48,12 @@ class RunFigures:
         self._missing_mwh = np.where(scheduled.is_scheduled & scheduled.resources.is_store, np.nan, 0.0)
         self._spilled_mwh = self._missing_mwh.copy()
         self._transfers = np.zeros((len(intervals), len(record.regions)))
+        row_ending = {interval.end_s: row for row, interval in enumerate(intervals)}
+        for place, region in enumerate(record.regions):
+            for (_, span), transfers in region.pooled.items():
+                if span.end_s in row_ending:
+                    received_micro = sum(transfer.received_micro for transfer in transfers)
+                    self._transfers[row_ending[span.end_s], place] += received_micro / MICRO
         limits = np.array([_other_limits(record, ended) for ended in record.hub.ended])
         self._shadow_price, self._overload_mw = limits.reshape(-1, 2).T
         self._readers: dict[str, Callable[[int, _Cells], None]] = {

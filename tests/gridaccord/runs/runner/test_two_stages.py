@@ -71,9 +71,6 @@ def test_a_run_pays_what_a_simulation_pays(name, tmp_path):
     assert run.verified, [*run.verification.failures]
     assert run.totals["production_cost_eur"] == pytest.approx(wanted.totals["production_cost"], abs=0.01)
     paid, earned = payments_of(run, {"north": "load-north", "south": "load-south"}), wanted.payments.sum()
-    if stores := [*earned.filter(like="lake").index]:
-        earned["load-south"] += (shares := wanted.side_payments[stores].sum()).sum()
-        earned[stores] -= shares
     assert paid.reindex(earned.index).to_dict() == pytest.approx(earned.to_dict(), abs=0.01)
     resumed = prepare(ga.read_scenario(tmp_path / "run" / "scenario.yaml"), RunFolder(tmp_path / "run"), resume=True)
     assert resumed.plans[0]["north"].priced

@@ -5,16 +5,24 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import astuple
+from functools import cached_property
 
 from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.pricing.certificate import check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
 from coordinator.day_ahead.history import PlannedDay
+from coordinator.interval.statements.pools import Pool
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
-from gridaccord.runs.results.checks.day_ahead.market_rules import given_refunds_micro, lines_micro, undeliverable_w
+from gridaccord.runs.results.checks.day_ahead.market_rules import (
+    given_refunds_micro,
+    lines_micro,
+    reserve_charges_micro,
+    undeliverable_w,
+)
 from gridaccord.runs.results.checks.day_ahead.reserve_rules import sold_twice, uncovered_w
+from gridaccord.runs.results.checks.pools import stated_sums
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.interval_outcome import RULES
@@ -36,6 +44,10 @@ class PositionChecks:
         self.payments = Check("position_payments", 0.0, "micro-units")
         self._refunds: dict[tuple[Interval, bytes], dict[str, tuple[int, dict[str, int]]]] = {}
         """Each region's net refund for reserve and the sums that it must give, by interval and result."""
+
+    @cached_property
+    def _stated(self) -> Mapping[str, Mapping[tuple[Pool, Interval], object] | None]:
+        return {region.name: stated_sums(self._record, region) for region in self._record.regions}
 
     @property
     def checks(self) -> tuple[Check, ...]:
@@ -123,7 +135,22 @@ class PositionChecks:
             elif day.rules.has(Rule.DELIVERABLE_RESERVE):
                 missing_w = undeliverable_w(region, planned, priced, interval)
             refund_micro = schedule.for_positions.refund if schedule.for_positions else 0
-            due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w, refund_micro)
+            charges: list[int] = []
+            if day.rules.has(Rule.SHARED_BY_DEMAND):
+                electric_w |= dict.fromkeys(region.without_demand, 0)
+                demands_w = [
+                    electric_w[sold.name] if sold.name else max(0, -sold.power_w[number]) for sold in priced.positions
+                ]
+                charges, sums = reserve_charges_micro(planned, priced, interval, demands_w, missing_w, refund_micro)
+                if (
+                    planned.sharing
+                    and planned.sharing.regions[1:]
+                    and (stated := self._stated[region.name]) is not None
+                ):
+                    is_true = stated.get((Pool.RESERVE, interval), {}) == sums
+                    problem = "it has stated other sums than its positions give"
+                    self.payments.add_condition(is_true, interval, region.name, "pool of reserve", problem)
+            due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w, refund_micro, charges)
             if priced.terms.borders:
                 given_micro = given_refunds_micro(priced, number, interval.duration_s, missing_w)
                 self._refunds.setdefault((interval, priced.terms.digest), {})[region.name] = refund_micro, given_micro

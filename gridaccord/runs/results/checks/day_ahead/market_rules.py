@@ -78,6 +78,51 @@ def given_refunds_micro(
     return {region: _micro(worth, duration_s) for region, worth in worths.items() if region != priced.book.region}
 
 
+def reserve_charges_micro(
+    planned: DayPlan,
+    priced: Priced,
+    interval: Interval,
+    demands_w: Sequence[int],
+    missing_w: Mapping[str, tuple[int, int]],
+    refund_micro: int,
+) -> tuple[list[int], dict[str, tuple[int, int]]]:
+    """Return each position's charge from protocol version 6 on, and the region's amount and demand for each reserve."""
+    terms = priced.terms
+    number = (interval.start_s - planned.day.start_s) // priced.duration_s
+    own = terms.parts[terms.regions.index(priced.book.region)][number]
+    holders = [holder for holder in priced.book.reserves.holders if holder.name in missing_w]
+    owed = _owed_for_reserve(terms, priced.book.region, number)
+    due = {}
+    abroad = []
+    for place, (product, price) in enumerate(zip(terms.products, terms.intervals[number].reserve_prices, strict=True)):
+        lacking_w = sum(missing_w[one.name][product.is_down] for one in holders if product.name in one.counts_for)
+        owed -= price * lacking_w
+        held_w = sum(part[number].held_w[place] for part in terms.parts)
+        required_w = sum(part[number].required_w[place] for part in terms.parts)
+        if price > 0 and held_w and required_w:
+            own_price = Fraction(price * own.required_w[place], required_w)
+            due[product.name] = _micro(int(own_price * (held_w - lacking_w)), interval.duration_s)
+            abroad.append(_micro(int(own_price * (held_w - own.held_w[place])), interval.duration_s))
+    bill = max(0, _micro(owed, interval.duration_s) - refund_micro)
+    refunds = _divided(max(0, sum(due.values()) - bill), abroad)
+    weights = [max(0, amount - refund) for amount, refund in zip(due.values(), refunds, strict=True)]
+    areas = {name: {*sites} for name, sites in planned.sharing.reserve_sites} if planned.sharing else {}
+    charges = [0] * len(demands_w)
+    sums = {}
+    for name, amount in zip(due, _divided(bill, weights), strict=True):
+        pairs = zip(priced.positions, demands_w, strict=True)
+        inside_w = [demand_w * (name not in areas or sold.site in areas[name]) for sold, demand_w in pairs]
+        sums[name] = -amount, sum(inside_w)
+        for place, share in enumerate(_divided(amount, inside_w if any(inside_w) else demands_w)):
+            charges[place] -= share
+    return charges, sums
+
+
+def _divided(amount: int, weights: Sequence[int]) -> list[int]:
+    total = sum(weights) or 1
+    return [amount * high // total - amount * low // total for low, high in pairwise(accumulate(weights, initial=0))]
+
+
 def lines_micro(
     priced: Priced,
     number: int,
@@ -86,10 +131,12 @@ def lines_micro(
     electric_w: Mapping[str, int],
     missing_w: Mapping[str, tuple[int, int]],
     refund_micro: int,
+    charges_micro: Sequence[int] = (),
 ) -> Mapping[str, tuple[int, ...]]:
     """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`.
 
     `electric_w` has the electric demand of named positions, if only that pays for reserve.
+    From protocol version 6 on, give the `reserve_charges_micro` instead.
     """
     terms, price_at, found = priced.terms, dict(priced.prices), {}
     products = dict(zip(terms.products, terms.intervals[number].reserve_prices, strict=True))
@@ -106,8 +153,8 @@ def lines_micro(
     bought_w = [
         electric_w[one.name] if one.name and electric_w else max(0, -one.power_w[number]) for one in priced.positions
     ]
-    ends = [bill * so_far // (sum(bought_w) or 1) for so_far in accumulate(bought_w, initial=0)]
-    for one, (before, after) in zip(priced.positions, pairwise(ends), strict=True):
+    charges_micro = charges_micro or [-share for share in _divided(bill, bought_w)]
+    for one, charge in zip(priced.positions, charges_micro, strict=True):
         if one.name not in scheduled:
             continue
         power_w = one.power_w[number]
@@ -120,7 +167,7 @@ def lines_micro(
             lost - saved,
         )
         sold, bought_back, reserve, cost, forgone = (_micro(amount, duration_s) for amount in worths)
-        found[one.name] = (sold, bought_back, reserve, before - after, cost, sum(lacks_w), forgone)
+        found[one.name] = (sold, bought_back, reserve, charge, cost, sum(lacks_w), forgone)
     return found
 
 

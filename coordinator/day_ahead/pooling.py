@@ -1,0 +1,77 @@
+"""Passes the hub's transfers for uplift and reserve on to a region's consumers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+from coordinator.day_ahead.books import DayAhead, DayPlan
+from coordinator.day_ahead.settling import reserve_charges
+from coordinator.interval.chain.region import RegionIntervals, pay
+from coordinator.interval.chain.region.books import RESOURCE_KEY
+from coordinator.interval.chain.region.charges import Charge, Reason, charges, note, share, withdrawals_wh
+from coordinator.interval.chain.region.pools import Pooled, book_transfer, contribute, transfers_in
+from coordinator.interval.statements.pools import Contribution, Pool
+from coordinator.interval.statements.shipments import Batch
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.view import Context
+
+
+def contribute_without_bills(region: RegionIntervals, planned: DayPlan, gate: Interval) -> None:
+    """Let a region that only carries power state that it has nothing to share, so that the others need not wait."""
+    if planned.sharing is None or any(region.records.items(RESOURCE_KEY)):
+        return
+    if planned.priced and reserve_charges(region, planned, gate).parts({}, 0):
+        contribute(region, gate, Contribution(Pool.RESERVE, planned.sharing.regions, ()))
+    if gate.end_s == planned.day.end_s and planned.sharing.uplift_micro:
+        contribute(region, planned.day, Contribution(Pool.UPLIFT, planned.sharing.regions, ()))
+
+
+def on_delivered(context: Context, payload: bytes) -> None:
+    """Pass on the transfers in a batch from the hub."""
+    region = RegionIntervals(context)
+    shipments = Batch.decode(payload).shipments
+    for pool, pass_on in ((Pool.RESERVE, _pass_on_reserve), (Pool.UPLIFT, _pass_on_uplift)):
+        for transfer in transfers_in(shipments, pool):
+            book_transfer(region, replace(transfer, passed_on_micro=pass_on(region, transfer)))
+
+
+def _pass_on_reserve(region: RegionIntervals, transfer: Pooled) -> int:
+    interval = transfer.interval
+    planned = DayAhead.of(region.context.view).plan_at(interval.start_s)
+    if planned is None or planned.priced is None:
+        return 0
+    scheduled = region.positions(interval)
+    shares_micro = reserve_charges(region, planned, interval).shares_micro({transfer.subject: transfer.received_micro})
+    sums_micro = Counter[str]()
+    for position, share_micro in zip(planned.priced.positions, shares_micro, strict=True):
+        if share_micro and position.name in scheduled:
+            sums_micro[scheduled[position.name].owner] += share_micro
+    for owner, amount in sorted(sums_micro.items()):
+        pay(region, owner, amount)
+        note(region, Reason.RESERVE, interval, owner, Charge(amount, interval.start_s))
+    return sums_micro.total()
+
+
+def _pass_on_uplift(region: RegionIntervals, transfer: Pooled) -> int:
+    day = transfer.interval
+    carrier = transfer.subject
+    amount = transfer.received_micro
+    reason = Reason.SHARE_OF_SIDE_PAYMENTS
+    length_s = region.parameters.duration_s
+    spanned = (Interval(start_s, length_s) for start_s in range(day.start_s, day.end_s, length_s))
+    billed = {interval: positions for interval in spanned if (positions := region.positions(interval))}
+    if not billed:
+        return 0
+    last = max(billed)
+    # The lines of the region's own uplift follow corrections, and outlast the day's first bills.
+    lines = charges(region, reason, last, carrier)
+    demand_wh = Counter({owner: line.energy_wh for owner, line in lines.items()})
+    for interval, positions in () if lines else billed.items():
+        demand_wh.update(withdrawals_wh(region, interval, positions, carrier))
+    if lines and not demand_wh.total():
+        # The operator has paid, because the region has no consumers.
+        pay(region, region.parameters.operator, amount)
+        note(region, reason, last, region.parameters.operator, Charge(amount, day.start_s), carrier)
+        return amount
+    return share(region, reason, last, demand_wh, amount, carrier, from_s=day.start_s)

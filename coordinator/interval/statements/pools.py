@@ -1,0 +1,111 @@
+"""The one rule for uplift, reserve and the surplus of losses: all demand pays or gets the same per MWh.
+
+Each region first shares its own amount among its own demand, and states both sums. `transfers_micro` then evens out the
+regions. The hub and studies both use it. Nobody can check another region's sums at once, so each limits its own share.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+
+from coordinator.commitment.costs import shares_micro
+from coordinator.ledger.formats.codec import Int128, Record
+from topology.grid import ELECTRICITY, LINK_LOSSES
+
+KINDS_THAT_GIVE_BACK = ("battery", "storage", "tank")
+KINDS_WITHOUT_DEMAND = (*KINDS_THAT_GIVE_BACK, LINK_LOSSES)
+"""Charging a store is no demand, because the energy's final consumer pays. The losses of a link are none either."""
+AMOUNT_MAX_MICRO = 2**50
+"""With this limit, the amounts of all regions stay within int64."""
+RESERVE_ROUNDING_MICRO = 100
+"""The coupling divides the bill for reserve in whole watts. So small a difference is not worth a transfer."""
+_ALWAYS_TAKEN_MICRO_PER_WH = 100
+"""A region takes this refund even at a real-time price of 0, because day-ahead prices may have collected it."""
+
+
+class Pool(IntEnum):
+    LOSSES = 1
+    UPLIFT = 2
+    RESERVE = 3
+
+
+@dataclass(frozen=True, slots=True)
+class PoolPart(Record):
+    """A region's sums for one `subject`: a carrier, or a reserve. Its consumers get `amount_micro`, or pay if negative.
+
+    `demand` is in Wh, and for reserve in W. The region shares in a total cost of at most `cost_limit_micro`. For
+    losses, that limit is on its own share instead, as `refund_limit_micro` always is.
+    """
+
+    subject: str
+    amount_micro: Int128
+    demand: Int128
+    cost_limit_micro: Int128
+    refund_limit_micro: Int128 = 0
+
+    @staticmethod
+    def of_losses(surplus_micro: int, demand_wh: int, worth_micro: int) -> PoolPart:
+        """Return the part of a region whose demand has this worth at its LMPs."""
+        # Only negative prices make a deficit, so a region that has no sign of them bears none.
+        expects_deficit = min(surplus_micro, worth_micro) < 0
+        limit_micro = abs(worth_micro) + abs(surplus_micro)
+        refund_limit_micro = limit_micro + demand_wh * _ALWAYS_TAKEN_MICRO_PER_WH
+        return PoolPart(ELECTRICITY, surplus_micro, demand_wh, limit_micro * expects_deficit, refund_limit_micro)
+
+
+@dataclass(frozen=True, slots=True)
+class Contribution(Record):
+    """A region's parts of a pool. It shares only with those of the `regions` that name the same list."""
+
+    pool: Pool
+    regions: tuple[str, ...]
+    parts: tuple[PoolPart, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PoolResult(Record):
+    """What a transfer is for. With the sum of all earlier transfers, a restored region finds those that it has lost."""
+
+    pool: Pool
+    subject: str
+    earlier_micro: Int128
+
+
+def signed_shares_micro(total_micro: int, weights: Sequence[int]) -> list[int]:
+    """Divide a sum of either sign in proportion to weights."""
+    return [share if total_micro > 0 else -share for share in shares_micro(abs(total_micro), weights)]
+
+
+def transfers_micro(pool: Pool, parts: Mapping[str, Sequence[PoolPart]]) -> dict[tuple[str, str], int]:
+    """Return what each region receives for its consumers, by region and subject. Each subject sums to zero."""
+    by_subject: dict[str, dict[str, PoolPart]] = {}
+    for region in sorted(parts):
+        for part in parts[region]:
+            by_subject.setdefault(part.subject, {})[region] = part
+    transfers = {}
+    for subject, stated in by_subject.items():
+        amounts = _evened_out_micro(pool, [*stated.values()])
+        if pool is not Pool.RESERVE or max(map(abs, amounts)) > RESERVE_ROUNDING_MICRO:
+            transfers |= {(region, subject): amount for region, amount in zip(stated, amounts, strict=True) if amount}
+    return transfers
+
+
+def _evened_out_micro(pool: Pool, parts: Sequence[PoolPart]) -> list[int]:
+    """Return each region's share of the total by demand, less its own amount."""
+    amounts = [max(-AMOUNT_MAX_MICRO, min(part.amount_micro, AMOUNT_MAX_MICRO)) for part in parts]
+    demands = [max(0, part.demand) for part in parts]
+    total_demand = sum(demands)
+    if not total_demand:
+        return [0] * len(parts)
+    shares = []
+    for part, demand, share in zip(parts, demands, signed_shares_micro(sum(amounts), demands), strict=True):
+        lowest = -max(0, part.cost_limit_micro)
+        if pool is not Pool.LOSSES:
+            lowest = lowest * demand // total_demand
+        shares.append(max(lowest, min(share, max(0, part.refund_limit_micro))))
+    # The rest beyond the limits stays with the regions that have stated it.
+    rest = sum(amounts) - sum(shares)
+    kept = signed_shares_micro(rest, [abs(amount) * (amount * rest > 0) for amount in amounts])
+    return [share + more - amount for share, more, amount in zip(shares, kept, amounts, strict=True)]

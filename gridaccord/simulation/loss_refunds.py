@@ -1,0 +1,71 @@
+"""Shares the surplus of losses in a study, as the regions' chains and the hub's pool do."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property
+
+import numpy as np
+
+from coordinator.commitment.pricing.settlement import amount_micro
+from coordinator.commitment.pricing.sharing import SoldLosses
+from coordinator.interval.statements.pools import Pool, PoolPart, transfers_micro
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO
+from coordinator.market.sites import electric_shares, values_at_sites
+from coordinator.market.tree.layout import grouped, named
+from gridaccord.figures.tables import Resources
+from gridaccord.simulation.clearing import Dispatch
+from gridaccord.simulation.setting import Setting
+from topology.arrays import FloatArray
+from topology.series import SECONDS_PER_HOUR
+
+
+class LossRefunds:
+    def __init__(self, setting: Setting, resources: Resources) -> None:
+        self._setting = setting
+        self._resources = resources
+
+    def __deepcopy__(self, memo: object) -> LossRefunds:
+        return self
+
+    def per_h(self, cleared: Dispatch, sold: Mapping[str, SoldLosses]) -> tuple[FloatArray, FloatArray]:
+        """Return each resource's refund, and what each region receives for it. `sold` has one interval, by region."""
+        network = cleared.network
+        assert network is not None, "a simulation's dispatch has its network"
+        regions = self._resources.regions
+        region_of = self._resources.region
+        site = self._setting.site
+        electric_w = cleared.power_w * np.array([*electric_shares(network).values()])[site]
+        demand_w = np.maximum(-electric_w, 0) * [identity.is_demand for identity in self._setting.identities]
+        lmp = np.nan_to_num(cleared.lmp)
+        total_w = np.bincount(region_of, demand_w, len(regions))
+        worth_micro = np.bincount(region_of, demand_w * values_at_sites(network, lmp)[site], len(regions))
+        lmps = dict(zip(network.bus_ids, map(round, lmp * (MICRO << PRICE_BITS)), strict=True)) if sold else {}
+        surplus_micro = np.zeros(len(regions))
+        parts = {}
+        for number, losses in enumerate(cleared.regional_losses):
+            own_micro = amount_micro(losses.surplus_exact(), SECONDS_PER_HOUR, PRICE_BITS)
+            if positions := sold.get(regions[number]):
+                prices = dict(zip(network.branch_ids, losses.line_price(network.branch_count).tolist(), strict=True))
+                own_micro += positions.added_surplus_micro(0, prices, lmps, SECONDS_PER_HOUR)
+            surplus_micro[number] = own_micro
+            parts[regions[number]] = [PoolPart.of_losses(own_micro, round(total_w[number]), round(worth_micro[number]))]
+        received_micro = np.zeros(len(regions))
+        for members in self._members_of_hubs:
+            pooled = {name: parts[name] for name in members if name in parts}
+            for (name, _), amount in transfers_micro(Pool.LOSSES, pooled).items():
+                received_micro[regions.index(name)] = amount
+        micro_per_w = (surplus_micro + received_micro) / np.where(total_w > 0, total_w, 1)
+        return demand_w * micro_per_w[region_of] / MICRO, received_micro / MICRO
+
+    @cached_property
+    def _members_of_hubs(self) -> list[tuple[str, ...]]:
+        """In a tree, only the regions of one group have a chain in common."""
+        groups = self._setting.groups
+        if groups is None:
+            return [tuple(self._resources.regions)]
+        market = self._setting.market
+        ties = market.cut_of(market.network_of(market.case.grid)).interconnection
+        tree = grouped(ties, groups) if isinstance(groups, int) else groups
+        return [*map(tuple, named(tree, ties.region_names).values())]
