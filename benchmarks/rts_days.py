@@ -52,7 +52,7 @@ def write_days(
 def keep_spinning_reserves(source: Path) -> None:
     """Remove regulation and flexible ramping from written tables. Each area keeps its spinning reserve."""
     reserves = pd.read_csv(source / "reserves.csv", index_col="Reserve Product")
-    removed = reserves.index[~reserves.index.str.startswith("Spin_Up")]
+    removed = reserves.index[~reserves.index.str.startswith("Spin")]
     reserves.drop(removed).to_csv(source / "reserves.csv")
     pointers = pd.read_csv(source / "timeseries_pointers.csv")
     pointers[~pointers["Object"].isin(removed)].to_csv(source / "timeseries_pointers.csv", index=False)

@@ -95,9 +95,9 @@ def ours(source: Path, rules_of: Rules, days: int, *, day_ahead: bool) -> Measur
     return Measured(cost, float(result.totals["shed_mwh"]), time.process_time() - started_s)
 
 
-def prescient(python: str, source: Path) -> Measured:
+def prescient(python: str, source: Path, output: Path | None = None) -> Measured:
     """Run Prescient. Raises RuntimeError with its output if it fails."""
-    arguments = (PEERS / "with_prescient.py", source, FIRST_DAY, DAYS, source.with_name("prescient"))
+    arguments = (PEERS / "with_prescient.py", source, FIRST_DAY, DAYS, output or source.with_name("prescient"))
     done = subprocess.run([python, *map(str, arguments)], capture_output=True, text=True, env=os.environ | ONE_THREAD)
     if done.returncode:
         raise RuntimeError(f"Prescient failed: {done.stderr[-3000:]}")

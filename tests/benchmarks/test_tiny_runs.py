@@ -43,6 +43,7 @@ FORKED_RUNS = (
     Run("matpower {matpower_folder}", r"PASS  price within 0\.01: \S+ in 1 cases"),
     Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", r"differs by .0\.00%: met", "times"),
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),
+    Run("payments {rts_gmlc} {prescient_markets}", r"revenue( +48,000){3}[\s\S]* 0 of 78 figures"),
     Run("coupling --most-buses 30 --regions 2", "PASS .*objective"),
     Run("ledger --quick", "PASS  the audit's memory does not grow"),
     Run("meters --buses 2", r"\n0 of [1-9][\d,]+ honest meters accused"),

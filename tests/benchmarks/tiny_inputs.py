@@ -1,5 +1,6 @@
 """Writes tiny inputs for the benchmarks that read files. Each function gets an empty folder, and returns a path."""
 
+import json
 import shlex
 import shutil
 import subprocess
@@ -64,6 +65,26 @@ def rts_gmlc(folder: Path) -> Path:
         rows = "".join(f"{hour},{value}\n" for hour in range(72))
         _written(solution / f"PLEXOS_DA_solution_{name}.csv", f"time,coal\n{rows}")
     return folder
+
+
+def prescient_markets(folder: Path) -> Path:
+    """Write a day of `rts_gmlc` in Prescient's place. Coal sets the price, and its headroom makes reserve free."""
+
+    def hourly(**values: float) -> dict[str, dict[str, list[float]]]:
+        return {key: {"values": [value] * 36} for key, value in values.items()}
+
+    coal = {
+        **{"bus": "west", "area": "1", "p_max": 200, "initial_status": 168, "initial_p_output": 80},
+        **{"fuel_cost": 2, "p_fuel": {"values": [[40, 400], [200, 2000]]}},
+        **hourly(commitment=1, pg=_LOAD_MW - _WIND_MW, spinning_reserve_supplied=5, production_cost=_COAL_PER_H),
+    }
+    wind = {"bus": "east", "area": "1", **hourly(pg=_WIND_MW)}
+    market = {
+        "elements": {"generator": {"coal": coal, "wind": wind}, "bus": {"west": {"id": "1"}, "east": {"id": "2"}}},
+        "prices": {"west": [20.0] * 36, "east": [20.0] * 36},
+        "reserve_prices": [{"region_name": "1", "prices": [0.0] * 36}],
+    }
+    return _written(folder / "market-2020-07-05.json", json.dumps(market)).parent
 
 
 def empty(folder: Path) -> Path:
