@@ -20,7 +20,7 @@ from gridaccord.runs.runner.day_ahead import check_sizes, store_plans, stored_pl
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.stored_diagnostics import Origin, store_diagnostics
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, plan_warnings, plans_for_chains
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlanCost, PlannedDay, plan_warnings, plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord_base.diagnostics import Diagnostic
@@ -34,6 +34,7 @@ class NextDay:
     plans: Mapping[str, DayPlan]
     offers: DayOffers
     warnings: tuple[Diagnostic, ...]
+    cost: PlanCost | None = None
 
 
 class DailyPlans:
@@ -81,7 +82,7 @@ class DailyPlans:
         for name, targets in self._targets.items():
             self._targets[name] = (*targets, *(outlook.target(name, number) for number in numbers))
         self._save(day)
-        return NextDay(plans_for_chains(day), self._offers_in(numbers), tuple(day.warnings))
+        return NextDay(plans_for_chains(day), self._offers_in(numbers), tuple(day.warnings), day.cost)
 
     def _save(self, day: PlannedDay) -> None:
         # The plans come last. After a crash before them, the day is planned again, and its targets are replaced.
@@ -129,7 +130,8 @@ class PlanningThread:
         day = await self._next
         self._is_awaited = False
         self._next = None
-        self._events.add("day_planned", number=number, warnings=[*day.warnings])
+        expected = day.cost._asdict() if day.cost else None
+        self._events.add("day_planned", number=number, warnings=[*day.warnings], expected=expected)
         return day
 
     async def stop(self) -> None:

@@ -47,6 +47,8 @@ def check_resumed(scenario, result):
     resumed = log[log.index(of_kind(log, "run_started")[1]) :]
     assert of_kind(resumed, "interval_opened")[0]["number"] >= DAY_FOUR
     assert min(one["number"] for one in of_kind(resumed, "day_planned")) > DAY_FOUR
+    last_plan = of_kind(resumed, "day_planned")[-1]["expected"]
+    assert (last_plan["time"][:10], last_plan["bound"]) == ("2030-01-07", pytest.approx(last_plan["cost"]))
     assert result.verified
     expected = ga.Study(scenario).simulate().dispatch
     for unit in ("coal", "gas", "oil", "storage-dam"):
