@@ -1,16 +1,26 @@
-"""Does a consortium run a bad week unattended, and is every bill fair?
+"""Does a consortium run a bad week unattended, with fair bills? Does a year of upkeep leave its market alone?
 
     python -m benchmarks.week [--seed 3] [--days 7] [--interval-h 6] [--keep DIR]
+    python -m benchmarks.week --days 400
 
-The nodes and gateways of the example `unattended` run in one process, under the terms of the founding guide. Seed 0 is
-a calm week; others draw deviations and mishaps.
+The nodes and gateways of the example `unattended` run in one process, in the layout of the founding guide. Seed 0 is
+a calm week; others draw deviations and mishaps. More than seven days have the calendar of upkeep instead.
 
-global_clock  puts gateways and commands on the simulated clock too
-consortium    starts, stops and kills the nodes and gateways
-disks         backs up, loses and recovers their disks
-mishaps       draws what goes wrong
-running       runs a week
-books         reads bills and balances from the ledgers
-incomes       calculates each owner's income from meters and prices
-oracle        judges a week
+global_clock   puts gateways and commands on the simulated clock too
+commands       runs commands, and edits files
+mishaps        draws what goes wrong
+founding       founds the market
+consortium     starts, stops and kills the nodes and gateways
+disks          backs up, loses and recovers their disks
+running        runs a week
+books          reads bills and balances from the ledgers
+rents          calculates each region's congestion rent
+incomes        calculates each owner's income from meters and prices
+oracle         judges a week
+noon_grid      the grid for intervals of a day
+operators      lets commands work on the running consortium
+node_upkeep    the tasks for nodes, certificates, keys and seats
+market_upkeep  the tasks for money, meters, forecasts and the grid
+upkeep         the calendar of these tasks
+year           runs and judges a year
 """

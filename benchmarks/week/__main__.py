@@ -22,10 +22,13 @@ from benchmarks.week.oracle import (
     named_eur,
     rest_eur,
 )
+from benchmarks.week.upkeep import FEWEST_DAYS, YEAR_DAYS
+from benchmarks.week.year import YEAR_CHECKS, run_year
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 
 _BAD_WEEKS = 20
+_INTERVAL_H = 6
 _YOUNG_OBJECTS = 50_000
 _FAULTS_SHOWN = 6
 
@@ -36,8 +39,9 @@ def _figures(outcome: Outcome) -> Row:
         "uncoupled": len({start_s for books in regions for start_s in books.uncoupled_s}),
         "highest price": max(line.price_per_mwh for line in outcome.lines if line.energy_wh),
         "sold EUR": sum(max(0.0, line.paid_eur) for line in outcome.lines),
+        "rent EUR": sum(due.rent_eur for due in outcome.dues.values()),
         "adjusted EUR": sum(abs(eur) for books in regions for eur in books.charges_eur[Reason.ADJUSTMENT].values()),
-        "rests EUR": sum(abs(rest_eur(books)) for books in regions),
+        "rests EUR": sum(abs(rest_eur(outcome, region)) for region in outcome.books),
         "missing cents": 100 * max(map(abs, missing_eur(outcome).values())),
         "alerted EUR": sum(abs(named_eur(outcome, region)) for region in outcome.books),
         "deficits EUR": abs(sum(books.charged_eur(Reason.DEFICIT) for books in regions)),
@@ -45,10 +49,35 @@ def _figures(outcome: Outcome) -> Row:
     }
 
 
+def _passes(place: str, claim: str, faults: list[str]) -> bool:
+    if faults:
+        print(f"{place}, {len(faults)} faults: {claim}", *faults[:_FAULTS_SHOWN], sep="\n  ", flush=True)
+    return not faults
+
+
+def _keep_up(days: int, folder: Path) -> None:
+    years = []
+    rows: list[Row] = []
+    for name, has_upkeep in (("upkeep", True), ("untouched", False)):
+        progress(name)
+        started_s = time.process_time()
+        year = run_year(days, folder / name, has_upkeep=has_upkeep)
+        years.append(year)
+        counts = {"tasks": len(year.performed), "set points": len(year.set_points_w)}
+        rows.append({**counts, **year.incomes_eur, "CPU s": time.process_time() - started_s})
+    columns = [Column(key, key, ",.2f" if key in year.incomes_eur else ",.0f") for key in rows[0]]
+    print_table(f"{days} days with and without upkeep; incomes in EUR", columns, rows)
+    criteria = []
+    for claim, check in YEAR_CHECKS.items():
+        faults = list(check(*years))
+        criteria.append(Criterion(claim, _passes(f"{days} days", claim, faults), f"{len(faults)} faults"))
+    conclude(criteria)
+
+
 def main(
     seeds: Annotated[list[int] | None, typer.Option("--seed", min=0, help="Repeat it. Default: 0 to 20.")] = None,
-    days: Annotated[int, typer.Option(min=1, max=7)] = 7,
-    interval_h: Annotated[int, typer.Option(min=1, max=6, help="A divisor of 24.")] = 6,
+    days: Annotated[int, typer.Option(min=1, max=YEAR_DAYS, help="More than 7 have upkeep instead of mishaps.")] = 7,
+    interval_h: Annotated[int, typer.Option(min=1, max=6, help="A divisor of 24.")] = _INTERVAL_H,
     version: Annotated[int, typer.Option(min=3, max=NEWEST_VERSION, help="The protocol version.")] = NEWEST_VERSION,
     report: Annotated[bool, typer.Option(help="The report and its audits take a fifth of the time.")] = True,
     keep: Annotated[Path | None, typer.Option(help="A new folder for the ledgers and the log of each seed.")] = None,
@@ -59,6 +88,12 @@ def main(
     checks = {claim: check for claim, check in CHECKS.items() if report or check is not failures_of_report}
     gc.freeze()
     gc.set_threshold(_YOUNG_OBJECTS)
+    if days >= FEWEST_DAYS:
+        if seeds or interval_h != _INTERVAL_H or version != NEWEST_VERSION:
+            raise typer.BadParameter("upkeep takes no --seed, --interval-h or --version", param_hint="--days")
+        with tempfile.TemporaryDirectory() as temporary:
+            _keep_up(days, keep or Path(temporary))
+        return
     rows: list[Row] = []
     tried = Counter[str]()
     failed = Counter[str]()
@@ -74,11 +109,7 @@ def main(
                 if check is differences_from_study and not week.is_calm:
                     continue
                 tried[claim] += 1
-                if faults := list(check(outcome)):
-                    failed[claim] += 1
-                    print(
-                        f"seed {seed}, {len(faults)} faults: {claim}", *faults[:_FAULTS_SHOWN], sep="\n  ", flush=True
-                    )
+                failed[claim] += not _passes(f"seed {seed}", claim, list(check(outcome)))
         rows.append({"seed": seed, **_figures(outcome), "CPU s": time.process_time() - started_s})
     print_table(f"{days} days in intervals of {interval_h} h", [Column(key, key, ",.0f") for key in rows[0]], rows)
     conclude([Criterion(claim, not failed[claim], f"{failed[claim]} of {tried[claim]} fail") for claim in tried])

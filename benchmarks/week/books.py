@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from benchmarks.week.founding import DEPOSIT_EUR, OWNERS, home
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
+from coordinator.interval.chain.region.suspension import unsettled
 from coordinator.interval.chain.suspension.debts import unpaid_micro
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.run_ledgers import LEDGER, chain_file, read_ledger
 from gridaccord.runs.results.region_history import RegionHistory, read_region_history
 from topology.grid import ELECTRICITY
-
-_OPENING_EUR = 50_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +40,7 @@ class Line:
 
     start_s: int
     resource: str
+    owner: str
     scheduled_w: int
     price_per_mwh: float
     energy_wh: int
@@ -50,13 +53,13 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Books:
-    """The books of a region that has one owner. Recorded debts count like money."""
+    """The books of a region. Recorded debts count like money."""
 
     lines: list[Line]
     charges_eur: dict[Reason, dict[int, float]]
-    """The owner's income besides the lines, by the start of the interval."""
-    income_eur: float
-    """The change of the owner's account."""
+    """The owners' income besides the lines, by the start of the interval."""
+    incomes_eur: dict[str, float]
+    """The change of each owner's account."""
     neutral_eur: float
     """The money that has reached no owner, without that for intervals which are not billed yet."""
     uncoupled_s: list[int]
@@ -65,10 +68,23 @@ class Books:
     refunds_eur: dict[int, float]
     """The net refund for undeliverable reserve from other regions, by the start of the interval."""
     suspension_prices_per_mwh: dict[int, float]
+    transfers_eur: dict[int, float]
+    """The sum that the other regions owe for each schedule."""
+    gaps_s: list[int]
+    """The starts of the intervals for which the region has stated a gap in its readings."""
+    deviation_rents_eur: dict[int, float]
+    """The hub's award for an ordinary deviation, less the deviation's worth."""
+
+    @property
+    def income_eur(self) -> float:
+        return sum(self.incomes_eur.values())
+
+    def lines_at(self, start_s: int) -> list[Line]:
+        return [line for line in self.lines if line.start_s == start_s]
 
     def for_compensation_eur(self, start_s: int) -> float:
         """Return the sum that a suspended importer must get back, so that its net energy has the suspension price."""
-        lines = [line for line in self.lines if line.start_s == start_s]
+        lines = self.lines_at(start_s)
         net_mwh = sum(line.energy_wh for line in lines) / 1e6
         if net_mwh >= 0 or start_s not in self.suspension_prices_per_mwh:
             return 0.0
@@ -83,7 +99,7 @@ class Books:
 
 
 def chain_folder(folder: Path, chain: str) -> Path:
-    return folder / "nodes" / ("exchange" if chain == "hub" else chain) / "chains" / chain
+    return home(folder, "exchange" if chain == "hub" else chain) / "chains" / chain
 
 
 def _sold(history: RegionHistory, interval: Interval, resource: str) -> Sold:
@@ -100,11 +116,22 @@ def _sold(history: RegionHistory, interval: Interval, resource: str) -> Sold:
     return Sold()
 
 
+def _incomes_eur(view: View, owners: Iterable[str]) -> dict[str, float]:
+    intervals = RegionIntervals.of(view)
+    return {owner: (balance(view, owner, "EUR") + intervals.owed(owner)) / MICRO - DEPOSIT_EUR for owner in owners}
+
+
+def read_incomes_eur(folder: Path, region: str) -> dict[str, float]:
+    return _incomes_eur(read_ledger(chain_folder(folder, region) / LEDGER), OWNERS[region])
+
+
 def read_books(folder: Path, region: str) -> Books:
     hub = HubIntervals.of(read_ledger(chain_folder(folder, "hub") / LEDGER))
     history = read_region_history(chain_file(chain_folder(folder, region) / LEDGER))
     intervals = RegionIntervals.of(history.view)
-    neutral = balance(history.view, NEUTRAL.decode(), "EUR") - intervals.owed(region) - hub.escrow.claim(region, "EUR")
+    owners = sorted({resource.owner for resource in intervals.resources().values()})
+    neutral = balance(history.view, NEUTRAL.decode(), "EUR") - hub.escrow.claim(region, "EUR")
+    neutral -= sum(map(intervals.owed, owners))
     neutral += unpaid_micro(hub, hub.parameters.regions.index(region))
     lines = []
     charges_eur: dict[Reason, dict[int, float]] = {reason: defaultdict(float) for reason in Reason}
@@ -116,12 +143,12 @@ def read_books(folder: Path, region: str) -> Books:
                 price = bill.price / (MICRO << PRICE_BITS)
                 paid_eur = bill.credited / MICRO
                 billed = (bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur, bill.available_w)
-                lines.append(Line(interval.start_s, name, *billed, _sold(history, interval, name)))
+                lines.append(Line(interval.start_s, name, bill.owner, *billed, _sold(history, interval, name)))
     for interval in history.gates.keys() | history.schedules.keys():
         for reason in Reason:
             for charge in charges(intervals, reason, interval).values():
                 charges_eur[reason][interval.start_s] += charge.amount / MICRO
-    income_eur = (balance(history.view, region, "EUR") + intervals.owed(region)) / MICRO - _OPENING_EUR
+    incomes_eur = _incomes_eur(history.view, owners)
     uncoupled_s = [interval.start_s for interval, scheduled in history.schedules.items() if scheduled.is_alone]
     fully_coupled_s = [
         interval.start_s
@@ -138,4 +165,24 @@ def read_books(folder: Path, region: str) -> Books:
         for interval, scheduled in history.schedules.items()
         if (terms := scheduled.suspension)
     }
-    return Books(lines, charges_eur, income_eur, neutral / MICRO, uncoupled_s, fully_coupled_s, refunds_eur, prices)
+    transfers_eur = {
+        interval.start_s: scheduled.schedule.transfer / MICRO for interval, scheduled in history.schedules.items()
+    }
+    sums = {interval.start_s: state for interval in history.schedules if (state := unsettled(intervals, interval))}
+    gaps_s = [start_s for start_s, state in sums.items() if state.has_gap]
+    rents_eur = {
+        start_s: (state.awarded - (state.stated or 0)) / MICRO for start_s, state in sums.items() if state.is_ordinary
+    }
+    return Books(
+        lines,
+        charges_eur,
+        incomes_eur,
+        neutral / MICRO,
+        uncoupled_s,
+        fully_coupled_s,
+        refunds_eur,
+        prices,
+        transfers_eur,
+        gaps_s,
+        rents_eur,
+    )

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import shutil
+import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 from unittest.mock import patch
 
+from actors.simulated.clock import Clock
 from actors.simulated.network import Network
 from actors.simulated.processes import PROCESS, Process
+from benchmarks.week.founding import home
+from benchmarks.week.global_clock import simulated_time
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
-from coordinator.node.node import Node
-from coordinator.node.setup.home import Home
+from coordinator.node.node import Node, serve_folder
 from coordinator.node.setup.log import Log
+from examples.unattended.files import ORGANIZATIONS, REGIONS
 from examples.unattended.physics import Grid
 from examples.unattended.sunspec import DEVICES, Device
 from gridaccord.ledgers.meter_keys import state_folder
@@ -58,41 +64,64 @@ class SimulatedConsortium:
     @contextmanager
     def connected(self) -> Iterator[None]:
         """Lead gRPC to the simulated network, and Modbus to the simulated devices."""
-        with self.network.in_use(), patch.object(Endpoint, "exchange", self._use_device):
+        with (
+            self.network.in_use(),
+            patch.object(Endpoint, "exchange", self._use_device),
+            patch("coordinator.node.node.Node", self._open_node),
+        ):
             yield
 
     def _use_device(self, device_id: int, work: Callable[[Device], object]) -> object:
-        if PROCESS.get().is_killed:
+        if (process := PROCESS.get(None)) and process.is_killed:
             raise DeviceError("the gateway is killed")
         return work(self._devices[device_id])
 
     def home(self, organization: str) -> Path:
-        return self.folder / "nodes" / organization
+        return home(self.folder, organization)
 
-    async def start(self, program: Program, organization: str) -> None:
-        main = self._serve if program is Program.NODE else self._run_gateway
+    async def start(
+        self, program: Program, organization: str, *, rejoins: bool = False, has_new_keys: bool = False
+    ) -> None:
+        """Start a program. The options are `serve --rejoin` and `gateway --new-keys`."""
+        main = partial(self._serve, rejoins) if program is Program.NODE else partial(self._run_gateway, has_new_keys)
         log = self.log.bind(program=program, organization=organization)
         self.processes[program, organization] = Process(organization, partial(main, organization, log))
         await asyncio.sleep(_LOOK_S)
 
-    async def _serve(self, organization: str, log: Log) -> None:
-        node = Node(Home(self.home(organization)), log)
-        self._nodes[organization] = node
+    async def start_all(self) -> None:
+        for program, organizations in ((Program.NODE, ORGANIZATIONS), (Program.GATEWAY, REGIONS)):
+            for organization in organizations:
+                await self.start(program, organization)
+
+    async def _serve(self, rejoins: bool, organization: str, log: Log) -> None:
+        try:
+            await serve_folder(self.home(organization), log, rejoins)
+        finally:
+            self._nodes.pop(organization, None)
+
+    def _open_node(self, *arguments: Any, **options: Any) -> Node:
+        """Open a node for `serve_folder`, and watch it."""
+        node = Node(*arguments, **options)
+        self._nodes[PROCESS.get().organization] = node
         for host in node.hosts.values():
             host.followers.append(self._note_blocks)
-        try:
-            await node.run()
-        finally:
-            del self._nodes[organization]
+        return node
 
-    async def _run_gateway(self, region: str, log: Log) -> None:
+    async def _run_gateway(self, has_new_keys: bool, region: str, log: Log) -> None:
         settings = read_settings(self.folder / f"{region}.yaml", GatewaySettings)
         state = state_folder(self.home(region), region)
         state.mkdir(parents=True, exist_ok=True, mode=0o700)
-        await Gateway(settings, self.folder, state, log).run()
+        await Gateway(settings, self.folder, state, log, has_new_keys=has_new_keys).run()
 
     async def stop(self, program: Program, organization: str) -> None:
         await self.processes.pop((program, organization)).end()
+
+    async def hand_over(self, region: str) -> None:
+        """End a gateway for a planned restart."""
+        process = self.processes[Program.GATEWAY, region]
+        process.signal_handlers[signal.SIGUSR1]()
+        await process.main
+        await self.stop(Program.GATEWAY, region)
 
     async def kill(self, program: Program, organization: str) -> None:
         """End a program so that nobody hears from it again. A gateway's last writes are undone."""
@@ -111,6 +140,10 @@ class SimulatedConsortium:
         """Yield the alerts that `status` shows now, each with the organization of its node."""
         for organization, node in self._nodes.items():
             yield from ((organization, alert) for alert in node._alerts() if alert.kind is not Kind.DISK)
+
+    def states(self) -> list[LedgerState]:
+        """Return the state of each chain at each of its running validators."""
+        return [host.durable_state for node in self._nodes.values() for host in node.hosts.values()]
 
     def _note_blocks(self, blocks: Sequence[Finalized]) -> None:
         if any(len(block.applied.receipts) > 1 for block in blocks):
@@ -134,3 +167,24 @@ class SimulatedConsortium:
             for process in self.processes.values():
                 if process.main.done():
                     process.main.result()
+
+
+@contextmanager
+def simulated_consortium(
+    folder: Path, grid: Grid, clock: Clock, seed: int
+) -> Iterator[tuple[SimulatedConsortium, asyncio.AbstractEventLoop]]:
+    """Return a consortium and its event loop, and kill its programs in the end. The seed decides all keys and salts."""
+    chance = random.Random(seed)
+    with (
+        simulated_time(clock, seed) as loop,
+        patch("os.urandom", chance.randbytes),
+        patch.multiple("random", _urandom=chance.randbytes, uniform=chance.uniform),
+        (folder / "log.jsonl").open("w", encoding="utf-8") as log,
+    ):
+        consortium = SimulatedConsortium(folder, grid, log)
+        with consortium.connected():
+            try:
+                yield consortium, loop
+            finally:
+                for program, organization in sorted(consortium.processes):
+                    loop.run_until_complete(consortium.kill(program, organization))

@@ -1,22 +1,24 @@
 """Calculates each owner's income from meters and prices, by the rules of docs/explanation/settlement.md.
 
 The ledgers give the prices, the day-ahead positions and awards, the offered power, and the regions that were coupled.
-They also give the energy of a gap in the readings, the penalties, and the proportions in which several liable regions
-bear one difference. If a region has lost an interval's awards with its disk, they give the refunds for reserve.
+They also give the energy of a gap in the readings, penalties, uplift, and the proportions in which several liable
+regions bear one difference. If a region has lost an interval with its disk, they give the refunds for reserve.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import accumulate, groupby
 
 from benchmarks.week.books import Books, Line
+from benchmarks.week.rents import rents_eur, shared
 from coordinator.interval.chain.region.charges import Reason
-from examples.unattended.physics import HARBOUR, HOUR_S, SQUARE, weather_w
+from examples.unattended.physics import DAY_S, HARBOUR, HOUR_S, SQUARE, weather_w
 
 _REQUIRED_RESERVE_W = 300_000
 _MEGA = 1e6
+_FROM_LEDGERS = (Reason.UNOPENED_OFFER, Reason.SIDE_PAYMENT, Reason.SHARE_OF_SIDE_PAYMENTS)
 
 Meter = Callable[[str, int], float]
 """Returns a resource's true net injection in Wh, in the interval with this start."""
@@ -24,11 +26,13 @@ Meter = Callable[[str, int], float]
 
 @dataclass(frozen=True, slots=True)
 class _Trade:
-    """An owner in one interval, before adjustments."""
+    """The owners of a region in one interval, before adjustments."""
 
     energy_wh: float
     worth_eur: float
     deviation_eur: float
+    rent_eur: float
+    """It goes to the neutral account, and not to the owners."""
     is_fully_coupled: bool
     is_liable: bool
     """True if its region was uncoupled, or has a gap in its readings."""
@@ -39,18 +43,74 @@ class _Trade:
 _Trades = dict[str, _Trade]
 
 
-def fair_incomes_eur(starts_s: range, books: dict[str, Books], true_wh: Meter) -> dict[str, float]:
+@dataclass(frozen=True, slots=True)
+class Due:
+    """The income of a region's owners together, and the region's rent."""
+
+    income_eur: float
+    rent_eur: float
+    deficit_eur: float
+    """The most that negative rent has overdrawn the neutral account. The owners may have covered so much."""
+
+
+def dues(starts_s: range, books: dict[str, Books], true_wh: Meter) -> dict[str, Due]:
     hours = starts_s.step / HOUR_S
-    intervals = [{owner: _trade(owner, books, start_s, hours, true_wh) for owner in books} for start_s in starts_s]
+    intervals = [{region: _trade(region, books, start_s, hours, true_wh) for region in books} for start_s in starts_s]
     incomes_eur = {
-        owner: sum(trades[owner].worth_eur for trades in intervals) + own.charged_eur(Reason.UNOPENED_OFFER)
-        for owner, own in books.items()
+        region: sum(trades[region].worth_eur for trades in intervals) + books[region].charged_eur(*_FROM_LEDGERS)
+        for region in books
     }
     for is_disturbed, spell in groupby(intervals, lambda trades: any(one.is_liable for one in trades.values())):
         if is_disturbed:
-            for owner, adjustment_eur in _adjustments_eur(list(spell)):
-                incomes_eur[owner] += adjustment_eur
-    return incomes_eur
+            for region, adjustment_eur in _adjustments_eur(list(spell)):
+                incomes_eur[region] += adjustment_eur
+    by_region = {}
+    for region, income_eur in incomes_eur.items():
+        earned_eur = [0.0, *accumulate(trades[region].rent_eur for trades in intervals)]
+        deficit_eur = -min(earned_eur)
+        covered_eur = min(max(0.0, -books[region].charged_eur(Reason.DEFICIT)), deficit_eur)
+        by_region[region] = Due(income_eur - covered_eur, earned_eur[-1], deficit_eur)
+    return by_region
+
+
+def second_income_eur(owner: str, starts_s: range, books: Books, true_wh: Meter) -> float:
+    """Return the income of an owner that has an agent.
+
+    The owner gets the worth of its energy and reserve, and its share of each sum that all owners of the region bear.
+    """
+    hours = starts_s.step / HOUR_S
+    income_eur = sum(_worth_eur(line, hours, true_wh) for line in books.lines if line.owner == owner)
+    for start_s in starts_s:
+        lines = books.lines_at(start_s)
+        of_day = [line for line in books.lines if line.start_s // DAY_S == start_s // DAY_S]
+        exported_wh = 0 if start_s in books.fully_coupled_s else sum(line.energy_wh for line in lines)
+        sums_eur = {reason: by_start.get(start_s, 0.0) for reason, by_start in books.charges_eur.items()}
+        for line in lines:
+            sold = line.day_ahead
+            award_eur = (sold.reserve_w - _undeliverable_w(line)) * hours * sold.reserve_price_per_mwh / _MEGA
+            sums_eur[Reason.RESERVE] -= award_eur
+            income_eur += award_eur * (line.owner == owner)
+        for reason, weighted in {
+            Reason.DEFICIT: [(line, abs(line.energy_wh)) for line in lines],
+            Reason.ADJUSTMENT: [(line, abs(line.energy_wh)) for line in lines if line.energy_wh * exported_wh >= 0],
+            Reason.RESERVE: [(line, max(0, -line.day_ahead.power_w)) for line in lines],
+            Reason.SHARE_OF_SIDE_PAYMENTS: [(line, max(0, -line.energy_wh)) for line in of_day],
+        }.items():
+            weights = dict.fromkeys(books.incomes_eur, 0.0)
+            for line, weight in weighted:
+                weights[line.owner] += weight
+            income_eur += shared(sums_eur[reason], weights)[owner]
+    return income_eur
+
+
+def _energy_wh(line: Line, true_wh: Meter) -> float:
+    return line.energy_wh if line.is_estimated else true_wh(line.resource, line.start_s)
+
+
+def _worth_eur(line: Line, hours: float, true_wh: Meter) -> float:
+    """The position has the day-ahead price, and the rest of the energy has the real-time price."""
+    sold_wh = line.day_ahead.power_w * hours
+    return (sold_wh * line.day_ahead.price_per_mwh + (_energy_wh(line, true_wh) - sold_wh) * line.price_per_mwh) / _MEGA
 
 
 def _undeliverable_w(line: Line) -> int:
@@ -70,25 +130,26 @@ def _trade(owner: str, regions: dict[str, Books], start_s: int, hours: float, tr
     worth_eur = 0.0 if has_all_awards else books.refunds_eur.get(start_s, 0.0)
     deviation_eur = 0.0
     for line in lines:
-        energy_wh = line.energy_wh if line.is_estimated else true_wh(line.resource, start_s)
+        energy_wh = _energy_wh(line, true_wh)
         sold = line.day_ahead
-        sold_wh = sold.power_w * hours
         share = demand_w.get(line.resource, 0) / sum(demand_w.values())
         required_w = (_REQUIRED_RESERVE_W - missing_w) * share if has_all_awards else _REQUIRED_RESERVE_W * share
         delivered_w = sold.reserve_w - _undeliverable_w(line) * has_all_awards
         total_wh += energy_wh
         deviation_eur += (energy_wh - line.scheduled_w * hours) * line.price_per_mwh / _MEGA
-        worth_eur += sold_wh * sold.price_per_mwh / _MEGA
-        worth_eur += (energy_wh - sold_wh) * line.price_per_mwh / _MEGA
+        worth_eur += _worth_eur(line, hours, true_wh)
         worth_eur += (delivered_w - required_w) * hours * sold.reserve_price_per_mwh / _MEGA
     is_liable = start_s in books.uncoupled_s or any(line.is_estimated for line in lines)
     worth_eur += books.for_compensation_eur(start_s)
     adjusted_eur = books.adjusted_eur(start_s)
-    return _Trade(total_wh, worth_eur, deviation_eur, start_s in books.fully_coupled_s, is_liable, adjusted_eur)
+    rent_eur = rents_eur(regions, start_s, hours)[owner]
+    return _Trade(
+        total_wh, worth_eur, deviation_eur, rent_eur, start_s in books.fully_coupled_s, is_liable, adjusted_eur
+    )
 
 
 def _surplus_eur(trades: _Trades) -> float:
-    return -sum(one.worth_eur for one in trades.values())
+    return -sum(one.worth_eur + one.rent_eur for one in trades.values())
 
 
 def _is_fully_coupled(trades: _Trades) -> bool:

@@ -1,7 +1,6 @@
 """Judges a week by the energy that really flowed. It uses none of the code that makes bills.
 
-No line of the grid is ever full, and no load is ever cut off. So there is no congestion rent and no real scarcity.
-Each check yields its faults.
+No load is ever cut off, so there is no real scarcity. Each check yields its faults.
 """
 
 from __future__ import annotations
@@ -12,8 +11,9 @@ from pathlib import Path
 
 import gridaccord as ga
 from benchmarks.week.books import Books, Line, chain_folder, read_books
-from benchmarks.week.incomes import fair_incomes_eur
+from benchmarks.week.incomes import Due, dues, second_income_eur
 from benchmarks.week.mishaps import Mishap, Trouble, Week
+from benchmarks.week.rents import rents_eur
 from benchmarks.week.running import Observed, run_week
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.machine.versions import NEWEST_VERSION
@@ -56,6 +56,10 @@ class Outcome:
     def lines(self) -> list[Line]:
         return [line for books in self.books.values() for line in books.lines]
 
+    @property
+    def dues(self) -> dict[str, Due]:
+        return dues(self.week.starts_s, self.books, self.true_wh)
+
     def true_wh(self, resource: str, from_s: int, until_s: int | None = None) -> float:
         """Return a resource's net injection, by default in one interval."""
         net_wh = self.observed.net_wh
@@ -85,9 +89,10 @@ def unfair_prices(outcome: Outcome) -> Iterator[str]:
             yield f"{place}: {line.paid_eur:,.2f} EUR are not its energy times its price"
 
 
-def rest_eur(books: Books) -> float:
-    """Return what the other regions have paid, less what the region's bills have passed on."""
-    return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER)
+def rest_eur(outcome: Outcome, region: str) -> float:
+    """Return what the other regions have paid, less the region's rent and what its bills have passed on."""
+    books = outcome.books[region]
+    return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER) - outcome.dues[region].rent_eur
 
 
 def named_eur(outcome: Outcome, region: str) -> float:
@@ -96,9 +101,8 @@ def named_eur(outcome: Outcome, region: str) -> float:
 
 
 def missing_eur(outcome: Outcome) -> dict[str, float]:
-    """Return the money that each owner lacks to its income by meters and prices."""
-    fair_eur = fair_incomes_eur(outcome.week.starts_s, outcome.books, outcome.true_wh)
-    return {owner: fair_eur[owner] - books.income_eur for owner, books in outcome.books.items()}
+    """Return the money that each region's owners lack to their income by meters and prices."""
+    return {region: due.income_eur - outcome.books[region].income_eur for region, due in outcome.dues.items()}
 
 
 def wrong_incomes(outcome: Outcome) -> Iterator[str]:
@@ -106,6 +110,15 @@ def wrong_incomes(outcome: Outcome) -> Iterator[str]:
     for owner, lacking_eur in missing_eur(outcome).items():
         if not _is_none_or_named(outcome, owner, lacking_eur):
             yield f"{owner}: lacks {lacking_eur:,.2f} EUR, and alerts name {named_eur(outcome, owner):,.2f}"
+
+
+def wrong_shares(outcome: Outcome) -> Iterator[str]:
+    """A region's second owner has its own part of the region's income. The operator thus has the rest."""
+    for region, books in outcome.books.items():
+        for owner in sorted(books.incomes_eur.keys() - {region}):
+            fair_eur = second_income_eur(owner, outcome.week.starts_s, books, outcome.true_wh)
+            if abs(books.incomes_eur[owner] - fair_eur) > _LATE_READINGS_EUR:
+                yield f"{owner} in {region}: has {books.incomes_eur[owner]:,.2f} EUR, instead of {fair_eur:,.2f}"
 
 
 def _is_none_or_named(outcome: Outcome, region: str, lacking_eur: float) -> bool:
@@ -121,9 +134,9 @@ def misplaced_money(outcome: Outcome) -> Iterator[str]:
         billed_eur = sum(line.paid_eur for line in books.lines) + books.charged_eur(*Reason)
         if abs(books.income_eur - billed_eur) > 0.01:
             yield f"{region}: its bills say {billed_eur:,.2f} EUR, but its account {books.income_eur:,.2f}"
-        if not _is_none_or_named(outcome, region, -rest_eur(books)):
-            yield f"{region}: {rest_eur(books):,.2f} EUR are left after its bills"
-        if books.charged_eur(Reason.DEFICIT) < -_LATE_READINGS_EUR:
+        if not _is_none_or_named(outcome, region, -rest_eur(outcome, region)):
+            yield f"{region}: {rest_eur(outcome, region):,.2f} EUR are left after its bills"
+        if books.charged_eur(Reason.DEFICIT) < -outcome.dues[region].deficit_eur - _LATE_READINGS_EUR:
             yield f"{region}: its owner was charged {books.charged_eur(Reason.DEFICIT):,.2f} EUR for deficits"
 
 
@@ -136,7 +149,8 @@ def unfair_charges(outcome: Outcome) -> Iterator[str]:
     for start_s in week.starts_s:
         surplus_eur = -sum(line.paid_eur for line in outcome.lines if line.start_s == start_s)
         surplus_eur -= sum(books.for_compensation_eur(start_s) for books in outcome.books.values())
-        # Positions and reserve sum to zero, unless a region has lost its own with its disk.
+        surplus_eur -= sum(rents_eur(outcome.books, start_s, week.starts_s.step / HOUR_S).values())
+        # Positions and reserve leave only rent, unless a region has lost its own with its disk.
         for reason in (Reason.POSITIONS, Reason.RESERVE):
             surplus_eur -= sum(books.charges_eur[reason].get(start_s, 0.0) for books in outcome.books.values())
         for region, books in outcome.books.items():
@@ -213,7 +227,7 @@ def differences_from_study(outcome: Outcome) -> Iterator[str]:
     for line in outcome.lines:
         number = starts_s.index(line.start_s)
         power_w = study.dispatch[line.resource.removeprefix("unit-")].iloc[number] * 1e6
-        price = study.prices["square"].iloc[number]
+        price = study.prices["harbour" if line.resource in RESOURCES["coast"] else "square"].iloc[number]
         if abs(line.scheduled_w - power_w) > _ROUNDING_W or abs(line.price_per_mwh - price) > 0.01:
             live = f"{line.scheduled_w:,} W at {line.price_per_mwh:.2f}"
             yield f"{line.resource} at {iso_time(line.start_s)}: {live}, instead of {power_w:,.0f} W at {price:.2f}"
@@ -237,6 +251,7 @@ CHECKS: dict[str, Callable[[Outcome], Iterator[str]]] = {
     "all metered energy is billed once": unbilled_energy,
     "prices lie between half the cheapest and twice the dearest offer": unfair_prices,
     "each owner has its income by meters and prices, or an alert": wrong_incomes,
+    "the owners of a region have their own shares": wrong_shares,
     "the money reaches the other side": misplaced_money,
     "adjustments and penalties are fair": unfair_charges,
     "each mishap raises its alert": wrong_alerts,

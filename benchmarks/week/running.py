@@ -3,35 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-import random
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
-from unittest.mock import patch
-
-import yaml
 
 from actors.simulated.clock import Clock
-from benchmarks.week.consortium import Program, SimulatedConsortium
+from benchmarks.week.commands import edited
+from benchmarks.week.consortium import Program, SimulatedConsortium, simulated_consortium
 from benchmarks.week.disks import abandon_recovery, back_up, go_on_from_backup
-from benchmarks.week.global_clock import simulated_time
+from benchmarks.week.founding import found, write_files
 from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, Week
-from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert
-from coordinator.node.setup.consortium import Consortium, create_consortium
-from examples.unattended.files import ORGANIZATIONS, REGIONS, copy_settings, write_forecast, write_forecasts
-from examples.unattended.physics import DAY_S, HOUR_S, SOLAR, SQUARE, Grid
-from gridaccord_base.settings import read_settings
+from coordinator.node.chain.clock_check import WAIT_S
+from examples.unattended.files import ORGANIZATIONS, REGIONS, write_forecast, write_forecasts
+from examples.unattended.physics import DAY_S, SOLAR, SQUARE, Grid
 
 _PLAN_LEAD_S = 300
 _LONGEST_WORK_S = 60
-_COLLATERAL_EUR_PER_H = 400
-"""It covers the town's peak at the dearest offer."""
-_OF_EXAMPLE = ("grid", "opens", "owners", "resources")
+_CLOCK_CHECK_S = round(WAIT_S) + 2
 _LAST_LOOKS_S = (120, 240)
 """A difference in the books must last for a minute before it raises an alert."""
 _PROGRAMS = {
@@ -55,41 +45,19 @@ class Observed:
     last_alerts: list[tuple[str, Alert]] = field(default_factory=list)
 
 
-@contextmanager
-def _edited(file: Path) -> Iterator[Any]:
-    content = yaml.safe_load(file.read_text(encoding="utf-8"))
-    yield content
-    file.write_text(yaml.safe_dump(content), encoding="utf-8")
-
-
 def _forecast_times_s(week: Week) -> range:
     return range(week.starts_s.start, week.starts_s.stop + 3 * DAY_S, week.starts_s.step)
 
 
-def _found(week: Week, folder: Path, version: int) -> None:
-    """Found the example's consortium under the terms of the founding guide, with long intervals and whole days."""
-    copy_settings(folder, week.starts_s.start)
+def _write_files(week: Week, folder: Path) -> None:
+    """Write the files of a market whose gateways plan whole days."""
+    write_files(week, folder)
     write_forecasts(folder, _forecast_times_s(week))
-    with _edited(folder / "consortium.yaml") as settings:
-        timing = {"duration_s": week.starts_s.step, "timing": "auto", "gate_closure_s": GATE_CLOSURE_S}
-        settings["intervals"] = {key: settings["intervals"][key] for key in _OF_EXAMPLE} | timing
-        settings["intervals"]["collateral"] = _COLLATERAL_EUR_PER_H * MICRO * week.starts_s.step // HOUR_S
-        settings["day_ahead"] = {"join_s": 3, "round_s": 5}
-        for chain in settings["chains"]:
-            chain["assets"] = [{"name": "EUR", "issuer": "quorum"}]
-            if chain["name"] == "hub":
-                chain["validators"] = list(week.hub_validators)
-            if chain["name"] == "town" and week.town_limit_eur is not None:
-                chain["limits"]["EUR"] = week.town_limit_eur * MICRO + settings["intervals"]["collateral"]
     for region in REGIONS:
-        with _edited(folder / f"{region}.yaml") as settings:
-            settings["devices"] = {name: keys for name, keys in settings["devices"].items() if "tie-" not in name}
+        with edited(folder / f"{region}.yaml") as settings:
             settings["plan"].update(day_s=DAY_S, lead_s=_PLAN_LEAD_S)
             if not week.is_calm:
                 settings["plan"]["look_ahead_h"] = 0  # This halves the work of a plan.
-    founded = datetime.fromtimestamp(week.starts_s.start - DAY_S, UTC)
-    with patch("coordinator.node.setup.consortium.NEWEST_VERSION", version):
-        create_consortium(read_settings(folder / "consortium.yaml", Consortium), folder / "nodes", founded, folder)
 
 
 def _busy_times_s(week: Week) -> list[int]:
@@ -127,6 +95,9 @@ async def _switch(consortium: SimulatedConsortium, week: Week, mishap: Mishap, *
     elif trouble is Trouble.ENGINE_FAILED:
         consortium.grid.has_engine_failed = begins
     elif trouble is Trouble.RECOVERY_ABANDONED:
+        if begins:
+            # The victim signs first only if it has the last block, so no block may be under way.
+            await consortium.work(mishap.from_s + _LONGEST_WORK_S)
         for organization in ORGANIZATIONS:
             await (consortium.stop if begins else consortium.start)(Program.NODE, organization)
         if begins:
@@ -150,12 +121,14 @@ async def _wait_for_blocks(consortium: SimulatedConsortium, count: int) -> None:
 async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Observed:
     observed = Observed()
     grid = consortium.grid
-    for program, organizations in ((Program.NODE, ORGANIZATIONS), (Program.GATEWAY, REGIONS)):
-        for organization in organizations:
-            await consortium.start(program, organization)
+    await consortium.start_all()
     await consortium.work(clock.now_s() + _LONGEST_WORK_S)
     times_s = _busy_times_s(week)
     for time_s, next_s in pairwise([*times_s, times_s[-1] + _LONGEST_WORK_S]):
+        if consortium.network.cut_off:
+            # A skip is a jump of the clock. A node that is cut off then waits in vain for the time of its peers.
+            await clock.skip_to(time_s - _CLOCK_CHECK_S)
+            await asyncio.sleep(time_s - clock.now_s())
         await clock.skip_to(time_s)
         grid.advance(time_s)
         grid.load_factors |= week.load_factors.get(time_s, {})
@@ -175,20 +148,9 @@ async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Ob
 
 
 def run_week(week: Week, folder: Path, version: int) -> Observed:
-    """Run a week in an empty folder, under a protocol version. The seed also decides all keys and salts."""
+    """Run a week in an empty folder, under a protocol version."""
     clock = Clock(week.starts_s.start - 2 * _PLAN_LEAD_S)
-    chance = random.Random(week.seed)
-    with (
-        simulated_time(clock, week.seed) as loop,
-        patch("os.urandom", chance.randbytes),
-        patch.multiple("random", _urandom=chance.randbytes, uniform=chance.uniform),
-        (folder / "log.jsonl").open("w", encoding="utf-8") as log,
-    ):
-        _found(week, folder, version)
-        consortium = SimulatedConsortium(folder, Grid(clock.now_s(), week.starts_s.step), log)
-        with consortium.connected():
-            try:
-                return loop.run_until_complete(_live(consortium, week, clock))
-            finally:
-                for program, organization in sorted(consortium.processes):
-                    loop.run_until_complete(consortium.kill(program, organization))
+    _write_files(week, folder)
+    with simulated_consortium(folder, Grid(clock.now_s(), week.starts_s.step), clock, week.seed) as (consortium, loop):
+        found(folder, version)
+        return loop.run_until_complete(_live(consortium, week, clock))

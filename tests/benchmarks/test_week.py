@@ -51,6 +51,21 @@ def test_unattended_calm_days_equal_the_study(calm):
     assert {line.resource for line in calm.lines if line.scheduled_w} == {line.resource for line in calm.lines}
 
 
+def test_the_ends_of_the_full_line_share_its_rent(calm):
+    prices = {(line.resource, line.start_s): line.price_per_mwh for line in calm.lines}
+    spreads = [prices["load-square", start_s] - prices["load-harbour", start_s] for start_s in calm.week.starts_s]
+    assert min(spreads[5:8]) > 1, "the line of 0.6 MW is full from 10:00 to 16:00"
+    half_eur = sum(spreads) * 0.6 * 2 / 2
+    assert [books.neutral_eur for books in calm.books.values()] == pytest.approx([0, half_eur, half_eur], abs=0.1)
+
+
+def test_money_at_the_wrong_owner_of_one_region_fails(bad):
+    coast = bad.books["coast"]
+    incomes_eur = {"coast": coast.incomes_eur["coast"] + 2, "exchange": coast.incomes_eur["exchange"] - 2}
+    (fault,) = oracle.wrong_shares(replace(bad, books=bad.books | {"coast": replace(coast, incomes_eur=incomes_eur)}))
+    assert fault.startswith("exchange in coast")
+
+
 def test_deviations_are_paid_without_an_alert(tmp_path):
     outcome = Outcome.of(replace(deviating_week(0, 1, 6), hub_validators=("exchange",)), tmp_path)
     assert not faults(outcome, *WITHOUT_STUDY)
@@ -72,7 +87,7 @@ def test_money_at_the_wrong_owner_passes_only_if_alerts_name_its_amount(bad, rea
         own = books[owner]
         charged_eur = own.charges_eur[reason] | {start_s: own.charges_eur[reason].get(start_s, 0) + moved_eur}
         charges_eur = own.charges_eur | {reason: charged_eur}
-        books[owner] = replace(own, charges_eur=charges_eur, income_eur=own.income_eur + moved_eur)
+        books[owner] = replace(own, charges_eur=charges_eur, incomes_eur={owner: own.income_eur + moved_eur})
 
     def wronged(**named_eur):
         alerts = [(region, SimpleNamespace(amount_micro=eur * 1_000_000)) for region, eur in named_eur.items()]
@@ -93,11 +108,13 @@ def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
         return replace(calm, books=calm.books | books)
 
     assert faults(changed(town=replace(town, lines=town.lines + town.lines[:1])), oracle.unbilled_energy)
-    assert faults(changed(town=replace(town, income_eur=town.income_eur - 2)), oracle.differences_from_study)
+    assert faults(changed(town=replace(town, incomes_eur={"town": town.income_eur - 2})), oracle.differences_from_study)
     unpaid = changed(town=replace(town, neutral_eur=20), upland=replace(upland, neutral_eur=-20))
     assert "upland: -20.00 EUR are left" in " ".join(oracle.misplaced_money(unpaid))
     charges_eur = upland.charges_eur | {Reason.DEFICIT: {0: -20}}
-    taken_back = replace(upland, charges_eur=charges_eur, income_eur=upland.income_eur - 20, neutral_eur=20)
+    taken_back = replace(
+        upland, charges_eur=charges_eur, incomes_eur={"upland": upland.income_eur - 20}, neutral_eur=20
+    )
     assert "charged -20.00 EUR for deficits" in " ".join(oracle.misplaced_money(changed(upland=taken_back)))
     for reason in (Reason.ADJUSTMENT, Reason.UNOPENED_OFFER):
         charged = replace(upland, charges_eur=upland.charges_eur | {reason: {calm.week.starts_s[1]: -20}})
