@@ -607,7 +607,10 @@ class Simulation:
         return totals
 
     def _other_totals(self) -> dict[str, float]:
-        return (self.stages.totals(real_cost=0.0) if self.stages else {}) | self._connections.totals
+        totals = (self.stages.totals(real_cost=0.0) if self.stages else {}) | self._connections.totals
+        if self.days:
+            totals["plan_gap_cost"] = sum(day.planned.gap_cost for day in self.days.accounts.passed)
+        return totals
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:

@@ -64,6 +64,7 @@ OWN_COLUMNS = (
     Column("reserve_payments", _REAL, _MONEY, "what all resources received for reserves"),
     Column("reserve_cost", _REAL, _MONEY, "what they asked for these reserves"),
     Column("quick_starts", _REAL, "", "number of starts in real time that no plan had"),
+    Column("plan_gap_cost", _REAL, _MONEY, "with `commitment`: the costs of all plans, less their proven bounds"),
     Column("beyond_limits_mwh", _REAL, _ENERGY, "with `connection_limits`: scheduled energy that they do not allow"),
     Column("warnings", _TEXT, "", "the warnings about the input and the results, a line for each; or null"),
 )
@@ -85,10 +86,11 @@ PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit
 
 
 def _figure_columns() -> tuple[Column, ...]:
-    columns = {column.name: column for column in OWN_COLUMNS}
+    columns: dict[str, Column] = {}
     for figure in definitions.FIGURES.values():
         name = _RENAMED.get(figure.name, figure.name)
         columns[name] = Column(name, _REAL, figure.unit, figure.meaning)
+    columns |= {column.name: column for column in OWN_COLUMNS}
     return tuple(columns[name] for name in dict.fromkeys((*_FIRST.split(), *columns)))
 
 

@@ -38,6 +38,7 @@ def enumerated_cost(demand_mw):
 
 
 def assert_no_gap(result):
+    assert result.totals["plan_gap_cost"] == 0
     assert "plan-gap" not in [diagnostic.code for diagnostic in result.diagnostics]
 
 
@@ -64,6 +65,7 @@ def test_the_bound_is_proved_again_for_the_last_losses():
 def test_a_search_that_is_cut_short_reports_its_gap():
     """The relaxation runs 60/7 small plants for 377.14. Nine whole ones cost 390."""
     result = scarf(60, plan_nodes=0)
+    assert result.totals["plan_gap_cost"] == pytest.approx(390 - 44 * 60 / 7)
     assert "a gap of 3.30%, and misses that of 0.2%" in raised("plan-gap", result.diagnostics)
 
 

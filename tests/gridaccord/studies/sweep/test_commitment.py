@@ -22,6 +22,7 @@ def test_starts_count_in_the_cost_and_no_unit_makes_a_loss(tmp_path):
     found = row(case_folder(tmp_path))
     assert (found["production_cost"], found["objective"]) == pytest.approx((COST, COST))
     assert found["switching_cost"] == 500
+    assert found["plan_gap_cost"] == 0
     assert found["side_payments"] > 500
     assert found["profit_unit-gas"] == pytest.approx(0, abs=1e-3)
 
