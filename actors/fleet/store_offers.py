@@ -55,7 +55,7 @@ def needed_power_w(store: PlannedStore, number: int, lowest_level: int, level: i
     """Return the injection with which a store charges just enough to reach `lowest_level`."""
     limits = store.limits_in(number)
     lacking = lowest_level - left_after_use(store, number, level)
-    needed_w = min(_power_for(store.physics_in(number), lacking, duration_s), limits.charge_w)
+    needed_w = min(power_for(store.physics_in(number), lacking, duration_s), limits.charge_w)
     return store.direction * max(needed_w - limits.solar_w, 0)
 
 
@@ -86,7 +86,7 @@ def _bids(
     capacity = physics.capacity_wh * UNITS_PER_WH
 
     def reaching(end_level: int) -> int:
-        return _power_for(physics, end_level - left, duration_s)
+        return power_for(physics, end_level - left, duration_s)
 
     planned_w = int(charging_w(store, number, target.power_w))
     # Subtracting half a watt rounds to the nearest one.
@@ -168,7 +168,7 @@ def _is_indifferent(physics: Physics, value_micro: int, price_micro: int) -> boo
     return any(abs(limit - price_micro) < HELD_MICRO_PER_MWH for limit in limits)
 
 
-def _power_for(physics: Physics, energy: int, duration_s: int) -> int:
+def power_for(physics: Physics, energy: int, duration_s: int) -> int:
     """Return the least charging power that gains this energy."""
     if energy >= 0:
         return -(-energy * PER_MILLE // (duration_s * physics.charge_ppm))

@@ -41,7 +41,7 @@ _SPARE_W = 0.1
 _OVERDRAWN_W = 6
 _CAUTION = 0.005
 """Rows for losses and voltages are estimates. With them, stores count as taking this share more and giving it less."""
-_RESERVED_MARGIN = 0.1
+RESERVED_MARGIN = 0.1
 """Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
 _OFFERS_IN_RESERVING = 1e-4
 _MANY_PERIODS = 2000
@@ -285,7 +285,7 @@ class LookAhead:
         self._load()
         lowest_wh = self._solve(is_estimate=True).columns[self._level] * self._unit_w + self._initial_wh
         is_reserved = lowest_wh > self._limits.least_wh + 1
-        return np.asarray(lowest_wh + _RESERVED_MARGIN * (plan.level_wh - lowest_wh) * is_reserved)
+        return np.asarray(lowest_wh + RESERVED_MARGIN * (plan.level_wh - lowest_wh) * is_reserved)
 
     # The columns.
 

@@ -115,6 +115,19 @@ class Book:
         steps = owner[self.owner[rows]], self.width_w[rows], self.price_micro_per_mwh[rows]
         return Book(self.fixed_w[places], self.fixed_cost_micro_per_h[places], *steps)
 
+    def ending_with(self, curves: Sequence[Curve]) -> Book:
+        """Return the book in which the last resources have these offers."""
+        first = len(self.fixed_w) - len(curves)
+        stays = self.owner < first
+        last = Book.of_curves(curves)
+        return Book(
+            np.append(self.fixed_w[:first], last.fixed_w),
+            np.append(self.fixed_cost_micro_per_h[:first], last.fixed_cost_micro_per_h),
+            np.append(self.owner[stays], last.owner + first),
+            np.append(self.width_w[stays], last.width_w),
+            np.append(self.price_micro_per_mwh[stays], last.price_micro_per_mwh),
+        )
+
     def at_sites(self, names: tuple[str, ...], site: IntArray, sites: int) -> OfferBook:
         """Return the offers as the market takes them. `names` and `site` have an entry for each resource."""
         rows, fixed_w = np.flatnonzero(self.width_w), np.zeros((3, sites), dtype=np.int64)

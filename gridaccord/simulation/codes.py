@@ -127,7 +127,7 @@ OPERATOR_DEFICIT = Code(
 STORE_REDISPATCH_GAIN = Code(
     "store-redispatch-gain",
     Kind.INEXACT_RESULT,
-    "redispatch pays stores more than their plans would earn",
+    "in a stored study of release 0.6.0, redispatch pays stores more than their plans would earn",
     "subtract this amount from the profit of stores and the cost of redispatch",
     ("payments",),
 )

@@ -303,12 +303,7 @@ class Setting:
         """Return the target of a store in a market of one stage. Raises SolverError."""
         if self.awaits_previews:
             return self.honest_outlook.target(name, number)
-        target = self.tables.outlook.target(name, number)
-        if self.scenario.commitment and self.market is not self.tables.market:
-            # The store also keeps the energy on which the units' plan for the real grid relies.
-            needed = self.market.outlook().target(name, number).reserved_level
-            return target._replace(reserved_level=max(target.reserved_level, needed))
-        return target
+        return self.tables.outlook.target(name, number)
 
     @property
     def plans(self) -> DayPlans:

@@ -52,12 +52,12 @@ from gridaccord.simulation.incidents.payments import (
     note_missing_reserve,
     note_uplift,
 )
-from gridaccord.simulation.incidents.redispatch import RedispatchGains
 from gridaccord.simulation.loss_refunds import LossRefunds
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders, Strategies
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, settled
+from gridaccord.simulation.redispatch import RedispatchedStores
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.tally import Tally
 from gridaccord_base.diagnostics import Diagnostic
@@ -156,7 +156,10 @@ class Simulation:
         identities = dict(zip(setting.tables.names, setting.identities, strict=True))
         roster = Roster(identities, setting.market.parameters.rules, stores, setting.market.case)
         self.monitor = Monitor(roster)
-        self._redispatch_gains = RedispatchGains(roster)
+        self._redispatched: RedispatchedStores | None = None
+        if self._bidders.stores and setting.tables.market is not setting.market:
+            self._redispatched = RedispatchedStores(setting, self._bidders.stores, strategic.classes)
+        self._real_stores = self._redispatched.real if self._redispatched else self._bidders.stores
         self._previewed = -1
         # Agents have to act before anything can be expected of them.
         if setting.awaits_previews and not setting.steered:
@@ -213,10 +216,7 @@ class Simulation:
             previews = Previews(strategies, self.setting.told_periods, market.parts)
         levels = {name: store.level for name, store in self._bidders.stores.items()}
         revised = self.days.starts.revised_before(self.number) if self.days else []
-        setting = self.setting.expecting(previews, self.number // market.parts, levels, revised)
-        if setting is not self.setting:
-            self._redispatch_gains.begin_anew()
-        self.setting = setting
+        self.setting = self.setting.expecting(previews, self.number // market.parts, levels, revised)
         self._bidders.follow(self.setting.tables)
         if self.days:
             self.days.follow(self.setting)
@@ -227,6 +227,8 @@ class Simulation:
         self._zonal = None
         vars(self).pop("markets", None)
         found = copy(self)
+        # Stores ask the simulation for their targets, so their copies must refer to this copy.
+        memo[id(self)] = found
         vars(found).update(deepcopy(vars(self), memo))
         return found
 
@@ -271,7 +273,7 @@ class Simulation:
     @property
     def stored_mwh(self) -> FloatArray:
         """The energy in each store."""
-        return np.array([store.stored_wh / W_PER_MW for store in self._bidders.stores.values()])
+        return np.array([store.stored_wh / W_PER_MW for store in self._real_stores.values()])
 
     @property
     def water_values(self) -> dict[str, float]:
@@ -296,7 +298,7 @@ class Simulation:
             self.number = number
             self._energy_mwh[:] = 0.0
             self._cleared_h = 0.0
-            for store in self._bidders.stores.values():
+            for store in {*self._bidders.stores.values(), *self._real_stores.values()}:
                 store.go_to(number)
 
     def warm_up(self, until_s: int) -> None:
@@ -314,7 +316,7 @@ class Simulation:
         market = self.setting.market
         for name, level_wh in market.levels_wh.get(market.intervals[self.number].start_s, {}).items():
             self._bidders.stores[name].level = level_wh * UNITS_PER_WH
-            self._redispatch_gains.begin_anew()
+            self._real_stores[name].level = level_wh * UNITS_PER_WH
 
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""
@@ -373,7 +375,11 @@ class Simulation:
             self.days.switch(self._bidders.strategic, clearings)
             plan = {**plan, **self.days.starts.running()}
             zonal_plan = self.days.starts.running(is_zonal=True)
-        book, honest = self._books(network.refiner, plan)
+        book, honest = self._books(network.refiner, plan, is_real=True)
+        if self._redispatched:
+            are_equal = honest is book
+            book = self._at_real_levels(book)
+            honest = book if are_equal else self._at_real_levels(honest)
         zonal_book = self._books(self._zonal_refiner(), zonal_plan)[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
@@ -388,8 +394,15 @@ class Simulation:
         if setting.market.is_saved:
             redispatch_mw = np.nan_to_num(power_mw - setting.saved_mw).round(6)
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
-        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS))
+        counted_w = power_w
+        if self._redispatched and zonal_book:
+            counted_w = self._redispatched.operate(self.number, book, power_w, zonal_book, redispatch_mw)
+        self._bidders.operate(self.number, counted_w, price_paid * (MICRO << PRICE_BITS))
         self.number += 1
+        if self._redispatched:
+            # A store keeps the margin of its zonal schedule, and not that of its offer, whose prices are no costs.
+            forgone_margin = (counted_w - power_w) / W_PER_MW * (price_paid - setting.fuel_per_mwh)
+            extra = np.where(setting.is_store, forgone_margin + self._unreturned_value() / (timed.hours or 1), extra)
         if stated := cleared.voltages:
             self._keep_taps(stated)
         flow_mw = np.zeros(len(network.in_service))
@@ -411,7 +424,7 @@ class Simulation:
             pooled = pooled + for_losses
             sold = sold and sold._replace(side_payment=side_payment + refund)
         unserved_w = shed_w(book, power_w) * ~is_store
-        stores = self._bidders.stores.values()
+        stores = self._real_stores.values()
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
             prices=prices,
@@ -452,6 +465,14 @@ class Simulation:
         self._cleared_h += hours
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
+
+    def _unreturned_value(self) -> FloatArray:
+        """Return what the operator owes each resource for stored energy. It is due after the last interval."""
+        owed = np.zeros(len(self.setting.resources))
+        if self.is_over:
+            traded = self._gained_values(self._bidders.stores)
+            owed[-len(traded) :] = [traded[name] - value for name, value in self.stored_values.items()]
+        return owed
 
     def _keep_taps(self, stated: Voltages) -> None:
         saved = {tap.branch: tap.position(0) for placed in stated.feeders for tap in placed.feeder.taps}
@@ -496,7 +517,6 @@ class Simulation:
             self.monitor.check_day_ahead_prices(cleared, outcome.sold.prices, self.setting.market)
         if outcome.zonal:
             self.monitor.check_earlier_prices(cleared, outcome.prices, ZONAL_MARKET)
-            self._redispatch_gains.note(self.monitor.log, cleared, outcome, self._target)
 
     def _open(self) -> _Network:
         """Return the network of the next interval. With planned days, also open that interval, once."""
@@ -510,13 +530,13 @@ class Simulation:
             self._opened = self.number
             bidders = self._bidders
             if self.number and self.setting.market.intervals[self.number - 1].end_s != timed.start_s:
-                for store in bidders.stores.values():
+                for store in {*bidders.stores.values(), *self._real_stores.values()}:
                     store.begin_anew()
             self.days.open(self.number, bidders.strategic)
         return network
 
     def _trial(self, network: _Network, plan: Mapping[str, Offer], started: Mapping[str, Offer]) -> Trial:
-        book = self._bidders.offers(self.number, {**plan, **started})
+        book = self._at_real_levels(self._bidders.offers(self.number, {**plan, **started}))
         timed = self.setting.market.intervals[self.number]
         cleared = network.direct.clear(book, any_prices=True)
         cleared = cleared or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
@@ -537,8 +557,14 @@ class Simulation:
             self._zonal = values, Refiner(network, market.parameters.rules)
         return self._zonal[1]
 
-    def _books(self, refiner: Refiner, plan: Mapping[str, Offer]) -> tuple[Book, Book]:
-        """Return the offers and the true costs. The steps of honest quadratic costs are narrowest at the optimum."""
+    def _at_real_levels(self, book: Book) -> Book:
+        return self._redispatched.real_book(self.setting, self.number, book) if self._redispatched else book
+
+    def _books(self, refiner: Refiner, plan: Mapping[str, Offer], *, is_real: bool = False) -> tuple[Book, Book]:
+        """Return the offers and the true costs. The steps of honest quadratic costs are narrowest at the optimum.
+
+        If the market `is_real`, and not zonal, that optimum has the stores at their real levels.
+        """
         tables, parameters = self.setting.tables, self.setting.market.parameters
         book, honest = self._bidders.books(self.number, plan)
         curved = {name: one for name, one in tables.other_offers(self.number).items() if one.true_cost}
@@ -555,6 +581,7 @@ class Simulation:
             book, honest = self._bidders.books(self.number, plan)
             if not curved:
                 return book, honest
+        book = self._at_real_levels(book) if is_real else book
         named = zip(tables.names, tables.sites, book.curves(), strict=True)
         offers = [curved.get(name) or curve.offer(name, site) for name, site, curve in named]
         focus_w = (parameters.focus_w or {}).get(self.setting.market.intervals[self.number].start_s)
@@ -573,11 +600,14 @@ class Simulation:
     @property
     def stored_values(self) -> dict[str, float]:
         """The value of the energy that each store has gained since the start."""
+        return self._gained_values(self._real_stores)
+
+    def _gained_values(self, stores: Mapping[str, Store]) -> dict[str, float]:
         prices = self.setting.tables.expected_prices
         market = self.setting.market
         repetitions = market.repetitions
         values = {}
-        for site, (name, bidder) in zip(market.parameters.stores, self._bidders.stores.items(), strict=True):
+        for site, (name, bidder) in zip(market.parameters.stores, stores.items(), strict=True):
             targets = bidder.targets(self.number)
             inventory = Inventory.of(site.store, prices[name], targets, market.intervals[0].duration_s)
             values[name] = repetitions * inventory.gained(bidder.stored_wh)

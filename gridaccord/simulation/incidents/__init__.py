@@ -7,6 +7,5 @@ shortfall   counts the energy that the owner of a store lacks
 causes      explains why power was scarce, or could not be used
 monitor     checks one interval after another
 payments    notes high uplift, missing reserve, odd refunds of losses, and deficits
-redispatch  finds the stores that gain by redispatch
 feeders     notes the losses and prices of feeders that reactive power falsifies
 """

@@ -63,6 +63,7 @@ class Kind(Enum):
         "units get {total} for reactive power that they do not supply (bus {names})",
     )
     DEFICIT = codes.OPERATOR_DEFICIT, "the operators have a deficit of {total} ({names})"
+    # Only the stored parts of earlier studies have this kind.
     REDISPATCH = (
         codes.STORE_REDISPATCH_GAIN,
         "stores earn about {total} more with redispatch than their plans would ({names})",

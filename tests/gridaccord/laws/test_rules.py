@@ -1,6 +1,5 @@
 """The laws of pricing rules: who keeps the money that a rule leaves, and what redispatch may change."""
 
-import re
 
 import numpy as np
 import pytest
@@ -8,7 +7,6 @@ import pytest
 import gridaccord as ga
 from tests.gridaccord.laws.figures import assert_same, simulated
 from tests.gridaccord.laws.markets import drawn_market, market_of
-from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 SEEDS = range(4)
@@ -156,37 +154,3 @@ def test_a_unit_pays_back_a_start_that_redispatch_saves():
     units = {name: (bus, name, least_mw, most_mw, 0, cost) for name, (bus, least_mw, most_mw, cost) in sizes.items()}
     result = behind_a_line(units, 250, {"coal": 2000})
     assert [result.profits["coal"].sum(), result.totals["redispatch_cost"]] == pytest.approx([6000] * 2, abs=0.01)
-
-
-def with_battery(bus, demand_mw, commitment):
-    """The south gets up to 100 MW from the north, and any more from gas. The zonal price is 20, or 40 above 170 MW."""
-    sizes = {"coal": ("n", 170, 20), "mid": ("n", 100, 40), "gas": ("s", 200, 80)}
-    units = {name: (at, name, 0, most_mw, 0, cost) for name, (at, most_mw, cost) in sizes.items()}
-    market = market_of({"n": "Z", "s": "Z"}, units, {"demand:s": demand_mw}, {"ns": ("n", "s", 0.1, 100)})
-    stores = [ga.Battery(name="b", bus=bus, power_mw=20, energy_mwh=20, initial=0)]
-    return market.with_keys(pricing="zonal", commitment=commitment, stores=stores).study().simulate()
-
-
-PLANNED_PROFIT = 20 * (40 * 0.9**0.5 - 20 / 0.9**0.5)
-CANNOT_CHARGE = [100] * 3 + [200] * 3
-CAN_CHARGE_LATER = [100, 60, 60, 200, 200]
-GAIN = r"stores earn about ([\d,.]+) more with redispatch than their plans would \(battery-b\)"
-
-
-@pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
-@pytest.mark.parametrize("commitment", [False, True])
-def test_a_store_that_keeps_its_plan_gets_no_warning(commitment):
-    result = with_battery("n", CANNOT_CHARGE, commitment)
-    assert result.totals["store_profits"] == pytest.approx(PLANNED_PROFIT, abs=0.1)
-
-
-@pytest.mark.parametrize("commitment", [False, True])
-@pytest.mark.parametrize("demand_mw", [CANNOT_CHARGE, CAN_CHARGE_LATER])
-def test_a_warning_says_what_a_store_gains_by_redispatch(demand_mw, commitment):
-    """Redispatch keeps the battery from charging, once or again and again, or calls it before its planned sale."""
-    with pytest.warns(UserWarning, match=GAIN) as caught:
-        result = with_battery("s", demand_mw, commitment)
-    (warning,) = caught
-    gain = float(re.search(GAIN, str(warning.message))[1].replace(",", ""))
-    assert result.totals["store_profits"] - gain == pytest.approx(PLANNED_PROFIT, abs=0.1)
-    assert raised("store-redispatch-gain", result.diagnostics).subjects == ("battery-b",)

@@ -13,9 +13,9 @@ STUDY = ga.Study(frames(), stores=[ga.Battery(name="hill", bus="b", power_mw=5, 
 @pytest.mark.slow
 @pytest.mark.parametrize("agents", [None, ["north", "oil"]])
 @pytest.mark.parametrize("pricing", ["nodal", "zonal", "pay-as-bid"])
-@pytest.mark.filterwarnings("error", "ignore:.* more with redispatch than their plans would")
+@pytest.mark.filterwarnings("error")
 def test_pettingzoo_accepts_the_environment(agents, pricing):
-    """Random actions can make redispatch move the battery. Any warning of PettingZoo fails."""
+    """Any warning of PettingZoo fails."""
     parallel_api_test(STUDY.environment(agents, pricing))
     parallel_seed_test(lambda: STUDY.environment(agents, pricing))
 
