@@ -23,7 +23,7 @@ from actors.fleet.minimums import narrowed, widened
 from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Settled, Target
 from actors.fleet.previews import Previews
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
-from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w, scheduled_margin
+from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w, in_micro_units, scheduled_margin
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, Output
 from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
@@ -453,7 +453,7 @@ class Strategic(Bidder):
             settled = rehearsed[number]
             earned = settled.profit + (earned - self._margin(number, settled.power_w, settled.price))
         self.run(number, power_w, price)
-        self.settle(number, earned)
+        self.settle(number, earned if rehearsed is None else in_micro_units(earned))
 
     def _margin(self, number: int, power_w: int, price: int) -> float:
         cost = self._honest.incurred_cost(number, power_w)

@@ -376,7 +376,7 @@ class FleetPlan:
     strategy_forecasts: Mapping[str, Sequence[int]] = field(default_factory=dict)
     """The prices that the strategy of a resource may read, in micro-units per MWh for each interval."""
     rehearsed: Mapping[str, Sequence[Settled]] = field(default_factory=dict)
-    """The results of each resource with a strategy in the rehearsal of its run. Runs before 0.7.0 have none."""
+    """The results of each resource with a strategy in its run's rehearsal, if any. Runs before 0.7.0 have no entry."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)

@@ -348,8 +348,7 @@ class StrategyOffers:
         if self.user is None:
             return
         start = datetime.fromtimestamp(interval.start_s, UTC)
-        # Whole micro-units keep the noise of floats from deciding between a learner's equal choices.
-        result = Result(start, per_mwh(price), power_w / W_PER_MW, round(earned * MICRO) / MICRO, self.name)
+        result = Result(start, per_mwh(price), power_w / W_PER_MW, earned, self.name)
         self.user.operate(result)
         self.past.append(result)
 
@@ -422,6 +421,11 @@ def scheduled_margin(interval: Interval, cost: Curve, sold: Position | None, pow
     if sold is not None:
         per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
     return per_h * (interval.duration_s / SECONDS_PER_HOUR)
+
+
+def in_micro_units(money: float) -> float:
+    """Round money, so that the noise of floats lets no learner choose differently in a study and in its run."""
+    return round(money * MICRO) / MICRO
 
 
 def idle_power_w(cost: Curve) -> int:

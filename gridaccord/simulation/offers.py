@@ -19,7 +19,7 @@ import numpy as np
 
 from actors.fleet.bidders import Bidder, Store, Strategic
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy, Target
-from actors.fleet.strategies import Briefing, LiveStrategy, UserStrategy
+from actors.fleet.strategies import Briefing, LiveStrategy, UserStrategy, in_micro_units
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
@@ -401,4 +401,4 @@ class Bidders:
     def settle(self, number: int, profit: FloatArray) -> None:
         """Tell each strategy its result in the interval that has ended. Raises FleetError."""
         for bidder, place in zip(self.strategic.values(), self._strategic_places, strict=True):
-            bidder.settle(number, profit.item(place))
+            bidder.settle(number, in_micro_units(profit.item(place)))

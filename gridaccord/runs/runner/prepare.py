@@ -109,6 +109,7 @@ def prepare(
         ]
     scenario.strictness.check(about_input)
     days = []
+    rehearsal = None
     about_rehearsal: list[Diagnostic] = []
     if not has_begun:
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
@@ -122,7 +123,6 @@ def prepare(
         days, market = stored_plans(folder, market), as_planned(folder, market)
     elif case is not None and _needs_rehearsal(scenario, market):
         rehearsal = rehearse(scenario, case, begin_planning(), about_rehearsal.extend)
-        store_strategies(folder, rehearsal)
         if scenario.day_ahead:
             days, real_time, targets = two_stages_of(rehearsal)
             store_real_time(folder, real_time)
@@ -134,6 +134,8 @@ def prepare(
         market = market.with_plans(days := make_plans(market, begin_planning()))
     if has_begun and not is_daily:
         market = with_stored_targets(folder, market)
+    if case is not None:
+        store_strategies(folder, market, rehearsal)
     rehearsed = stored_strategies(folder)
     plans = {region: replace(rehearsed.applied_to(plan), ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}

@@ -11,6 +11,7 @@ from actors.fleet.plan import FleetPlan, PlannedResource, Settled
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.simulation import Simulation
 from gridaccord_base.errors import ConfigurationError
 
@@ -41,10 +42,11 @@ class RehearsedStrategies:
 _REHEARSED = TypeAdapter(RehearsedStrategies)
 
 
-def store_strategies(folder: RunFolder, rehearsal: Simulation) -> None:
-    """Write the results of a rehearsal's strategies, if it has any."""
-    if results := rehearsal.strategy_results:
-        costs = rehearsal.days.starts.costs if rehearsal.days else {}
+def store_strategies(folder: RunFolder, market: ScenarioMarket, rehearsal: Simulation | None) -> None:
+    """Write the results of a new run's strategies, if it has any. Without a rehearsal, their lists are empty."""
+    if names := market.parameters.strategies_by_resource(market.case):
+        results = rehearsal.strategy_results if rehearsal else {name: [] for name in names}
+        costs = rehearsal.days.starts.costs if rehearsal and rehearsal.days else {}
         replace_file(folder.path / _FILE, _REHEARSED.dump_json(RehearsedStrategies(results, costs)))
 
 
