@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
@@ -32,15 +33,41 @@ class _WayBack(NamedTuple):
     stop: int | None
 
 
+class Room:
+    """The demand of each interval beyond all planned minimums. Planned units cannot give way, so starts must fit in.
+
+    `claimed_w` has the later power that each started unit cannot avoid, by the place of the interval in the day.
+    """
+
+    def __init__(self, day: PlannedDay) -> None:
+        self._room_w = [
+            -sum(offer.fixed_w for inputs in day.inputs.values() for offer in inputs.offers[place])
+            - sum(outputs[place].min_w for outputs in day.outputs.values())
+            for place in range(len(day.intervals))
+        ]
+        self.claimed_w: dict[str, dict[int, int]] = {}
+
+    def takes(self, name: str, later_w: dict[int, int]) -> bool:
+        """Return whether these powers of a unit fit beside the claims of the other units."""
+        others = [claim for other, claim in self.claimed_w.items() if claim and other != name]
+        return all(
+            power_w + sum(claim.get(place, 0) for claim in others) <= self._room_w[place]
+            for place, power_w in later_w.items()
+        )
+
+
 class BandedUnit(RunningUnit):
     """A unit that runs in the bands of its plan. Between them, it may run as far as it can then keep the next band."""
 
-    def __init__(self, facts: UnitFacts, day: PlannedDay, first: int, schedule: Schedule, plan: UnitPlan) -> None:
+    def __init__(
+        self, facts: UnitFacts, day: PlannedDay, first: int, schedule: Schedule, plan: UnitPlan, room: Room
+    ) -> None:
         """The unit of `schedule` has the true costs in the day, which begins with the interval `first`."""
         super().__init__(facts.site, day.intervals[0].duration_s, 1, is_fast_start=facts.is_fast_start)
         self.as_offered = facts.as_offered
         self._briefing = facts.briefing
         self._plan = plan
+        self._room = room
         self._bands = [Band(output.min_w, output.max_w) for output in day.outputs[schedule.unit.name]]
         self.begin_day(first, schedule.unit, plan, is_continued=False)
         self.bidder.course.positions.update(dict.fromkeys(range(first, first + len(plan.on)), Position(0, 0, 0)))
@@ -75,8 +102,43 @@ class BandedUnit(RunningUnit):
         """Follow the plan. After an unplanned start, a fast-start unit runs on, and any other stops once it may."""
         place = self._place
         ran_unplanned = place > 0 and self.state.on and not self._plan.on[place - 1]
-        runs_on = ran_unplanned and self._may_be_on and (self._is_fast_start or not self._may_pause)
+        runs_on = (
+            ran_unplanned and self._may_be_on and (not self._may_pause or (self._is_fast_start and self._has_room))
+        )
         self.switch(self._plan.on[place] or runs_on)
+
+    def switch(self, is_on: bool, *, is_released: bool = False) -> None:
+        """Let the unit run in the next interval, or not. In a shortage, it `is_released` from the room that is left."""
+        super().switch(is_on, is_released=is_released)
+        self._claim_room(self._curves[self._first + self._place].highest_w)
+
+    def _claim_room(self, power_w: int) -> None:
+        self._room.claimed_w[self.model.name] = self._unavoidable_w(power_w) if self.runs_unplanned else {}
+
+    def _unavoidable_w(self, power_w: int) -> dict[int, int]:
+        """Return the lowest later powers after this power in the next interval, until the unit is back in its plan."""
+        model = self.model
+        started = self._place - self.state.intervals * self.state.on
+        later_w = {}
+        for place in range(self._place + 1, len(self._plan.on)):
+            may_stop = power_w <= model.stop_w and place - started >= model.min_up and self._has_time_to_rest(place)
+            if may_stop or (way := self._ways_back[place]) is None:
+                break
+            power_w = max(power_w - model.ramp_down_w, way.band.low_w)
+            later_w[place] = power_w
+        return later_w
+
+    def _causes_surplus(self, power_w: int) -> bool:
+        return not self._room.takes(self.model.name, self._unavoidable_w(power_w))
+
+    @property
+    def _has_room(self) -> bool:
+        band = self._band()
+        return band is not None and not self._causes_surplus(band.low_w)
+
+    @property
+    def has_choice(self) -> bool:
+        return super().has_choice and (self.is_on or self._has_room)
 
     @property
     def runs_unplanned(self) -> bool:
@@ -109,7 +171,12 @@ class BandedUnit(RunningUnit):
     def _output(self, *, is_released: bool = False) -> Output:
         band = self._band()
         output = self.model.output(self._place)
-        return within(output, band) if output and band else Output(0)
+        if output is None or band is None:
+            return Output(0)
+        if not (is_released or self._plan.on[self._place]) and self._causes_surplus(band.high_w):
+            fitting_w = bisect_left(range(band.low_w + 1, band.high_w + 1), True, key=self._causes_surplus)
+            band = Band(band.low_w, band.low_w + fitting_w)
+        return within(output, band)
 
     def _expected_price_micro_per_mwh(self, number: int) -> int:
         prices = self._briefing.prices_micro_per_mwh
@@ -118,6 +185,7 @@ class BandedUnit(RunningUnit):
     def close(self, power_w: int) -> None:
         """End the interval. A power outside the unit's offer, as in a surplus, counts as the nearest inside."""
         self.bidder.operate(self._first + self._place, power_w, 0)
+        self._claim_room(self.bidder.last_w or 0)
         super().close(self.bidder.last_w or 0)
 
     @property

@@ -17,7 +17,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
 from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.simulation.day.banded import BandedUnit, UnitFacts
+from gridaccord.simulation.day.banded import BandedUnit, Room, UnitFacts
 from gridaccord.simulation.day.operating import is_fast_start
 from gridaccord.simulation.day.schedules import schedules
 from gridaccord.simulation.day.switching import Trial, switch_units
@@ -49,16 +49,18 @@ class RevisedPlan:
         if not self.units:
             self._add_units(number, facts_of)
             self.open()
-        if any(unit.may_switch for unit in self.units.values()):
+        if any(unit.may_switch or unit.runs_unplanned for unit in self.units.values()):
             switch_units([*self.units.values()], lambda: clear(self.unplanned_costs(number)), is_plan_outdated=True)
 
     def _add_units(self, number: int, facts_of: Callable[[str], UnitFacts]) -> None:
         day = self._day
+        room = Room(day)
         for (_, offered, plan), schedule in zip(day.units, schedules(day), strict=True):
             if all(plan.on):
                 continue
             name = offered.name
-            unit = BandedUnit(facts_of(name), day, self._first, schedule._replace(unit=day.true_unit(offered)), plan)
+            at_true_costs = schedule._replace(unit=day.true_unit(offered))
+            unit = BandedUnit(facts_of(name), day, self._first, at_true_costs, plan, room)
             for place in range(number - self._first):
                 unit.open()
                 unit.close(self._power_w[place][name] if place in self._power_w else plan.power_w[place])

@@ -81,6 +81,8 @@ def switch_fast_start_units(units: Sequence[RunningUnit], clear: Clear, trial: T
     while wanting := [unit for unit in untried if unit.gains_by_running(trial.prices[unit.site]) != unit.is_on]:
         unit = min(wanting, key=lambda unit: unit.cost_per_mwh)
         untried.remove(unit)
+        if not unit.has_choice:  # An earlier start may have taken the room for this one.
+            continue
         was_on = unit.is_on
         unit.switch(not was_on)
         switched = clear()
