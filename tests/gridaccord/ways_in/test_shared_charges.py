@@ -3,6 +3,7 @@
 import pytest
 
 import gridaccord as ga
+from actors.fleet.plan import Limits
 from tests.gridaccord.laws.markets import hourly, market_of, rows
 from tests.gridaccord.ways_in.test_payers import unit
 
@@ -12,8 +13,9 @@ LINE = {"ab": ("a", "b", 0.1, 900)}
 UNITS = {"coal": unit("a", 0, 130, 20), "gas": unit("a", 0, 100, 25), "oil": unit("b", 0, 100, 90)}
 
 
-class Flywheel(ga.Battery):
-    kind = "flywheel"
+class Silo(ga.Battery):
+    def planned(self, intervals):
+        return self.store([Limits(charge_w=25_000_000, discharge_w=0)] * len(intervals), self.energy_mwh, (1, 1))
 
 
 def simulated(market, folder=None):
@@ -70,6 +72,14 @@ def test_regions_without_consumers_pass_on_their_uplift_and_their_surplus(tmp_pa
     assert study.payments["load-b"].item() == pytest.approx(-700 - 50 * study.dispatch["gas"].item(), abs=0.02)
 
 
+def test_in_a_tree_each_group_shares_its_own_surplus(tmp_path):
+    lines = {ends: (*ends, 0.1, 900) for ends in ("ab", "bc")}
+    market = lossy({"demand:b": [100], "demand:c": [100]}, areas=AREAS | {"c": "C"}, lines=lines)
+    study = simulated(market.with_keys(groups=[["A", "B"], "C"]), tmp_path)
+    # The lines lose 4 MW and 1 MW at about 52. Only half of the second lies outside the group.
+    assert study.regions["loss_refund"].iloc[0].tolist() == pytest.approx([0, 4.5 * 52, 0.5 * 52], rel=0.05)
+
+
 def test_the_importer_shares_the_start_of_the_exporters_plant(tmp_path):
     units = {"gas": unit("a", 50, 300, 40), "oil": unit("b", 0, 300, 150)}
     market = market_of(AREAS, units, {"demand:a": [20] * 2, "demand:b": [200] * 2}, LINE, {"gas": 4500})
@@ -92,10 +102,9 @@ def test_only_the_demand_in_its_area_pays_for_a_reserve(tmp_path):
 
 
 def test_reserve_goes_by_the_demand_that_has_bought_and_not_by_the_expected_one(tmp_path):
-    """The kiln bids too little, and the flywheel is no demand, although chains do not know its kind."""
+    """The kiln bids too little. The silo gives nothing back, so its 25 MW are demand despite its kind `storage`."""
     units = UNITS | {"kiln": unit("b", -100, 0, 5)}
-    market = with_reserve(market_of(AREAS, units, {"demand:a": [60, 120], "demand:b": [30, 60]}, LINE), unit="oil")
-    flywheel = Flywheel(name="f", bus="a", power_mw=20, energy_mwh=20, initial=0, efficiency=1)
-    study = simulated(market.with_keys(stores=[flywheel]), tmp_path)
-    assert study.dispatch[flywheel.resource].tolist() == pytest.approx([-20, 20], abs=0.01)
-    assert paid(study.reserve_payments) == {"oil": 1500, "load-a": -1000, "load-b": -500}
+    market = with_reserve(market_of(AREAS, units, {"demand:a": [75], "demand:b": [50]}, LINE), unit="oil")
+    silo = Silo(name="silo", bus="a", power_mw=25, energy_mwh=25, initial=0, min_final=1)
+    study = simulated(market.with_keys(stores=[silo]), tmp_path)
+    assert paid(study.reserve_payments) == {"oil": 750, "load-a": -375, "load-b": -250, "storage-silo": -125}

@@ -245,15 +245,15 @@ def test_a_plan_secures_a_tower_with_a_tie_line_and_an_inner_line(tmp_path, stag
 
 
 @pytest.mark.parametrize("stages", STAGES[1:], ids=str)
-def test_a_region_pays_the_uplift_of_its_own_units(tmp_path, stages):
-    """Gas sets its price, so it earns nothing for its start. The north pays no part of that."""
+def test_all_regions_share_the_uplift_of_a_secure_plan(tmp_path, stages):
+    """Gas sets its price, so it earns nothing for its start. The north has a sixth of the demand."""
     case = written(tmp_path / "city", CITY | {"buses": CITY["buses"].replace("hills,0", "hills,100")})
     (case / "commitment").mkdir()
     (case / "commitment/units.csv").write_text("id,on_before\ngas,false\n")
     (case / "commitment/starts.csv").write_text("unit,cost\ngas,600\n")
     result = ga.Study(case, security="unit-coal", **RIGID, **stages).simulate()
     paid = result.side_payments.iloc[0][["gas", "load-south", "load-north"]]
-    assert paid.tolist() == pytest.approx([600, -600, 0], abs=0.1)
+    assert paid.tolist() == pytest.approx([600, -500, -100], abs=0.1)
 
 
 @pytest.mark.parametrize(("south", "for_coal"), [(None, 22.5), (40, 40)])
