@@ -1,17 +1,20 @@
 """The gateway's bidders give the schedules of a study, and keep to the rules of their units when things go wrong."""
 
+import asyncio
 from dataclasses import replace
 from itertools import groupby, pairwise
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, MagicMock
 
 import numpy as np
 import pytest
 
-from coordinator.day_ahead.books import RULES_KEY, DayAhead, Instruction, PlanRules
-from coordinator.interval.statements.schedules import Offers
+from coordinator.day_ahead.books import DERATES, RULES_KEY, DayAhead, Derates, Instruction, PlanRules
 from gridaccord import Study
 from gridaccord.operation.gateway.bidding import strategy
+from gridaccord.operation.gateway.offering import Offering
+from gridaccord.operation.gateway.settings import DeviceSettings
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
@@ -303,9 +306,15 @@ def test_a_gateway_declares_the_power_that_no_longer_covers_an_award(planned, st
 
     def declared(available_mw):
         (planned.folder / "water.csv").write_text(hourly([available_mw] * len(TIMES)))
-        planned.start(DEVICES | {"unit-hydro": {"offer": {"available": "water.csv"}}})
-        offers = Offers(planned.interval, tuple(planned.offers().items()))
-        return [derate.available_w for derate in planned.bidding.derates(offers)]
+        devices = {"unit-hydro": DeviceSettings.model_validate({"offer": {"available": "water.csv"}})}
+        calls = MagicMock(organization="alpha", send=AsyncMock(return_value=SimpleNamespace(code="")))
+        calls.with_salt.return_value.hash = bytes(32)
+        offering = Offering(devices, planned.folder, planned, MagicMock(), calls)
+        for _ in range(2):
+            offering.bidding.has_news = True
+            asyncio.run(offering.seal(MagicMock()))
+        sent = (Derates.decode(call.args[1]) for call in calls.send.call_args_list if call.args[0] == DERATES)
+        return [derate.available_w for content in sent for derate in content.derates]
 
     with planned.view() as view:
         DayAhead.of(view).records.put(RULES_KEY + study.plan.day.encode(), PlanRules(version).encode())

@@ -74,8 +74,10 @@ def test_the_tables_have_the_values_of_the_study(both):
     assert column("forecasts", "forecast_mw", resource="unit-wind") == [20, 20, 30, 30]
     assert column("forecasts", "actual_mw", resource="unit-wind") == [20, 5, 45, 10]
     assert column("commitment", "switching_cost_eur", resource="unit-oil") == [0, 0, 0, 700]
-    # Oil runs at its minimum of 5 MW for half an hour. It costs 94, and gas sets the price of 55.
-    assert column("side_payments", "amount_eur", resource="unit-oil") == pytest.approx([700 + (30 + 5 * (94 - 55)) / 2])
+    # Oil runs at its minimum of 5 MW for half an hour. It costs 94, and the called reserve of gas sets the price.
+    assert column("side_payments", "amount_eur", resource="unit-oil") == pytest.approx(
+        [700 + (30 + 5 * (94 - 55.001)) / 2]
+    )
     between = tables["settlements"].query("counterparty == 'interconnection' and reason != 'exchange'")
     legs = tables["settlements"].query("reason == 'netting_leg' and party == 'south'")
     assert between.query("party == 'south'")["amount_micro"].sum() == legs["amount_micro"].sum()
