@@ -51,9 +51,16 @@ class ReserveCharges:
         refunds_micro = shares_micro(max(0, sum(due_micro) - bill_micro), abroad_micro)
         weights = [max(0, due - refund) for due, refund in zip(due_micro, refunds_micro, strict=True)]
         return tuple(
-            PoolPart(name, -share_micro, sum(self._demands_w(name)), costs_micro[name])
+            self._part(name, share_micro, costs_micro[name])
             for name, share_micro in zip(costs_micro, shares_micro(bill_micro, weights), strict=True)
         )
+
+    def _part(self, reserve: str, bill_micro: int, cost_micro: int) -> PoolPart:
+        if all(required.name != reserve for required in self._priced.book.reserves.requirements):
+            # Other regions have ordered this reserve alone, so they pay for it alone.
+            return PoolPart(reserve, -bill_micro, 0, 0)
+        whole_demand_w = sum(self._demands_w(None))
+        return PoolPart(reserve, -bill_micro, sum(self._demands_w(reserve)), cost_micro, whole_demand=whole_demand_w)
 
     def shares_micro(self, amounts_micro: Mapping[str, int]) -> list[int]:
         """Return what each position gets of these amounts by reserve. All demand stands in for an area without any."""

@@ -37,6 +37,7 @@ class PoolPart(Record):
 
     `demand` is in Wh, and for reserve in W. The region shares in a total cost of at most `cost_limit_micro`. For
     losses, that limit is on its own share instead, as `refund_limit_micro` always is.
+    The `whole_demand` of each region pays for a reserve whose area has no demand in any region.
     """
 
     subject: str
@@ -44,6 +45,7 @@ class PoolPart(Record):
     demand: Int128
     cost_limit_micro: Int128
     refund_limit_micro: Int128 = 0
+    whole_demand: Int128 = 0
 
     @staticmethod
     def of_losses(surplus_micro: int, demand_wh: int, worth_micro: int) -> PoolPart:
@@ -96,6 +98,8 @@ def _evened_out_micro(pool: Pool, parts: Sequence[PoolPart]) -> list[int]:
     """Return each region's share of the total by demand, less its own amount."""
     amounts = [max(-AMOUNT_MAX_MICRO, min(part.amount_micro, AMOUNT_MAX_MICRO)) for part in parts]
     demands = [max(0, part.demand) for part in parts]
+    if not any(demands):
+        demands = [max(0, part.whole_demand) for part in parts]
     total_demand = sum(demands)
     if not total_demand:
         return [0] * len(parts)

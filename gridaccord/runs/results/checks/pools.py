@@ -17,8 +17,8 @@ from gridaccord.runs.results.hub_history import HubHistory
 from gridaccord.runs.results.region_history import RegionHistory
 from topology.grid import ELECTRICITY
 
-_Sums = dict[str, tuple[int, int]]
-"""A region's amount and demand, by subject."""
+_Sums = dict[str, tuple[int, int, int]]
+"""A region's amount, demand and whole demand, by subject. Only reserve has a whole demand."""
 
 
 def check_pools(check: Check, record: RunRecord) -> list[str]:
@@ -49,7 +49,9 @@ def stated_sums(record: RunRecord, region: RegionHistory) -> dict[tuple[Pool, In
         return None
     arrived = [shipment for sender, shipment in record.hub.shipments.sent if sender == region.name]
     return {
-        (given.pool, shipment.interval): {part.subject: (part.amount_micro, part.demand) for part in given.parts}
+        (given.pool, shipment.interval): {
+            part.subject: (part.amount_micro, part.demand, part.whole_demand) for part in given.parts
+        }
         for shipment in (*arrived, *books.shipments.queued(len(arrived)))
         if (given := shipment.contribution)
     }
@@ -61,7 +63,7 @@ def _due_sums(region: RegionHistory) -> Iterator[tuple[Pool, Interval, _Sums]]:
         if losses and len(losses.shared_among) > 1:
             billed_wh = {row.resource: row.energy_wh for row in bill.rows}
             demand_wh = sum(region.demand_wh(bill.interval, billed_wh, ELECTRICITY).values())
-            yield Pool.LOSSES, bill.interval, {ELECTRICITY: (losses.surplus + losses.of_positions, demand_wh)}
+            yield Pool.LOSSES, bill.interval, {ELECTRICITY: (losses.surplus + losses.of_positions, demand_wh, 0)}
     for span, day in region.day_ahead.days.items():
         planned = day.planned
         if day.lines is not None and planned.sharing and planned.sharing.uplift_micro and planned.sharing.regions[1:]:
@@ -71,9 +73,9 @@ def _due_sums(region: RegionHistory) -> Iterator[tuple[Pool, Interval, _Sums]]:
             most_micro = dict(zip(planned.names, explained_micro, strict=False))
             sums: _Sums = {}
             for line in day.lines:
-                amount, demand_wh = sums.get(line.carrier, (0, 0))
+                amount, demand_wh, _ = sums.get(line.carrier, (0, 0, 0))
                 shared_micro = min(line.amount, most_micro[line.resource]) if line.resource else 0
-                sums[line.carrier] = amount - shared_micro, demand_wh + line.withdrawn_wh
+                sums[line.carrier] = amount - shared_micro, demand_wh + line.withdrawn_wh, 0
             yield Pool.UPLIFT, span, sums
 
 
@@ -106,12 +108,14 @@ def _check_hub(check: Check, hub: HubHistory) -> Iterator[str]:
 
 def _transfers_micro(pool: Pool, parts: Mapping[str, PoolPart]) -> dict[str, Fraction]:
     own = {name: sorted((-AMOUNT_MAX_MICRO, part.amount_micro, AMOUNT_MAX_MICRO))[1] for name, part in parts.items()}
-    demand = sum(max(0, part.demand) for part in parts.values())
+    has_demand = any(part.demand > 0 for part in parts.values())
+    demands = {name: max(0, part.demand if has_demand else part.whole_demand) for name, part in parts.items()}
+    demand = sum(demands.values())
     if not demand:
         return dict.fromkeys(parts, Fraction())
     due = {}
     for name, part in parts.items():
-        ratio = Fraction(max(0, part.demand), demand)
+        ratio = Fraction(demands[name], demand)
         most_cost = max(0, part.cost_limit_micro) * (Fraction(1) if pool is Pool.LOSSES else ratio)
         due[name] = sorted((-most_cost, ratio * sum(own.values()), Fraction(max(0, part.refund_limit_micro))))[1]
     rest = sum(own.values()) - sum(due.values())

@@ -85,8 +85,8 @@ def reserve_charges_micro(
     demands_w: Sequence[int],
     missing_w: Mapping[str, tuple[int, int]],
     refund_micro: int,
-) -> tuple[list[int], dict[str, tuple[int, int]]]:
-    """Return each position's charge from protocol version 6 on, and the region's amount and demand for each reserve."""
+) -> tuple[list[int], dict[str, tuple[int, int, int]]]:
+    """Return each position's charge from protocol version 6 on, and the sums that the region states by reserve."""
     terms = priced.terms
     number = (interval.start_s - planned.day.start_s) // priced.duration_s
     own = terms.parts[terms.regions.index(priced.book.region)][number]
@@ -107,12 +107,13 @@ def reserve_charges_micro(
     refunds = _divided(max(0, sum(due.values()) - bill), abroad)
     weights = [max(0, amount - refund) for amount, refund in zip(due.values(), refunds, strict=True)]
     areas = {name: {*sites} for name, sites in planned.sharing.reserve_sites} if planned.sharing else {}
+    ordered = {required.name for required in priced.book.reserves.requirements}
     charges = [0] * len(demands_w)
     sums = {}
     for name, amount in zip(due, _divided(bill, weights), strict=True):
         pairs = zip(priced.positions, demands_w, strict=True)
         inside_w = [demand_w * (name not in areas or sold.site in areas[name]) for sold, demand_w in pairs]
-        sums[name] = -amount, sum(inside_w)
+        sums[name] = (-amount, sum(inside_w), sum(demands_w)) if name in ordered else (-amount, 0, 0)
         for place, share in enumerate(_divided(amount, inside_w if any(inside_w) else demands_w)):
             charges[place] -= share
     return charges, sums
