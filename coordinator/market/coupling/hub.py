@@ -450,6 +450,15 @@ class Hub:
             expect(abs(price - expected) <= allowed, end.region, reason)
         return prices
 
+    def lacks_last_mw(self, boundary_buses: IntArray) -> bool:
+        """Return whether these buses all have the agreed price 0 only because none of the offers sets a price."""
+        prices = self.public_outcome().boundary_price[boundary_buses]
+        if not (self._rules.prices_last_mw and prices.size) or largest(prices) > price_tolerance(prices):
+            return False
+        has_offers = any(kept.count or kept.unpublished_more_w.any() for kept in self._published)
+        # Regions publish every offer whose price equals its LMP.
+        return has_offers and all(kept.prices.all() for kept in self._published)
+
     def check_price_rule(self) -> None:
         """Check the announced prices in integers, as anyone can. Raises CertificateError."""
         check_price_rule(self._problem.displaced, self._announced.message)
