@@ -108,3 +108,14 @@ def test_reserve_goes_by_the_demand_that_has_bought_and_not_by_the_expected_one(
     silo = Silo(name="silo", bus="a", power_mw=25, energy_mwh=25, initial=0, min_final=1)
     study = simulated(market.with_keys(stores=[silo]), tmp_path)
     assert paid(study.reserve_payments) == {"oil": 750, "load-a": -375, "load-b": -250, "storage-silo": -125}
+
+
+def test_a_grid_that_is_solved_centrally_refunds_both_stages_too():
+    lines = {ends: (*ends, 0.1, 900) for ends in ("ab", "bc", "ca")}
+    units = {"gas": unit("a", 0, 900, 50), "oil": unit("b", 0, 900, 90)}
+    market = market_of(AREAS | {"c": "B"}, units, {"demand:b": [100], "demand:c": [200]}, lines)
+    branches = market.tables["branches"].assign(resistance_pu=0.01)
+    market = market.with_tables(branches=branches, actual=hourly({"demand:c": [260]}))
+    study = market.with_keys(losses=True, day_ahead=True, security="unit-gas").study().simulate()
+    assert "solved centrally" in " ".join(study.warnings)
+    assert study.regions["congestion_rent"].to_numpy() == pytest.approx(0, abs=0.02)
