@@ -37,8 +37,8 @@ class ReserveCharges:
         total = terms.total(self._number)
         own = terms.parts[terms.regions.index(self._priced.book.region)][self._number]
         costs_micro = {}
-        due_micro = []
-        abroad_micro = []
+        due_micro: list[int] = []
+        abroad_micro: list[int] = []
         for place, price in enumerate(terms.intervals[self._number].reserve_prices):
             held_w = total.held_w[place]
             if min(price, held_w, total.required_w[place]) > 0:

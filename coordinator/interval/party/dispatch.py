@@ -109,7 +109,8 @@ def scheduled_losses(clearing: Clearing, duration_s: int) -> ScheduledLosses | N
         return None
     surplus = divide_half_even(losses.surplus_exact() * duration_s, WATT_SECONDS_PER_MWH << PRICE_BITS)
     lists = (losses.around_w, losses.near_w, losses.limit_w, losses.passes, losses.loss_w, losses.shadow_price)
-    return ScheduledLosses(surplus, *(tuple(values.tolist()) for values in lists))
+    around_w, near_w, limit_w, passes, loss_w, shadow_price = (tuple(values.tolist()) for values in lists)
+    return ScheduledLosses(surplus, around_w, near_w, limit_w, passes, loss_w, shadow_price)
 
 
 def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:

@@ -86,7 +86,7 @@ def transfers_micro(pool: Pool, parts: Mapping[str, Sequence[PoolPart]]) -> dict
     for region in sorted(parts):
         for part in parts[region]:
             by_subject.setdefault(part.subject, {})[region] = part
-    transfers = {}
+    transfers: dict[tuple[str, str], int] = {}
     for subject, stated in by_subject.items():
         amounts = _evened_out_micro(pool, [*stated.values()])
         if pool is not Pool.RESERVE or max(map(abs, amounts)) > RESERVE_ROUNDING_MICRO:
