@@ -150,6 +150,7 @@ class Metering:
     async def read(self, log: Log) -> None:
         """Read the meters that have no reading for the last interval yet, and store the readings."""
         now_s = time.time()
+        self._drop_misdated(now_s, log)
         self._note_unread(now_s)
         self.alerts.show()  # After a long round, the next readings are due already, and would hide the gap.
         interval = interval_at(self._parameters, now_s - self._parameters.duration_s)
@@ -168,6 +169,18 @@ class Metering:
             # If the disk is full, the readings stay here, and the next call tries to store them again.
             self._store.add_readings(self._unsaved[:_STORED_AT_ONCE])
             del self._unsaved[:_STORED_AT_ONCE]
+
+    def _drop_misdated(self, now_s: float, log: Log) -> None:
+        """Drop readings from the future. Their meters would go unread until then, and be billed by old registers."""
+        newest_start_s = now_s + _LATEST_S - self._parameters.duration_s
+        if ahead := [device for device, start_s in self._last.items() if start_s > newest_start_s]:
+            self._store.drop_readings_after(ahead, newest_start_s)
+            kept = self._store.last_readings()
+            for device in ahead:
+                if device in kept and kept[device] <= newest_start_s and not self._unsaved:
+                    log.warning("readings dropped", device=device, reason="the clock was ahead")
+                    self._last[device] = kept[device]
+                    self._reported_s.pop(device, None)
 
     def _rank(self, meter: Meter | SigningMeter) -> tuple[bool, int]:
         """Order the meters so that the same ones do not go unread again and again if the time does not suffice.

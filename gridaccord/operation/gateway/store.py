@@ -111,6 +111,15 @@ class Store:
         """Let refused readings wait for another attempt."""
         self.refuse(readings, _WAITING)
 
+    def drop_readings_after(self, devices: Iterable[str], time_s: float) -> None:
+        """Delete the readings of intervals that begin after a time, where a clock that was ahead has dated them.
+
+        A device keeps them if one is final, or if it has no earlier reading. The given time may then be the wrong one.
+        """
+        query = "SELECT min(start_s) <= ? AND NOT max(start_s > ? AND refusal IS NULL) FROM readings WHERE device = ?"
+        misdated = [(device, time_s) for device in devices if self._rows(query, time_s, time_s, device)[0][0]]
+        self._change("DELETE FROM readings WHERE device = ? AND start_s > ?", misdated)
+
     # Offers.
 
     def add_offers(self, opened: OpenedOffers) -> None:

@@ -337,3 +337,25 @@ def test_version_4_names_the_remedy_for_odd_start_times_and_loses_no_reading(sit
     site.node.version = 5
     assert not site.look(60)
     site.check(3)
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_reading_by_a_clock_that_was_ahead_blocks_no_other_and_is_never_billed(site: Site, restarts: bool) -> None:
+    site.look(60)
+    site.now_s += 180
+    site.read()
+    site.now_s -= 240
+    if restarts:
+        site.restart()
+    assert [site.look(60) for _ in range(4)] == [""] * 4
+    assert [one.register_wh for one in site.node.final.values() if one.device == "a.injected"] == [1, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize("delivered", [0, 1])
+def test_a_clock_that_is_behind_costs_no_waiting_reading(site: Site, delivered: int) -> None:
+    for _ in range(delivered):
+        site.look(60)
+    site.read()
+    site.look(-7200)
+    site.look(7260)
+    site.check(delivered + 2)
