@@ -1,6 +1,7 @@
 """Follows each stuck register until it counts again, and shares the energy with which it catches up.
 
-The estimates stay if the register only resumes, or is exchanged at its old value.
+The estimates stay if the register only resumes, or is exchanged at its old value. A register rarely stops or resumes
+at the end of an interval, so the intervals on both sides may then need an estimate too.
 """
 
 from __future__ import annotations
@@ -14,6 +15,9 @@ from coordinator.interval.chain.region.stuck import stuck_rows
 from coordinator.interval.metering.counting import Counting
 from coordinator.interval.statements.schedules import Stuck, scheduled_wh
 from coordinator.interval.statements.topics import Interval
+
+_WHOLE_PERCENT = 90
+"""A register that shows this much of its schedule is taken to have counted for the whole interval."""
 
 
 @dataclass(slots=True)
@@ -80,14 +84,15 @@ class Sequel:
         return entries if _excess_wh(entries) < 0 else {}
 
     def shares(self, onset: dict[Interval, Stuck]) -> dict[Interval, Stuck]:
-        """Return the entries for the bills if the register has caught up."""
+        """Return the entries for the bills once the register counts again. They have shares if it has caught up."""
         still = self._standstill.still
         if not self._is_known or any(map(self._awaits_bill, [*preceding(min(still), 1), *self._quiet])):
             return {}
         entries = still | {at: self._entry(at, energy_wh) for at, energy_wh in self._resumed_wh.items()}
         # The register has caught up if it has made up for more than half of the energy that it had missed.
         if 2 * _excess_wh(entries) <= _excess_wh(still):
-            return {}
+            resumed = {at: entries[at] for at in self._resumed_wh if at.start_s == max(still).end_s}
+            return {at: replace(stuck, share_wh=None) for at, stuck in (onset | resumed).items() if _is_partial(stuck)}
         if abs(_excess_wh(onset | entries)) < abs(_excess_wh(entries)):
             entries = onset | entries
         total_wh = sum(abs(stuck.counted_wh) for stuck in entries.values())
@@ -115,6 +120,10 @@ class Sequel:
             return False
         is_estimate = position.estimated_wh == abs(scheduled_wh(position.power_w, interval.duration_s)) > 0
         return (is_estimate or not position.version) and dict(self._energies_wh([interval]))[interval] == 0
+
+
+def _is_partial(stuck: Stuck) -> bool:
+    return 100 * abs(stuck.counted_wh) < _WHOLE_PERCENT * abs(stuck.scheduled_wh)
 
 
 def _excess_wh(entries: Mapping[Interval, Stuck]) -> int:

@@ -97,17 +97,21 @@ class Validation:
         for standstill in self._standstills:
             last = max(standstill.still)
             if last.start_s < self._final_until_s:
-                shares = {at: stuck for at, stuck in standstill.billed.items() if stuck.share_wh is not None}
+                billed = standstill.billed.items()
+                shares = {at: stuck for at, stuck in billed if stuck.share_wh is not None or not stuck.stands_still}
             else:
                 sequel = Sequel(self._books, self._counting, standstill, [at for at in intervals if at > last])
                 onset = sequel.onset(self._final_until_s)
-                is_taken = any(standstill.device in self._shares.get(interval, ()) for interval in onset)
+                is_taken = any(standstill.device in self._caught_up(interval) for interval in onset)
                 shares = sequel.shares({} if is_taken else onset)
                 if not sequel.has_resumed and self._counting.serves(standstill.device, self._books.first_open_s):
                     lasting.append(standstill)
             for interval, stuck in shares.items():
                 self._shares.setdefault(interval, {})[stuck.device] = stuck
         self.lasting = tuple(lasting)
+
+    def _caught_up(self, interval: Interval) -> dict[str, Stuck]:
+        return {device: stuck for device, stuck in self._shares.get(interval, {}).items() if stuck.share_wh is not None}
 
     def depending_on(self, interval: Interval) -> list[Interval]:
         """Return the later intervals whose verdicts use the balance of this one."""
@@ -126,9 +130,12 @@ class Validation:
         self._watched.pop(interval, None)
         if not self._books.applies(Rule.STUCK_REGISTERS, interval):
             return rows_of(energy_wh)
-        shares = self._shares.get(interval, {})
+        shares = self._caught_up(interval)
         found = {device: stuck for device, stuck in shares.items() if not stuck.stands_still}
-        if still := {stuck.device: stuck for stuck in self._standing_still(interval, own, positions, energy_wh)}:
+        # These registers may have stood still for a part of the interval.
+        still = {device: stuck for device, stuck in self._shares.get(interval, {}).items() if device not in shares}
+        still |= {stuck.device: stuck for stuck in self._standing_still(interval, own, positions, energy_wh)}
+        if still:
             self._watched[interval] = self._accounts(interval)
             for device in self._judged(interval, positions, rows_of(_replaced(energy_wh, found)), still):
                 found[device] = replace(still[device], share_wh=shares[device].share_wh if device in shares else None)
@@ -170,7 +177,8 @@ class Validation:
         if self._hub is None or interval.start_s < self._final_until_s:
             return still.keys() & {stuck.device for _, row in stuck_rows(self._books, interval) for stuck in row.stuck}
         known = {name for name, one in still.items() if self._since.get((name, one.register_wh), interval) < interval}
-        known |= still.keys() & self._shares.get(interval, {}).keys()
+        known = {name for name in known if still[name].stands_still}
+        known |= still.keys() & self._caught_up(interval).keys()
         balance = self._balance(interval, positions, {row.resource: row.energy_wh for row in rows})
         doubt_wh = min(self._usual_lacks_wh(interval), default=0)
         for row in (row for row in rows if row.substituted):
@@ -179,7 +187,8 @@ class Validation:
             doubt_wh += max(
                 row.estimated_wh or abs(row.energy_wh), scheduled_wh(position.available_w, interval.duration_s)
             )
-        return stuck_among({name: stuck.scheduled_wh for name, stuck in still.items()}, known, balance, doubt_wh)
+        missed_wh = {name: stuck.scheduled_wh - stuck.counted_wh for name, stuck in still.items()}
+        return stuck_among(missed_wh, known, balance, doubt_wh)
 
     def _usual_lacks_wh(self, interval: Interval) -> Iterator[int]:
         for earlier in preceding(interval, _COMPARED):

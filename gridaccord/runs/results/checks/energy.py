@@ -27,7 +27,13 @@ from gridaccord.runs.results.checks.meter_rules import (
     service_times,
 )
 from gridaccord.runs.results.checks.registers import Registers
-from gridaccord.runs.results.checks.stuck_rules import has_caught_up, missed_wh, point_schedule_wh, share_wh
+from gridaccord.runs.results.checks.stuck_rules import (
+    has_caught_up,
+    is_partly_stuck,
+    missed_wh,
+    point_schedule_wh,
+    share_wh,
+)
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.region_history import Bill, RegionHistory
 
@@ -188,9 +194,9 @@ class _Expected:
     def _stuck_wh(self, resource: str, stuck: Stuck, sign: int) -> int | None:
         """Return the energy of a register that the bill calls stuck. If that cannot be true, its readings count."""
         shown_wh = self._shown_wh(stuck.device)
+        points = len(self._points[resource])
+        due_wh = point_schedule_wh(self._positions[resource].power_w, self._interval, points, sign)
         if stuck.stands_still:
-            points = len(self._points[resource])
-            due_wh = point_schedule_wh(self._positions[resource].power_w, self._interval, points, sign)
             if shown_wh != 0 or (stuck.points, stuck.scheduled_wh) != (points, sign * due_wh):
                 return shown_wh
             if stuck.share_wh is None:
@@ -200,7 +206,9 @@ class _Expected:
         first = min(missed, default=self._interval)
         onset = Interval(max(0, first.start_s - first.duration_s), first.duration_s)
         if onset.start_s < meters.from_s or meters.books.is_settled(onset) or meters.region.snapshot_height:
-            return abs(stuck.billed_wh)
+            return None if stuck.share_wh is None else abs(stuck.share_wh)
+        if stuck.share_wh is None:
+            return None if is_partly_stuck(self._interval, shown_wh or 0, due_wh, missed) else shown_wh
         total_wh, resumed = self._resumption(resource, stuck, sign, max(missed, default=self._interval))
         if not has_caught_up(total_wh, missed, resumed):
             return shown_wh

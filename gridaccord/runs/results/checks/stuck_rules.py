@@ -36,6 +36,12 @@ def has_caught_up(rise_wh: int, missed: Mapping[Interval, int], resumed: Mapping
     return any(missed.values()) and rise_wh > sum(resumed.values()) + Fraction(sum(missed.values()), 2)
 
 
+def is_partly_stuck(interval: Interval, shown_wh: int, due_wh: int, missed: Iterable[Interval]) -> bool:
+    """Return whether an interval adjoins a standstill, and shows less than nine tenths of its schedule."""
+    adjoins = any(abs(other.start_s - interval.start_s) == interval.duration_s for other in missed)
+    return adjoins and shown_wh < Fraction(9, 10) * due_wh
+
+
 def share_wh(interval: Interval, total_wh: int, weights_wh: Mapping[Interval, int]) -> int | None:
     """Return an interval's share of a register's energy, or None if it has no weight."""
     if interval not in weights_wh:

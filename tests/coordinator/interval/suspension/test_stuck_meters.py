@@ -76,6 +76,25 @@ def test_a_register_that_stops_within_an_hour_repays_the_deficit_of_that_hour(tm
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("last_kwh", [400, 150], ids=["counts only a part", "really takes less"])
+def test_a_register_that_never_catches_up_leaves_no_deficit_at_either_end(tmp_path, last_kwh):
+    valley = MeteredValley(tmp_path)
+    for shown_kwh in (400, 100, 0):
+        valley.show(hydro=400, square=shown_kwh)
+    valley.show(hydro=last_kwh, square=150)
+    assert valley.billed_kwh("square") == [400, 400, 400, last_kwh]
+    assert (valley.deficit_eur("town"), valley.adjustment_eur("town"), valley.open_eur) == (0, 0, {})
+
+
+@pytest.mark.slow
+def test_two_regions_have_stuck_registers_at_once(tmp_path):
+    valley = MeteredValley(tmp_path)
+    for mill_kwh, square_kwh in ((100, 400), (100, 0), (0, 0), (0, 0)):
+        valley.show({"mill": takes(100)}, hydro=500, mill=mill_kwh, square=square_kwh)
+    assert (valley.billed_kwh("square"), valley.billed_kwh("mill")) == ([400] * 4, [100] * 4)
+
+
+@pytest.mark.slow
 def test_an_older_chain_bills_the_register_as_it_reads(tmp_path):
     valley = MeteredValley(tmp_path, version=5)
     valley.show(hydro=400)

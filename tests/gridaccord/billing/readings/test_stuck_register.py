@@ -6,6 +6,7 @@ import pytest
 
 from coordinator.interval.metering import standstills
 from coordinator.interval.statements.schedules import Metered, Stuck
+from gridaccord.billing.readings.own_meters import time_text
 from tests.gridaccord.billing.readings.test_routine_events import connect
 from tests.gridaccord.billing.readings.utility import Utility
 
@@ -101,5 +102,28 @@ def test_the_audit_finds_false_shares(site, monkeypatch):
 def test_the_audit_finds_a_running_register_that_is_called_stuck(site):
     show(site, 1100)
     row = Metered("load", -150_000, True, 150_000, (Stuck(METER, 1_000_000, 1, -150_000),))
+    site.state_bill(site.books.gate, 2, (row,))
+    assert site.finding()
+
+
+def test_a_meter_fails_within_an_interval_and_is_exchanged_within_another(site):
+    show(site, 1150, 1200, 1200, None)
+    site.run("exchange", METER, "--at", time_text(site.seconds(3) + 600), "--old", "1200kWh", "--new", "5kWh")
+    site.load_file(METER, "register", {4: 55_000})
+    assert billed_kwh(site) == [150] * 4
+
+
+def test_the_estimates_at_both_ends_stay_while_their_intervals_expire(site):
+    show(site, 1150, 1200, 1200, 1250)
+    for register_kwh in range(1400, 3500, 150):
+        site.restart_node()
+        site.billing.follow_hub(site.chain.state.view)
+        show(site, register_kwh)
+        assert set(site.billed_wh()) == {150_000}
+
+
+def test_the_audit_finds_an_estimate_that_adjoins_no_standstill(site):
+    show(site, 1150, 1150, 1300, 1350)
+    row = Metered("load", -150_000, True, 150_000, (Stuck(METER, 1_150_000, 1, -150_000, False, -50_000),))
     site.state_bill(site.books.gate, 2, (row,))
     assert site.finding()
