@@ -65,7 +65,10 @@ async def rotate_participant_key(client: Client, home: Home) -> None:
     for chain in validators:
         await _register(home, validators, chain, home.settings.organization, former, new)
     finish_rotation(home)
-    echo(f"{home.path / MEMBER}: send this file to the certificate authority")
+    if can_certify_itself(home.path):
+        echo(f"the certificates still name the old key: run `gridaccord tls renew {home.path}`")
+    else:
+        echo(f"{home.path / MEMBER}: send this file to the certificate authority")
 
 
 async def rotate_validator_key(client: Client, home: Home) -> None:
@@ -232,4 +235,4 @@ async def _register(
                     raise CallFailed(f"the new key was refused: {reply.code}: {reply.detail}")
     except CallFailed as error:
         raise CallFailed(f"chain {chain}: {error}; repeat the command to finish the rotation") from None
-    echo(f"{chain}: {name} {'is not registered' if known is None else 'has the new key'}")
+    echo(f"{chain}: {name} {'is not registered, and needs no key there' if known is None else 'has the new key'}")

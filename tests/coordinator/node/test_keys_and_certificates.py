@@ -158,3 +158,9 @@ def test_the_only_validators_of_a_region_and_of_the_hub_rotate_their_keys(market
     for name, chain in (("beta", "city"), ("gamma", "hub")):
         _, new_key = load_ring(Path(name, "keys/validator.key")).public_keys
         assert committee(read_ledger(Path("beta/chains", chain, "ledger.sqlite")), CURRENT).public_keys == (new_key,)
+
+
+def test_a_member_with_its_own_authority_is_told_to_renew_after_a_rotation(market):
+    assert "run `gridaccord tls renew gamma`" in succeeds("member", "rotate", "gamma")
+    succeeds("tls", "renew", "gamma")
+    check_trade(1)
