@@ -38,6 +38,8 @@ _CLOCK_S = 5.0
 """The node warns if its clock is off by more than this. At an offset of 10 s, validators refuse each other's blocks."""
 BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
+_CURRENT_S = 120
+"""A node whose last block is older may be catching up. Old blocks cannot include the transactions that wait now."""
 _CLEARING_S = 60
 """A schedule is overdue if it is still missing this many seconds after the start of its interval."""
 _UNPLANNED_S = 7 * 86_400
@@ -216,7 +218,8 @@ def _of_chain(host: ChainHost, now: datetime.datetime, departed: Collection[str]
         yield Kind.HALTED, f"has halted on this node ({host.fault}): {remedy}"
     state = host.durable_state
     signer, since = host.mempool.oldest or ("", state.header.height)
-    if state.header.height - since > BLOCKED_BLOCKS:
+    is_current = now.timestamp() - state.header.time_ms / 1000 < _CURRENT_S
+    if is_current and state.header.height - since > BLOCKED_BLOCKS:
         remedy = f"ask {signer} to check for a skipped sequence number, invalid readings or a used-up byte allowance"
         yield Kind.BLOCKED, f"has not included a transaction that arrived at height {since:,}: {remedy}"
     if host.genesis.name in departed:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container
 from dataclasses import dataclass
-from statistics import median
+from statistics import median_high, median_low
 
 from coordinator.consensus.config import Config
 from coordinator.consensus.messages import Message, Proposal, Vote
@@ -74,6 +74,6 @@ class Attendance:
     def clock_ahead_s(self, peers: Container[bytes], since_s: float) -> float:
         """Return by how much this node's clock is ahead of those of these peers, in their proposals since a time."""
         clocks = (clock for peer, clock in self._clocks.items() if peer in peers)
-        return median(
-            [one.ahead_s for one in clocks if one.read_at_s is not None and one.read_at_s >= since_s] or [0.0]
-        )
+        ahead_s = [one.ahead_s for one in clocks if one.read_at_s is not None and one.read_at_s >= since_s] or [0.0]
+        # If the peers are split, this node's own clock decides. Their mean would be a time that no clock shows.
+        return median_low([median_low(ahead_s), 0.0, median_high(ahead_s)])

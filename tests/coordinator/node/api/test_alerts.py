@@ -108,10 +108,12 @@ def test_a_blocked_transaction_names_its_signer(tmp_path: Path) -> None:
     queue.add(chain.state, chain.pay("alice", "bob", 1, ahead=1))
     for _ in range(module.BLOCKED_BLOCKS):
         chain.make()
-    assert alerts(tmp_path, chain, queue) == []
+    now_s = chain.state.header.time_ms / 1000
+    assert alerts(tmp_path, chain, queue, now_s=now_s) == []
     chain.make()
-    (alert,) = alerts(tmp_path, chain, queue)
+    (alert,) = alerts(tmp_path, chain, queue, now_s=now_s)
     assert "arrived at height 0: ask alice" in alert
+    assert alerts(tmp_path, chain, queue, now_s=now_s + 600) == [], "a restored node is fetching old blocks"
 
 
 def test_a_region_without_a_schedule(tmp_path: Path) -> None:

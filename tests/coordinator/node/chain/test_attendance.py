@@ -14,9 +14,9 @@ PEER, EPOCH_LENGTH, NOW_S = b"p" * 32, 20, 1_900_000_000
 HEADER = Chain().state.header
 
 
-def propose(seen: Attendance, view: int, at_s: float, age_s: float, height: int = 5) -> None:
+def propose(seen: Attendance, view: int, at_s: float, age_s: float, height: int = 5, peer: bytes = PEER) -> None:
     header = replace(HEADER, height=height, time_ms=int(1000 * (NOW_S + at_s - age_s)))
-    seen.note(PEER, Proposal(0, view, view - 1, header, bytes(64)), height - 1, at_s, NOW_S + at_s)
+    seen.note(peer, Proposal(0, view, view - 1, header, bytes(64)), height - 1, at_s, NOW_S + at_s)
 
 
 def attendance() -> Attendance:
@@ -29,6 +29,16 @@ def test_new_proposals_show_a_wrong_clock() -> None:
     propose(seen, 5, at_s=6, age_s=30)
     assert seen.clock_ahead_s({PEER}, since_s=0) == 30
     assert not seen.has_voted(PEER, 0), "no validator accepts a block with such a time"
+
+
+def test_one_wrong_clock_among_two_peers_accuses_no_right_one() -> None:
+    seen = attendance()
+    ages_s = {PEER: 0, b"ahead": -7200, b"also ahead": -7200}
+    for peer, age_s in ages_s.items():
+        propose(seen, 1, at_s=0, age_s=age_s, peer=peer)
+        propose(seen, 5, at_s=6, age_s=age_s, peer=peer)
+    assert seen.clock_ahead_s({PEER, b"ahead"}, since_s=0) == 0
+    assert seen.clock_ahead_s({b"ahead", b"also ahead"}, since_s=0) == -7200
 
 
 def test_the_repeated_proposals_of_a_stopped_chain_show_no_wrong_clock() -> None:
