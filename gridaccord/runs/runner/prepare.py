@@ -124,8 +124,8 @@ def prepare(
     elif case is not None and _needs_rehearsal(scenario, market):
         rehearsal = rehearse(scenario, case, begin_planning(), about_rehearsal.extend)
         if scenario.day_ahead:
-            days, real_time, targets = two_stages_of(rehearsal)
-            store_real_time(folder, real_time)
+            days, courses, targets = two_stages_of(rehearsal)
+            store_real_time(folder, courses)
             market = as_planned(folder, market).with_targets(targets)
         else:
             days, targets = one_stage_of(rehearsal)
