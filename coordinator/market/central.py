@@ -20,7 +20,7 @@ from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
-from coordinator.market.last_mw import easings
+from coordinator.market.last_mw import bound_shifts, directions, easings
 from coordinator.market.limits import Limits, Withdrawal
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
 from coordinator.market.losses import Losses
@@ -86,7 +86,7 @@ def solve_central(
     for number in range(1, MAXIMUM_ROUNDS + 1):
         program, optimum = _solve_angles(problem, needed.limits, algorithm)
         if prices_last_mw:
-            optimum = replace(optimum, duals=program.last_mw_duals())
+            optimum = replace(optimum, duals=program.last_mw_duals(optimum))
         solution = program.result(optimum)
         columns = optimum.columns
         if choose is not None:
@@ -265,12 +265,25 @@ class _AngleProgram:
         self._range_w = (arrays.row_upper - arrays.row_lower) * POWER_UNIT_W
         self.program = LinearProgram(*arrays, algorithm=algorithm)
 
-    def last_mw_duals(self) -> FloatArray:
+    def last_mw_duals(self, optimum: Solution) -> FloatArray:
         """Return the duals of the price rule for the solved program. A component is eased at its reference bus."""
         _, references = np.unique(self._problem.network.components, return_index=True)
-        easing_w = np.zeros_like(self._range_w)
-        easing_w[np.r_[references, self._limit_rows]] = easings(len(references), self._range_w[self._limit_rows])
-        return self.program.eased_duals(easing_w / POWER_UNIT_W, MAGNIFICATION)
+        easing_w = easings(len(references), self._range_w[self._limit_rows])
+        shifts_w = np.zeros((2, len(self._range_w)))
+        shifts_w[:, np.r_[references, self._limit_rows]] = bound_shifts(easing_w, self._directions(optimum))
+        return self.program.eased_duals(shifts_w / POWER_UNIT_W, MAGNIFICATION)
+
+    def _directions(self, optimum: Solution) -> IntArray:
+        problem = self._problem
+        steps = problem.steps
+        balance = _component_balance(problem)
+        accepted_w = optimum.columns[problem.network.bus_count :][: steps.count] * POWER_UNIT_W
+        is_offer = problem.rules.are_offers(steps.price_micro_per_mwh)
+        links = (0, balance.columns - steps.count)
+        more_w, less_w = balance.own_room(
+            np.pad(steps.width_w - accepted_w, links), np.pad(accepted_w, links), np.pad(is_offer, links)
+        )
+        return directions(more_w, less_w, balance.linked)
 
     def largest_shadow_price(self, solution: Solution) -> float:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
@@ -353,7 +366,7 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
             unpublished_less_w=nothing,
             magnification=problem.rules.magnification,
             firm_micro_per_mwh=problem.rules.firm_micro_per_mwh,
-            prices_last_mw=problem.rules.prices_last_mw,
+            last_mw_rules=problem.rules.for_last_mw,
         )
         optimum = solve_flowgates(program, seed, likely)
         accepted, link = optimum.quantity_w[:step_count], optimum.quantity_w[step_count:]

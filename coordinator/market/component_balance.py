@@ -91,6 +91,11 @@ class ComponentBalance:
         gives = self.ratio > 0
         return self._per_component(np.where(gives, more, less)), self._per_component(np.where(gives, less, more))
 
+    def own_room(self, up: FloatArray, down: FloatArray, counts: BoolArray) -> tuple[FloatArray, FloatArray]:
+        """Return the `room` of the steps that count, given how far each can move. Links and converters never count."""
+        is_own = counts & ~self.joins
+        return self.room(np.zeros(self.columns), np.where(is_own, -down, 0.0), np.where(is_own, up, 0.0))
+
     @property
     def joins(self) -> BoolArray:
         """True for each column that is a link between components, or an offer step at a converter."""

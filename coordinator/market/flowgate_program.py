@@ -35,16 +35,17 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError
-from coordinator.market.last_mw import easings
+from coordinator.market.last_mw import EITHER, LEAST_ROOM_W, directions, easings
 from coordinator.market.limits import worst_rows
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MAGNIFICATION, MICRO
+from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 _LOG = logging.getLogger(__name__)
@@ -96,8 +97,30 @@ def easings_w(row_names: Sequence[str], range_w: FloatArray | IntArray) -> Float
     limits = np.flatnonzero([not name.startswith((LOSS_ROW, BUS_ROW)) for name in names])
     eased = np.append(np.arange(balances), balances + limits)
     easing_w = np.zeros(len(row_names))
-    easing_w[eased] = easings(balances, range_w[limits], [names[gate] for gate in limits])
+    easing_w[eased] = easings(balances, range_w[limits], [names[gate] for gate in limits.tolist()])
     return easing_w
+
+
+class PublishedRoom(NamedTuple):
+    """How far each column of a public problem, and the unpublished steps of each component, can go up and down."""
+
+    balance: ComponentBalance
+    price_micro_per_mwh: FloatArray | IntArray
+    up_w: FloatArray
+    down_w: FloatArray
+    unpublished_more_w: IntArray
+    unpublished_less_w: IntArray
+
+    def directions(self, rules: MarketRules, row_names: Sequence[str], least_w: int = LEAST_ROOM_W) -> IntArray:
+        """Return the direction of each balance. Unpublished steps count as offers, until a price calls for them."""
+        is_offer = rules.are_offers(self.price_micro_per_mwh)
+        if any(name.startswith(LOSS_ROW) for name in row_names):
+            # The columns for losses look like steps at the price 0.
+            is_offer &= self.price_micro_per_mwh != 0
+        more_w, less_w = self.balance.own_room(self.up_w, self.down_w, is_offer)
+        return directions(
+            more_w + self.unpublished_more_w, less_w + self.unpublished_less_w, self.balance.linked, least_w
+        )
 
 
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
@@ -172,13 +195,23 @@ class FlowgateProgram:
     magnification: int = MAGNIFICATION
     firm_micro_per_mwh: int | None = None
     """As in `MarketRules`. By default, it is the line violation price."""
-    prices_last_mw: bool = False
-    """As in `MarketRules`. Otherwise, a seed draws the prices."""
+    last_mw_rules: MarketRules | None = None
+    """The rules of a market that prices the last MW. Without them, a seed draws the prices."""
 
     @property
     def component_count(self) -> int:
         """Number of balance rows."""
         return self.balance.components
+
+    def room_at(self, quantity_w: FloatArray) -> PublishedRoom:
+        return PublishedRoom(
+            self.balance,
+            self.price_micro_per_mwh,
+            self.upper_w - quantity_w,
+            quantity_w - self.lower_w,
+            self.unpublished_more_w,
+            self.unpublished_less_w,
+        )
 
     def magnified(self, origin_w: FloatArray) -> FlowgateProgram:
         """Return the program whose columns are the changes from `origin_w`, times the magnification."""
@@ -240,10 +273,10 @@ def solve_flowgates(
     if times > 1:
         origin_w = np.rint(plain.quantity_w)
         model.change_bounds(seen := program.magnified(origin_w))
-    if program.prices_last_mw:
+    if program.last_mw_rules:
         easing_w = easings_w(program.row_names, program.gate_max_w - program.gate_min_w)
-        displaced = _solve_eased(model, easing_w, short)
-        sign = np.zeros(balances, dtype=np.int64)
+        sign = program.room_at(plain.quantity_w).directions(program.last_mw_rules, program.row_names)
+        displaced = _solve_eased(model, easing_w, sign, short)
     else:
         shift = displacements_w(seed, program.row_names, balances).astype(np.float64)
         sign = _balance_sign(seen, times * (plain.quantity_w - origin_w), shift[:balances])
@@ -277,12 +310,13 @@ def _gap_micro_per_h(program: FlowgateProgram, plain: _LazySolution, displaced: 
     return float(program.price_micro_per_mwh @ move_w - worth + mu @ slack_w + penalty) / MICRO
 
 
-def _solve_eased(model: _LazyProgram, easing_w: FloatArray, short: FloatArray) -> _LazySolution:
+def _solve_eased(model: _LazyProgram, easing_w: FloatArray, direction: IntArray, short: FloatArray) -> _LazySolution:
     """Return the optimum of the eased problem. `short` is as in `_solve_displaced`."""
     of_balances_w, of_gates_w = np.split(easing_w, [len(short)])
-    model.balance_easing_w = of_balances_w
+    model.balance_easing_w = of_balances_w * (direction == EITHER)
     # An imbalance must keep its price, so it grows by more than the easings can cover.
-    return model.solve_or_relax(np.append(short * (DISPLACEMENT_MAX_W + of_balances_w.sum()), of_gates_w))
+    more_demand_w = direction * of_balances_w + short * (DISPLACEMENT_MAX_W + of_balances_w.sum())
+    return model.solve_or_relax(np.append(more_demand_w, of_gates_w))
 
 
 def _solve_displaced(

@@ -1,13 +1,15 @@
 """The price rule of every market: among optimal prices, take the cost of the last MW.
 
 Suppose that demand just uses up an offer at 20, and the next offer costs 30. Every price from 20 to 30 is then optimal.
-For pricing only, the market therefore eases each row: the row may miss its bounds by a tiny amount, at no cost. The
-duals of this eased problem are those optimal prices that minimize
+For pricing only, the market therefore eases each row by a tiny amount, and takes the duals of this eased problem.
 
-    the sum over all rows of   easing * |dual|
+Each limit widens, so a limit has a shadow price only if a wider limit would save money. Each balance has a direction:
 
-So the price is 20. A limit has a shadow price only if a wider limit would save money. The price cap needs a real
-shortage, and a negative price needs a real surplus. If the price 0 is optimal, as without any demand, the price is 0.
+    LESS    An offer can go down. Demand falls, so the last MW sets the price: here 20.
+    MORE    No offer can go down, but one can go up. Demand rises, so the next MW sets the price.
+    EITHER  Otherwise, the balance may be missed either way at no cost. This gives the optimal price nearest to zero.
+
+Shedding and curtailment are no offers. The price cap thus needs a real shortage, and the floor needs a real surplus.
 """
 
 from __future__ import annotations
@@ -17,8 +19,13 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 
+LESS = -1
+MORE = 1
+EITHER = 0
+LEAST_ROOM_W = 8
+"""Offers that can move by less than this decide no direction, because rounding may use up their room."""
 BALANCE_EASING = 16
 """Easings are in magnified watts: 256 of them are 1 W."""
 _LIMIT_EASING = 4 * BALANCE_EASING
@@ -39,6 +46,22 @@ def easings(balances: int, range_w: FloatArray | IntArray, names: Sequence[str] 
     of_limits = np.empty(len(range_w))
     of_limits[np.lexsort((np.array(checksums), range_w))] = _rising(_LIMIT_EASING, len(range_w))
     return np.append(_rising(BALANCE_EASING, balances), of_limits)
+
+
+def directions(more_w: FloatArray, less_w: FloatArray, is_linked: BoolArray, least_w: int = LEAST_ROOM_W) -> IntArray:
+    """Return the direction of each balance, given how far the offers at its own buses can go up and down.
+
+    If a balance `is_linked` to others by links or converters, its last MW may come from their offers.
+    """
+    can_fall = less_w >= least_w
+    has_supplier = is_linked & can_fall[is_linked].any()
+    return np.where(can_fall, LESS, np.where((more_w >= least_w) & ~has_supplier, MORE, EITHER))
+
+
+def bound_shifts(easing: FloatArray, direction: IntArray) -> FloatArray:
+    """Return how far the lower and the upper bound of each row move. The first rows are balances with a `direction`."""
+    sign = np.pad(direction, (0, len(easing) - len(direction)), constant_values=EITHER)
+    return np.array([np.where(sign == MORE, easing, -easing), np.where(sign == LESS, -easing, easing)])
 
 
 def _rising(least: int, count: int) -> FloatArray:

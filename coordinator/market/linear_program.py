@@ -271,8 +271,8 @@ class LinearProgram:
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
-    def eased_duals(self, easing: FloatArray, magnification: int) -> FloatArray:
-        """Return the duals if each row may miss its bounds by `easing / magnification`. Call `solve` first.
+    def eased_duals(self, shifts: FloatArray, magnification: int) -> FloatArray:
+        """Return the duals if the two bounds of each row move by `shifts / magnification`. Call `solve` first.
 
         The solver resolves such amounts by magnifying the surroundings of its optimum. Raises SolverError.
         """
@@ -281,7 +281,7 @@ class LinearProgram:
         column_bounds = np.array([model.col_lower_, model.col_upper_])
         row_bounds = np.array([model.row_lower_, model.row_upper_])
         row_room = magnification * _room(row_bounds, optimum.row_value)
-        row_room[:, self._without_sums(np.arange(model.num_row_))] += [-easing, easing]
+        row_room[:, self._without_sums(np.arange(model.num_row_))] += shifts
         self._set_bounds(magnification * _room(column_bounds, optimum.col_value), row_room)
         try:
             return self.solve().duals

@@ -20,7 +20,7 @@ import numpy as np
 from coordinator.market.errors import OfferError
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, dot, exact_sum
 from coordinator.market.quadratic import QuadraticCost
-from topology.arrays import BoolArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 
 MICRO = 1_000_000
 CENT_MICRO = MICRO // 100
@@ -112,6 +112,11 @@ class MarketRules:
         """Return whether a price is beyond all possible offers."""
         return not self.price_floor_micro_per_mwh <= price_micro_per_mwh <= self.price_cap_micro_per_mwh
 
+    def are_offers(self, price_micro_per_mwh: FloatArray | IntArray) -> BoolArray:
+        """Return False for each step whose price shows that it sheds or curtails."""
+        is_above_floor = price_micro_per_mwh >= self.price_floor_micro_per_mwh
+        return np.asarray(is_above_floor & (price_micro_per_mwh <= self.price_cap_micro_per_mwh))
+
     def overload_w(self, flows: int = 1) -> float:
         """Return the excess beyond which a limit on a sum of so many flows joins the clearing problem."""
         return flows * _ROUNDED_FLOW_W if self.is_exact else self.tolerance_w
@@ -120,6 +125,11 @@ class MarketRules:
     def prices_last_mw(self) -> bool:
         """True if the rule of `last_mw` chooses among optimal prices. It needs exact limits."""
         return self.is_exact and not self.draws_prices
+
+    @property
+    def for_last_mw(self) -> MarketRules | None:
+        """These rules, or None if they draw their prices."""
+        return self if self.prices_last_mw else None
 
     @property
     def magnification(self) -> int:

@@ -19,7 +19,7 @@ from coordinator.commitment.reserves import shortage_price, total_requirements
 from coordinator.commitment.rounding import store_plan, unit_plan
 from coordinator.market.last_mw import BALANCE_EASING, easings
 from coordinator.market.offers import MarketRules
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 
 _NOTHING_MW = 1e-7
 _TIE_PER_MWH = 1e-5
@@ -29,6 +29,9 @@ _TOP_UP_SHARE = 1e-4
 """While prices are chosen, a store may trade at most this share of its planned energy at its water value."""
 _OWN_EASING_SHARE = 1 / 8
 """A resource's own limits get this share of a balance's easing. A ramp that is just reached then moves no price."""
+_EXTREME_SHARE = 0.2
+_SEEKING_SHARE = _OWN_EASING_SHARE / 2
+"""A balance that seeks its last MW has the smallest easing, so that other prices stay as they are."""
 _PASSES_MAX = 1000
 
 
@@ -92,6 +95,7 @@ class Market:
         self._required = total_requirements(one.book.reserves for one in regions)
         self._easing: dict[int, float] = {}
         """The columns that ease rows, each with its size as a multiple of a balance's easing."""
+        self._easing_of_row: dict[int, int] = {}
         self._own_easing = self._easing_column(_OWN_EASING_SHARE)
         self._releases: list[int] = []
         self._top_ups: dict[int, float] = {}
@@ -121,8 +125,40 @@ class Market:
         self.program.bound(np.array([*self._top_ups]), -most_mw, most_mw)
         free_mw = np.full(len(self._releases), np.inf)
         self.program.bound(np.array(self._releases), -free_mw, free_mw)
+        duals = self._solved_duals()
+        if (seeking_mw := _SEEKING_SHARE * easing_w / MILLION) > _NOTHING_MW:
+            duals = self._with_offered_prices(duals, seeking_mw)
+        self._duals = duals.tolist()
+
+    def _solved_duals(self) -> IntArray:
         self.program.relaxed()
-        self._duals = np.rint(self.program.duals() * MILLION).astype(np.int64).tolist()
+        return np.rint(self.program.duals() * MILLION).astype(np.int64)
+
+    def _with_offered_prices(self, nearest_zero: IntArray, easing_mw: float) -> IntArray:
+        """Return duals in which each energy price up to 0 is that of the last MW, or else that of the next MW.
+
+        Ramps and stores hide which offers can move, so the solver tries the directions. An easing with a cost gives the
+        optimal price nearest to that cost. If a price moves far towards that cost, no offer has stopped it.
+        """
+        rules = self._rules
+        intervals = zip(self._terms.intervals, self.shared, strict=True)
+        every = np.concatenate(
+            [shared.rows[: self._terms.networks[cleared.network].balances] for cleared, shared in intervals]
+        )
+        balances = every[rules.are_offers(nearest_zero[every])]
+        rows = balances[nearest_zero[balances] <= 0]
+        duals = nearest_zero
+        for target in (rules.price_floor_micro_per_mwh / MILLION - 1, rules.price_cap_micro_per_mwh / MILLION + 1, 0):
+            if not rows.size:
+                break
+            columns = np.array([self._easing_of_row[row] for row in rows.tolist()])
+            most_mw = np.full(len(rows), easing_mw)
+            self.program.bound(columns, -most_mw, most_mw)
+            self.program.set_costs(columns, np.full(len(rows), float(target)))
+            duals = self._solved_duals()
+            # Losses and converters pass a part of one balance's extreme price on to others.
+            rows = rows[np.abs(duals[rows] - nearest_zero[rows]) > _EXTREME_SHARE * abs(target) * MILLION]
+        return duals if rules.are_offers(duals[balances]).all() else nearest_zero
 
     def _add_block(self, block: Block, water_values: Mapping[str, int]) -> _Placed:
         # Each column counts from its lower bound, which is 0 for powers. A huge energy then costs no precision.
@@ -191,7 +227,10 @@ class Market:
         return found
 
     def _add_eased(self, terms: Expression, low: float, high: float, size: float = 1, *, is_lazy: bool = False) -> int:
-        return self.program.row([*terms, (self._easing_column(size), 1)], low, high, is_lazy=is_lazy)
+        column = self._easing_column(size)
+        row = self.program.row([*terms, (column, 1)], low, high, is_lazy=is_lazy)
+        self._easing_of_row[row] = column
+        return row
 
     def _easing_column(self, size: float) -> int:
         column = self.program.column(0, 0)

@@ -263,7 +263,8 @@ class HubParty:
             return NextRound(tuple(k for k, vote in enumerate(votes) if not vote.accept), decision.opening)
         if self._has_false_scarcity(hub):
             return Blamed(self._coupled_numbers, f"they are short because offers are missing; {SUSPENDED}")
-        if self._has_false_zero_price(hub):
+        # The energy that flows to an excluded region must not be free.
+        if hub.lacks_last_mw(np.array(self._suspended_buses, dtype=np.int64)):
             return Blamed(self._coupled_numbers, f"they have no price because offers are missing; {SUSPENDED}")
         money = settle(self._public, hub.public_outcome(), interval.duration_s)
         regions = self._transfers(money.transfers, hub.public_outcome(), interval.duration_s)
@@ -292,11 +293,6 @@ class HubParty:
         unserved_w = hub.unserved_w()
         is_explained = any(unserved_w) and self._silent.explains(*unserved_w)
         return is_explained or any(map(self._known.rules.is_scarcity, prices.tolist()))
-
-    def _has_false_zero_price(self, hub: Hub) -> bool:
-        """Return whether no offer sets the price while a region or a load is silent. Its energy must not be free."""
-        buses = self._public.interconnection.tie_from if self._silent.demand_w else self._suspended_buses
-        return self._can_suspend and hub.lacks_last_mw(np.asarray(buses, dtype=np.int64))
 
     def _transfers(
         self, real_time: Sequence[RegionalTransfer], outcome: PublicOutcome, duration_s: int

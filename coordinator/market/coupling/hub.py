@@ -196,7 +196,7 @@ class Hub:
             rows=self._rows,
             magnification=self._rules.magnification,
             firm_micro_per_mwh=self._rules.firm_micro_per_mwh,
-            prices_last_mw=self._rules.prices_last_mw,
+            last_mw_rules=self._rules.for_last_mw,
         )
         self._problem = market.problem(by_site=True)
         return self._problem

@@ -26,8 +26,9 @@ from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.wire import HUB, expect, from_bitmap, integers, overwritten, scattered
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.flowgate_program import FAR_W, ROOM_W, imbalance_price_factor
-from coordinator.market.offers import MAGNIFICATION
+from coordinator.market.flowgate_program import FAR_W, ROOM_W, PublishedRoom, imbalance_price_factor
+from coordinator.market.last_mw import EITHER, LEAST_ROOM_W, LESS, MORE
+from coordinator.market.offers import MAGNIFICATION, MarketRules
 from coordinator.market.outages import NO_OUTAGE_LIMITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
@@ -57,7 +58,7 @@ class DisplacedProblem:
     unpublished_less_w: IntArray
     magnification: int = MAGNIFICATION
     firm_micro_per_mwh: int | None = None
-    prices_last_mw: bool = False
+    last_mw_rules: MarketRules | None = None
 
     @property
     def site_factors(self) -> SiteFactors:
@@ -98,7 +99,7 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
     _raise_if_missed(problem, missed, np.abs(missed) > WITNESS_TOLERANCE_FINE)
     _check_gates(problem, witness, shadow, WITNESS_TOLERANCE_FINE)
     inside = _check_reduced_costs(problem, witness, integers(result.energy_price), shadow, WITNESS_TOLERANCE_FINE)
-    binding_balances = np.count_nonzero(result.energy_price) if problem.prices_last_mw else len(problem.base_w)
+    binding_balances = np.count_nonzero(_binding_side(result)) if problem.last_mw_rules else len(problem.base_w)
     return inside == int(binding_balances + np.count_nonzero(shadow))
 
 
@@ -124,23 +125,48 @@ def _witnessed(problem: DisplacedProblem, result: pb.IntervalResult) -> tuple[Di
     """Return the magnified problem, the witness, and its surplus in each component. Check the witness's bounds."""
     witness, magnified = witness_fine(problem, result), problem.magnified(accepted_w(problem, result))
     _check_bounds(magnified, witness)
-    if problem.prices_last_mw:
+    if problem.last_mw_rules:
+        _check_directions(problem, problem.last_mw_rules, result)
         return magnified, witness, _beyond_easing_fine(magnified, witness, result)
     return magnified, witness, _missed_fine(magnified, witness, _signed_displacement(problem, result))
 
 
-def _beyond_easing_fine(problem: DisplacedProblem, witness: IntArray, result: pb.IntervalResult) -> IntArray:
-    """Return how far each component's surplus in the witness is from the surplus that its price calls for.
+def _check_directions(problem: DisplacedProblem, rules: MarketRules, result: pb.IntervalResult) -> None:
+    """Check the announced direction of each balance. The hub chose it before rounding, so a few watts may differ."""
+    sign = integers(result.balance_sign)
+    expect(len(sign) == len(problem.base_w), HUB, "each component needs a balance sign of -1, 0 or 1")
+    quantity_w = accepted_w(problem, result).astype(np.float64)
+    room = PublishedRoom(
+        problem.balance,
+        problem.price_micro_per_mwh,
+        problem.upper_w - quantity_w,
+        quantity_w - problem.lower_w,
+        problem.unpublished_more_w,
+        problem.unpublished_less_w,
+    )
+    is_wrong = np.ones(len(sign), dtype=np.bool_)
+    for least_w in (LEAST_ROOM_W, 1, 4 * LEAST_ROOM_W):
+        is_wrong &= sign != room.directions(rules, problem.row_names, least_w)
+        if not is_wrong.any():
+            return
+    name = problem.row_names[int(is_wrong.argmax())]
+    raise CertificateError("price rule", name, "its direction does not follow from the accepted offers")
 
-    At a positive price, supply must fall short by the whole easing. At a negative price, supply must exceed demand by
-    the whole easing. At the price 0, any surplus in between is optimal.
-    """
-    expect(not any(result.balance_sign), HUB, "an eased balance has no sign")
+
+def _binding_side(result: pb.IntervalResult) -> IntArray:
+    """Return the direction in which each balance must use its whole easing. If either is allowed, the price decides."""
     energy = integers(result.energy_price)
-    tolerance = price_tolerance(energy, integers(result.shadow_price))
+    is_priced = np.abs(energy) > price_tolerance(energy, integers(result.shadow_price))
+    sign = integers(result.balance_sign)
+    return np.where((sign == EITHER) & is_priced, np.where(energy > 0, LESS, MORE), sign)
+
+
+def _beyond_easing_fine(problem: DisplacedProblem, witness: IntArray, result: pb.IntervalResult) -> IntArray:
+    """Return how far each component's surplus in the witness is from the surplus that its easing calls for."""
+    side = _binding_side(result)
     easing_fine = problem.displacement_w[: len(problem.base_w)] << 10
-    least_fine = np.where(energy < -tolerance, easing_fine, -easing_fine)
-    most_fine = np.where(energy > tolerance, -easing_fine, easing_fine)
+    least_fine = np.where(side == MORE, easing_fine, -easing_fine)
+    most_fine = np.where(side == LESS, -easing_fine, easing_fine)
     surplus_fine = _missed_fine(problem, witness, np.zeros_like(easing_fine))
     return np.asarray(surplus_fine - surplus_fine.clip(least_fine, most_fine))
 
@@ -267,7 +293,7 @@ def _check_reduced_costs(
     low = witness <= (problem.lower_w << 10) + tolerance_fine
     high = witness >= (problem.upper_w << 10) - tolerance_fine
     wrong = np.flatnonzero((~high & (reduced < -tolerance)) | (~low & (reduced > tolerance)))
-    if problem.prices_last_mw and not wrong.size:
+    if problem.last_mw_rules and not wrong.size:
         # All steps share the tolerance. Otherwise a few of them together could hide the easing.
         bound_fine = np.where(reduced > 0, problem.lower_w, problem.upper_w) << 10
         away_fine = np.where(np.abs(reduced) > tolerance, np.abs(witness - bound_fine), 0)

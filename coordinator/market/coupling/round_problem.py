@@ -17,7 +17,7 @@ from coordinator.market.coupling.wire import from_fine, integers
 from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w, easings_w
-from coordinator.market.offers import MAGNIFICATION
+from coordinator.market.offers import MAGNIFICATION, MarketRules
 from coordinator.market.sites import ConvertedSteps, joined_conversions
 from topology.arrays import FloatArray, IntArray
 
@@ -84,7 +84,7 @@ class PublishedMarket:
     """The table that `gates` belong to. Without it, the flowgates are the only limits."""
     magnification: int = MAGNIFICATION
     firm_micro_per_mwh: int | None = None
-    prices_last_mw: bool = False
+    last_mw_rules: MarketRules | None = None
 
     def problem(self, *, by_site: bool = False) -> RoundProblem:
         """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor.
@@ -109,7 +109,7 @@ class PublishedMarket:
             unpublished_less_w=displaced.unpublished_less_w,
             magnification=self.magnification,
             firm_micro_per_mwh=self.firm_micro_per_mwh,
-            prices_last_mw=self.prices_last_mw,
+            last_mw_rules=self.last_mw_rules,
         )
         rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
         problem = RoundProblem(program, displaced, component, from_fine(rest_fine))
@@ -124,7 +124,7 @@ class PublishedMarket:
         )
         link_min_w, link_max_w = self._link_limits()
         loading = np.stack([kept.loading_fine for kept in self.published]).sum(axis=0)
-        if self.prices_last_mw:
+        if self.last_mw_rules:
             displacement_w = np.rint(easings_w(row_names, high_w - low_w)).astype(np.int64)
         else:
             displacement_w = displacements_w(self.seed, row_names, components)
@@ -146,7 +146,7 @@ class PublishedMarket:
             unpublished_less_w=np.stack([kept.unpublished_less_w for kept in self.published]).sum(axis=0),
             magnification=self.magnification,
             firm_micro_per_mwh=self.firm_micro_per_mwh,
-            prices_last_mw=self.prices_last_mw,
+            last_mw_rules=self.last_mw_rules,
         )
 
     def _factors(self, rows: ActiveRows) -> SiteFactors:

@@ -10,9 +10,9 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.flowgate_program import POWER_UNIT_W
-from coordinator.market.last_mw import easings
+from coordinator.market.last_mw import EITHER, bound_shifts, directions, easings
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MAGNIFICATION
+from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W
 
@@ -121,11 +121,24 @@ class StepProgram:
         np.add.at(overload_w, self._limit_of_slack, overloads * POWER_UNIT_W)
         return Optimum(accepted_w, links * POWER_UNIT_W, solution.duals, is_unique, overload_w)
 
-    def last_mw_duals(self) -> FloatArray:
+    def last_mw_duals(self, optimum: Optimum, rules: MarketRules) -> FloatArray:
         """Return the duals of the last optimum by the price rule. Raises SolverError."""
         assert self._model is not None, "the program is solved first"
         range_w = (self.rows.high_w - self.rows.low_w)[self._balances :]
-        return self._model.eased_duals(easings(self._balances, range_w) / POWER_UNIT_W, MAGNIFICATION)
+        direction = self._directions(optimum, rules)
+        easing_w = easings(self._balances, range_w)
+        # Zones without a direction must not outweigh the zone whose offer sets their price.
+        easing_w[np.flatnonzero(direction == EITHER)] /= 2 * self._balances
+        return self._model.eased_duals(bound_shifts(easing_w, direction) / POWER_UNIT_W, MAGNIFICATION)
+
+    def _directions(self, optimum: Optimum, rules: MarketRules) -> IntArray:
+        cost, upper = self._in_solver
+        accepted_w = optimum.accepted_w[self._is_used]
+        at_step = self.rows.at_site[: self._balances, self._site[self._is_used]]
+        is_converter = (at_step < 0).any(axis=0)
+        is_linked = np.hstack([at_step[:, is_converter], self.rows.at_link[: self._balances]]).any(axis=1)
+        own = at_step * (rules.are_offers(cost * MICRO) & ~is_converter)
+        return directions(own @ (upper * POWER_UNIT_W - accepted_w), own @ accepted_w, np.asarray(is_linked))
 
     def _are_duals_pinned(self, solution: Solution, low: FloatArray, high: FloatArray) -> bool:
         """Return whether the sites that can move both ways at their price, such as stores, determine all duals."""

@@ -194,7 +194,7 @@ class TopGroup(GroupHub):
             unpublished_more_w=pool.unpublished_more_w,
             unpublished_less_w=pool.unpublished_less_w,
             magnification=self.rules.magnification,
-            prices_last_mw=self.rules.prices_last_mw,
+            last_mw_rules=self.rules.for_last_mw,
         )
 
     def tally(self, votes: Sequence[bytes]) -> bool:

@@ -188,7 +188,7 @@ def test_a_unit_starts_for_reserve_and_missing_reserve_has_its_price(tmp_path):
 def test_of_several_optimal_prices_that_of_the_last_mw_counts(tmp_path):
     files = {"series.csv": series(demand_south=[200, 20, 160]), "commitment/series.csv": series(reserve_all=[0, 0, 40])}
     day = priced_day(written(tmp_path, ONE_PRICE | files))
-    assert (prices(day)["south"], prices(day)["all"]) == ([50, 0, 50], [0, 0, 0])
+    assert (prices(day)["south"], prices(day)["all"]) == ([50, 20, 50], [0, 0, 0])
     assert table(day)["unit-gas"] == [100, 10, 60]
 
 

@@ -24,10 +24,11 @@ CASES = {
     "two full lines in a row": (ROW, [COAL, OIL], {1: 20, 2: 90}, {0: 60, 1: 40}, [20, 20, 80]),
     "a full line in a loop": (LOOP, [COAL, OIL], {2: 60}, {2: 40}, [20, 20, 20]),
     "two full lines in a loop": (LOOP, [COAL, OIL], {2: 90}, {0: 20, 2: 40}, [20, 50, 80]),
-    "all units at their minimum": (ROW, [BLOCK, COAL], {2: 40}, {}, [0, 0, 0]),
+    "all units at their minimum": (ROW, [BLOCK, COAL], {2: 40}, {}, [20, 20, 20]),
+    "no offer can move": (ROW, [BLOCK], {2: 40}, {}, [0, 0, 0]),
     "a watt too much": (ROW, [BLOCK, COAL], {2: 39.999999}, {}, [-10_000] * 3),
-    "no demand": (ROW, [COAL, OIL], {}, {}, [0, 0, 0]),
-    "all wind is used": (ROW, [WIND, COAL], {2: 50}, {}, [0, 0, 0]),
+    "no demand": (ROW, [COAL, OIL], {}, {}, [20, 20, 20]),
+    "all wind is used": (ROW, [WIND, COAL], {2: 50}, {}, [-10, -10, -10]),
     "no wind is used": (ROW, [BLOCK, WIND], {2: 40}, {}, [-10, -10, -10]),
 }
 """The lines, the offers, the demand and the ratings in MW, and the prices."""

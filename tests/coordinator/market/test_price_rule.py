@@ -128,11 +128,11 @@ def permuted(program: FlowgateProgram, order: np.ndarray) -> FlowgateProgram:
     )
 
 
-@pytest.mark.parametrize("prices_last_mw", [False, True])
+@pytest.mark.parametrize("rules", [None, MarketRules()], ids=["drawn", "last MW"])
 @pytest.mark.parametrize("seed", range(10))
-def test_duals_do_not_depend_on_where_the_solver_starts(seed: int, prices_last_mw: bool) -> None:
+def test_duals_do_not_depend_on_where_the_solver_starts(seed: int, rules: MarketRules | None) -> None:
     random = np.random.default_rng(seed)
-    program = replace(degenerate_program(random), prices_last_mw=prices_last_mw)
+    program = replace(degenerate_program(random), last_mw_rules=rules)
     first: Optimum = solve_flowgates(program, b"seed")
     for _ in range(4):
         other = solve_flowgates(permuted(program, random.permutation(24)), b"seed")
@@ -207,6 +207,16 @@ def test_no_witness_proves_the_price_of_the_next_mw(change_w: int) -> None:
         result.acceptances[0].witness_fine[:] = [(width_w + change_w) << 10 for width_w, _ in steps[:4]]
 
     announced.assert_rejects(claim_30)
+
+
+def test_demand_cannot_rise_while_an_offer_can_go_down() -> None:
+    def claim_30(result: Any) -> None:
+        energy(30)(result)
+        result.balance_sign[0] = 1
+        result.acceptances[0].moved[:] = [1]
+        result.acceptances[0].witness_fine[:] = [16 << 10]
+
+    Announced(boundary_market()).assert_rejects(claim_30)
 
 
 def congested_market() -> Market:

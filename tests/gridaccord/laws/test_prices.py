@@ -38,10 +38,11 @@ def test_a_full_unit_is_no_shortage_in_a_run(tmp_path):
 
 
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead", "zonal"])
-def test_the_price_is_zero_if_no_unit_can_produce_less(stage):
+def test_the_next_mw_sets_the_price_if_no_unit_can_produce_less(stage):
+    """In the last hour, coal is off, and nothing is on offer."""
     units = {"coal": ("a", "coal", 40, 100, 0, 20)}
     market = market_of({"a": "A"}, units, {"demand:a": [80, 40, 0]}, starts={"coal": 100})
-    assert simulated(market.with_keys(**STAGES[stage]))["prices", "a"] == pytest.approx([20, 0, 0], abs=0.002)
+    assert simulated(market.with_keys(**STAGES[stage]))["prices", "a"] == pytest.approx([20, 20, 0], abs=0.002)
 
 
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead", "zonal"])
@@ -50,9 +51,21 @@ def test_a_ramp_that_is_just_reached_lets_no_dearer_unit_set_the_price(stage):
     ramps = rows(["ramp_up_mw_per_h", "ramp_down_mw_per_h"], coal=(40, 40))
     market = market_of({"a": "A"}, units, {"demand:a": [60, 100, 90]}).with_tables(**{"commitment/units": ramps})
     figures = simulated(market.with_keys(**STAGES[stage]))
-    assert figures["prices", "a"][1:] == pytest.approx([20, 20], abs=0.002)
+    assert figures["prices", "a"] == pytest.approx([20, 20, 20], abs=0.002)
     assert figures["dispatch", "oil"].tolist() == [0, 0, 0]
     assert figures["profits", "coal"].sum() == pytest.approx(0, abs=0.01)
+
+
+@pytest.mark.parametrize("stage", STAGES)
+def test_a_negative_offer_that_is_just_used_up_sets_the_price(stage):
+    units = {
+        "wind": ("a", "wind", 0, 50, 0, -10),
+        "sun": ("a", "solar", 0, 20, 0, -30),
+        "coal": ("b", "coal", 0, 100, 0, 20),
+    }
+    market = market_of({"a": "A", "b": "B"}, units, {"demand:b": [70, 20]}, {"ab": ("a", "b", 0.1, 500)})
+    figures = simulated(market.with_keys(**STAGES[stage]))
+    assert figures["payments", "load-b"] == pytest.approx([700, 600], abs=0.01)
 
 
 @pytest.mark.parametrize("stage", MODES)

@@ -1,6 +1,5 @@
 """The laws of pricing rules: who keeps the money that a rule leaves, and what redispatch may change."""
 
-
 import numpy as np
 import pytest
 
@@ -131,7 +130,7 @@ def test_the_last_mw_sets_zonal_and_nodal_prices_alike(pricing):
     """At 100 MW, every price from 20 to 90 fits the dispatch."""
     units = {"coal": ("a", "coal", 0, 100, 0, 20), "oil": ("a", "oil", 0, 100, 0, 90)}
     market = market_of({"a": "Z"}, units, {"demand:a": [100, 100.0003, 200, 0, 100]})
-    assert market.study().simulate(pricing=pricing).prices["a"].tolist() == pytest.approx([20, 90, 90, 0, 20])
+    assert market.study().simulate(pricing=pricing).prices["a"].tolist() == pytest.approx([20, 90, 90, 20, 20])
 
 
 def behind_a_line(units, demand_mw, starts):
