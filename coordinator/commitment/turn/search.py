@@ -33,8 +33,8 @@ GAP, NODES = 0.002, 30
 
 A search among a part of the choices ends after its first node. More take a third of its time, and rarely gain.
 """
-_GOOD_GAP, _WIDE_GAP = 0.005, 0.02
-"""A solution this close to the relaxation needs no further search, or none among all units."""
+_GOOD_GAP = 0.005
+"""A plan this close to the relaxation needs no further search. Within `LARGE_GAP`, it needs none among all units."""
 _LEAST_GAP = 1e-7
 """The solver cannot tell a smaller gap from 0."""
 _FEW_CHOICES = 600
@@ -120,7 +120,7 @@ class Search:
                 self._search_changes()
             self._improve(self._units if is_large_day else self._units_of[region])
         may_search_all = self._effort.gap is not None or not (is_large_day and self.has_many_choices)
-        if may_search_all and self._goes_on(_WIDE_GAP if self.has_many_choices else GAP):
+        if may_search_all and self._goes_on(LARGE_GAP if self.has_many_choices else GAP):
             self._search(
                 {*self._whole.tolist()}, NODES if self._effort.gap is None else self._effort.nodes, is_all=True
             )
