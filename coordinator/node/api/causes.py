@@ -44,6 +44,9 @@ class Causes:
         self._organization = organization
         self._commits: dict[bytes, Statement] = {}
         self._suspended: dict[Interval, Suspended] = {}
+        self._undecided: dict[Interval, Suspended] = {}
+        self._missed_gates: dict[str, Interval] = {}
+        """The last gate of each chain that had closed while this node's gateway was away."""
 
     def follow(self, blocks: Sequence[Finalized]) -> None:
         """Note the suspensions in a hub's final blocks."""
@@ -57,6 +60,21 @@ class Causes:
                     self._note_blame(hub, statement.topic.interval, Blamed.decode(statement.message))
         while len(self._suspended) > _KEPT_SUSPENSIONS:
             del self._suspended[next(iter(self._suspended))]
+        if blocks and self._suspended:
+            self._undecided = self._still_suspended(HubIntervals.of(blocks[-1].applied.state.view))
+
+    def _still_suspended(self, hub: HubIntervals) -> dict[Interval, Suspended]:
+        """Carry a lasting cause over to the running interval. Regions may clear alone before a slow hub decides."""
+        running = hub.running
+        ended = hub.ended
+        if running is None or ended is None:
+            return {}
+        before = self._suspended.get(ended.interval, Suspended())
+        if not before.lacking_offers:
+            return {}
+        chain_ids = dict(zip(hub.parameters.regions, hub.chains(), strict=True))
+        lacking = {name for name in before.lacking_offers if self._lacks_offers(chain_ids[name], running.interval)}
+        return {running.interval: before} if lacking == before.lacking_offers else {}
 
     def _note_waiting(self, hub: HubIntervals, interval: Interval) -> None:
         names = hub.parameters.regions
@@ -90,7 +108,7 @@ class Causes:
 
     def suspended(self, interval: Interval) -> Suspended:
         """Return the roles of the regions in a recent interval."""
-        return self._suspended.get(interval, Suspended())
+        return (self._undecided | self._suspended).get(interval, Suspended())
 
     def without_consequences(self, alerts: list[Alert], hosts: Iterable[ChainHost]) -> list[Alert]:
         """Return a node's alerts, with their cause in the place of those that only follow from it."""
@@ -105,6 +123,8 @@ class Causes:
 
     def _trace(self, chain: str, region: RegionIntervals, kinds: set[Kind]) -> tuple[list[Alert], set[Kind]]:
         """Take the kinds of a region's alerts. Return any cause that they lack, and the kinds that only follow."""
+        if Kind.GATEWAY in kinds and region.gate is not None:
+            self._missed_gates[chain] = region.gate
         last = region.scheduled_topic
         if last is None:
             return [], set()
@@ -132,8 +152,12 @@ class Causes:
             if region.shed_w <= supply_w:
                 consequences.add(Kind.SHORTAGE)
         resources = [resource for name in silent if (resource := region.resource(name))]
-        if Kind.GATEWAY in kinds and all(resource.obeys(self._organization) for resource in resources):
-            return [], consequences | {Kind.OFFERS}
+        if all(resource.obeys(self._organization) for resource in resources):
+            if Kind.GATEWAY in kinds:
+                return [], consequences | {Kind.OFFERS}
+            was_away = chain in self._missed_gates and last.interval <= self._missed_gates[chain]
+            if was_away and (is_cause or Kind.OFFERS in kinds):
+                return [_missed_gate_alert(chain, silent, is_cause)], consequences | {Kind.OFFERS}
         if not is_cause:
             return [], consequences
         bidders = sorted({resource.agent or resource.owner for resource in resources})
@@ -143,3 +167,10 @@ class Causes:
             f" check the gateway of {some_of(bidders)}; a resource that is off should offer 0 W"
         )
         return [Alert(Kind.OFFERS, text, chain)], consequences
+
+
+def _missed_gate_alert(chain: str, silent: Iterable[str], is_uncoupled: bool) -> Alert:
+    effect = "it is not coupled, and lines may be overloaded" if is_uncoupled else "lines may be overloaded"
+    problem = f"chain {chain} has no offer for {some_of(sorted(silent))}, so {effect}"
+    remedy = "keep the gateway running, and wait for the next schedule"
+    return Alert(Kind.OFFERS, f"{problem}; that gate closed while the gateway was away: {remedy}", chain)

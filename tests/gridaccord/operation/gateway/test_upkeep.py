@@ -9,6 +9,7 @@ from signal import SIGTERM, SIGUSR1
 import pytest
 
 from coordinator.interval.chain.region_records import Parameters
+from coordinator.node.api.causes import Causes
 from gridaccord.operation.gateway.restarting import due_back_s, wait_before_restart_s
 from tests.gridaccord.backup.test_recovery import lose_disk
 from tests.gridaccord.operation.gateway.city import MEMBERS, City, alerts, gas_mw, sleep_until
@@ -37,7 +38,7 @@ def test_a_restart_keeps_a_minute_from_gates_and_starts(gate_closure_s):
 
 
 @pytest.mark.slow
-def test_a_restart_keeps_the_set_points_and_a_stop_has_one_alert(city):
+def test_a_restart_keeps_the_set_points_and_a_stop_has_one_alert(city, monkeypatch):
     for interval, second in ((0, 18), (0, 58)):  # These are just before a gate, and before a reading.
         sleep_until(interval, second)
         city.end("city", SIGUSR1)
@@ -68,11 +69,22 @@ def test_a_restart_keeps_the_set_points_and_a_stop_has_one_alert(city):
     assert "may still run" not in text
     assert alerts("alpha") == alerts("gamma") == [NOT_COUPLED + ", because offers are missing there"]
 
+    blamed_before_verdict = set()
+
+    def note_blame(causes, hub, interval, blamed, note=Causes._note_blame):
+        blamed_before_verdict.add(causes.suspended(interval).lacking_offers)
+        note(causes, hub, interval, blamed)
+
+    monkeypatch.setattr(Causes, "_note_blame", note_blame)
+    sleep_until(4, 45)
+    assert blamed_before_verdict == {frozenset({"city"})}, "a region that gives up on a slow hub knows the cause"
+
     city.start("city")
     time.sleep(3)
     (text,) = alerts("beta")
     assert "has no offer for unit-gas, so it is not coupled" in text
-    sleep_until(5, 2)
+    assert text.endswith("while the gateway was away: keep the gateway running, and wait for the next schedule")
+    sleep_until(6, 2)
     assert (gas_mw()[-1], alerts("alpha"), alerts("beta")) == (60, [], [])
 
 
