@@ -521,7 +521,8 @@ class Node:
     def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
         links = self._transport.links.values()
         absent = [link for link in links if link.session is None]
-        yield from self._absent_peers.alerts([link.peer.name for link in absent], now)
+        obstacles = {link.peer.name: link.obstacle for link in absent}
+        yield from self._absent_peers.alerts(obstacles.keys(), now, obstacles)
         yield from self._silent_seats.alerts(self._hosts.values(), now)
         for refused in self._refused_offers:
             yield from refused.alerts(now)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,11 +25,23 @@ from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.api.causes import Causes, Suspended
 from coordinator.node.chain.host import ChainHost
+from coordinator.node.network.transport import Obstacle
 from coordinator.node.setup.interval_files import missing_terms, terms_folder
 from coordinator.node.setup.members import validator_of
 
 _ABSENT = datetime.timedelta(seconds=30)
 """A restart takes less than this."""
+_ABSENCE_ENDINGS = {
+    None: ": ask its operator to start it, or check the network; if it has left, remove it from `peers`",
+    Obstacle.LACKS_NEW_KEY: (
+        ", because it runs without its newest validator key: its operator must restore a backup made after"
+        " `gridaccord member rotate --validator`, or else replace the lost keys"
+    ),
+    Obstacle.REFUSES_THIS_NODE: (
+        ", because it refuses this node: if you have restored a backup made before"
+        " `gridaccord member rotate --validator`, restore a later one; otherwise ask for the reason in that node's log"
+    ),
+}
 _DEPOSIT = "pay the region, let its issuer run `gridaccord bank record --deposit`"
 _REFUSAL_MS = 86_400_000
 _OTHER_SIGNERS_MAX = 8
@@ -43,12 +55,18 @@ class AbsentPeers:
     def __init__(self) -> None:
         self._since: dict[str, datetime.datetime] = {}
 
-    def alerts(self, absent: Collection[str], now: datetime.datetime) -> list[Alert]:
+    def alerts(
+        self, absent: Collection[str], now: datetime.datetime, obstacles: Mapping[str, Obstacle | None] | None = None
+    ) -> list[Alert]:
         """Take the peers without a connection, and return an alert for each that has lacked it for a while."""
         self._since = {peer: self._since.get(peer, now) for peer in sorted(absent)}
-        remedy = "ask its operator to start it, or check the network; if it has left, remove it from `peers`"
+        endings = {peer: _ABSENCE_ENDINGS[(obstacles or {}).get(peer)] for peer in absent}
         return [
-            Alert(Kind.PEER, f"the node {peer} has had no connection since {since:%Y-%m-%d %H:%M} UTC: {remedy}", peer)
+            Alert(
+                Kind.PEER,
+                f"the node {peer} has had no connection since {since:%Y-%m-%d %H:%M} UTC{endings[peer]}",
+                peer,
+            )
             for peer, since in self._since.items()
             if now - since >= _ABSENT
         ]

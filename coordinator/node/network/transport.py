@@ -12,6 +12,7 @@ A node keeps its first key as its name here, also after a rotation. Messages to 
 from __future__ import annotations
 
 import asyncio
+import enum
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -41,9 +42,12 @@ _STREAMS_PER_S, _STREAMS_BURST = 1.0, 20.0
 _FIRST_PAUSE_S, _LAST_PAUSE_S, _FORGIVEN_S = 1.0, 60.0, 600.0
 _BYTES_PER_S, _BYTES_BURST = 64.0 * 2**20, 128.0 * 2**20
 _MESSAGES_PER_S, _MESSAGES_BURST = 10_000.0, 20_000.0
+_OBSTACLE_S = 4 * _LAST_DELAY_S
+"""A node that still runs dials again within this time."""
 _NONCE_SIZE = 32
 _DELAYED_FRAMES_MAX = 4_096
 _CUT = "the scenario has cut this link"
+_LACKS_KEYS = "the certificate of {} lacks the keys that node.yaml has for this peer"
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", STREAM_MESSAGE_BYTES),
     ("grpc.max_send_message_length", STREAM_MESSAGE_BYTES),
@@ -79,6 +83,13 @@ class Chain(Protocol):
         return []
 
 
+class Obstacle(enum.Enum):
+    """The reason why a peer that runs has no stream."""
+
+    LACKS_NEW_KEY = enum.auto()
+    REFUSES_THIS_NODE = enum.auto()
+
+
 class Link:
     """The connection to one other node. `session` is the task of the current stream, or None."""
 
@@ -93,6 +104,18 @@ class Link:
         self.streams = Bucket(_STREAMS_PER_S, _STREAMS_BURST)
         self._pause_s = 0.0
         self._barred_until = 0.0
+        self._obstacle: Obstacle | None = None
+        self._obstacle_until_s = 0.0
+
+    @property
+    def obstacle(self) -> Obstacle | None:
+        """The outcome of a recent attempt to connect. It counts only if the peer has long had no stream."""
+        return self._obstacle if runtime().monotonic_s() < self._obstacle_until_s else None
+
+    def note_obstacle(self, obstacle: Obstacle) -> None:
+        """Remember an obstacle until the next attempt is overdue."""
+        self._obstacle = obstacle
+        self._obstacle_until_s = runtime().monotonic_s() + _OBSTACLE_S
 
     @property
     def keys(self) -> tuple[bytes, ...]:
@@ -256,6 +279,8 @@ class Transport:
                 self._refused(link, str(error))
             elif isinstance(error, _PASSING):
                 link.reason = _reason(error)
+                if isinstance(error, grpc.aio.AioRpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED:
+                    link.note_obstacle(Obstacle.REFUSES_THIS_NODE)
                 self._log.info("peer unreachable", peer=link.peer.name, reason=link.reason)
             elif error is not None:
                 raise error
@@ -301,6 +326,9 @@ class Transport:
         link = self.links.get(identity.keys[0])
         if link is None or not link.accepts(identity) or not link.key < self._own_key:
             reason = f"{identity.name} is not a peer of this node, or must wait until this node dials it"
+            if link is not None and not link.accepts(identity):
+                link.note_obstacle(Obstacle.LACKS_NEW_KEY)
+                reason = _LACKS_KEYS.format(identity.name)
             await self._gate.refuse(context, grpc.StatusCode.PERMISSION_DENIED, CONNECT, str(context.peer()), reason)
             return
         is_early = link.streams.take() > 0
@@ -319,6 +347,7 @@ class Transport:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "the first frame must be a challenge of 32 bytes")
             return
         answer = answer_challenge(self._trust.credentials, first.challenge.nonce, link.key, self._own_key)
+        link.note_obstacle(Obstacle.REFUSES_THIS_NODE)  # A dialer that refuses the answer just hangs up.
         await context.write(pb.Frame(answer=pb.Answer(certificate=answer[0], signature=answer[1])))
         session = asyncio.get_running_loop().create_task(self._converse(link, identity, context.read, context.write))
         try:
@@ -335,7 +364,8 @@ class Transport:
     def _check_peer(self, link: Link, identity: Identity) -> None:
         self._trust.check(identity)
         if not link.accepts(identity):
-            raise PeerRefused(f"the certificate of {identity.name} lacks the keys that node.yaml has for this peer")
+            link.note_obstacle(Obstacle.LACKS_NEW_KEY)
+            raise PeerRefused(_LACKS_KEYS.format(identity.name))
         if Role.VALIDATOR not in identity.roles:
             raise PeerRefused(f"{identity.name} does not have the role of a validator")
 

@@ -82,19 +82,19 @@ def pair(tmp_path):
         yield cluster
 
 
-def rotate(pair):
-    return gridaccord("member", "rotate", pair.home("beta"), "--validator")
+def rotate(pair, name="beta"):
+    return gridaccord("member", "rotate", pair.home(name), "--validator")
 
 
-def certify(pair):
-    succeed("tls", "certify", pair.folder, pair.home("beta") / "member.yaml", "-o", pair.folder / "new.pem")
-    succeed("tls", "install", pair.home("beta"), pair.folder / "new.pem")
+def certify(pair, name="beta"):
+    succeed("tls", "certify", pair.folder, pair.home(name) / "member.yaml", "-o", pair.folder / "new.pem")
+    succeed("tls", "install", pair.home(name), pair.folder / "new.pem")
 
 
-def rotate_with_certificate(pair):
-    assert rotate(pair).code == 3
-    certify(pair)
-    finished = rotate(pair)
+def rotate_with_certificate(pair, name="beta"):
+    assert rotate(pair, name).code == 3
+    certify(pair, name)
+    finished = rotate(pair, name)
     assert finished.code == 0, finished.err
 
 
@@ -156,6 +156,23 @@ def test_only_a_backup_with_the_new_key_brings_the_node_back(pair, tmp_path):
         pair.start(name)
     time.sleep(1)
     check_payment(pair)
+
+
+@pytest.mark.parametrize("dials", [True, False])
+def test_both_ends_name_the_backup_that_lacks_the_new_key(pair, tmp_path, dials):
+    other, restored = sorted(map(pair.home, ("alpha", "beta")), key=keys_in, reverse=dials)
+    succeed("backup", restored, "-o", tmp_path / "before")
+    rotate_with_certificate(pair, restored.name)
+    time.sleep(3)
+    pair.kill(restored.name)
+    lose_disk(restored, tmp_path / "before")
+    pair.start(restored.name)
+    time.sleep(40)
+    assert "runs without its newest validator key: its operator must restore a backup" in alerts(other)[0]
+    assert "refuses this node: if you have restored a backup made before" in alerts(restored)[0]
+    pair.kill(restored.name)
+    time.sleep(21)
+    assert "ask its operator to start it" in alerts(other)[0]
 
 
 def test_a_chain_without_the_rule_keeps_the_key(pair, monkeypatch):
