@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
+from coordinator.consensus.header import decode_header
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
 from coordinator.interval.chain.region.ceilings import MarketMeters
@@ -80,6 +81,12 @@ class RegionLedger:
         """The height of the last block."""
         with reading(self._path) as connection:
             return int(connection.execute("SELECT max(height) FROM blocks").fetchone()[0])
+
+    def last_block_s(self) -> float:
+        """Return the time of the last block, or 0 if there is none."""
+        with reading(self._path) as connection:
+            row = connection.execute("SELECT header FROM blocks ORDER BY height DESC LIMIT 1").fetchone()
+        return decode_header(row[0]).time_ms / 1000 if row else 0.0
 
     @contextmanager
     def meters(self) -> Iterator[tuple[StoredReadings, MarketMeters]]:

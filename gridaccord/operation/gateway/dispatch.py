@@ -35,6 +35,7 @@ from coordinator.node.setup.log import Log
 from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Unsteerable, problem_of
 from gridaccord.operation.gateway.alerts import Alerts, when
+from gridaccord.operation.gateway.clock_watch import ClockWatch
 from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
 from gridaccord.operation.gateway.limiting import Site, limited_w
 from gridaccord.operation.gateway.store import Store
@@ -98,9 +99,11 @@ class Dispatching:
         sites: Mapping[str, Site] | None = None,
         alerts: Alerts | None = None,
         patience_s: float | None = None,
+        clock: ClockWatch | None = None,
     ) -> None:
         """A round of `control` waits for its writes, but at most `patience_s`. Slower ones then go on by themselves."""
         self._patience_s = patience_s
+        self._clock = clock
         self._alerts = alerts or Alerts()
         self._scheduled = devices
         self._parameters = parameters
@@ -178,7 +181,7 @@ class Dispatching:
 
     async def control(self, log: Log) -> None:
         """Apply each device's valid instruction and limits. A device without an instruction goes to its safe state."""
-        now_s = time.time()
+        now_s = self._trusted_time_s()
         try:
             wanted_w, is_safe = self._wanted(now_s)
         except StoreError:
@@ -186,12 +189,17 @@ class Dispatching:
             raise
         wanted_w = await self._limited_w(wanted_w, now_s, log)
         await self._set_all(wanted_w, is_safe, log)
-        self._show_unreached(now_s)
+        self._show_unreached(time.time())
+
+    def _trusted_time_s(self) -> float:
+        """Return the time. If the clock is behind, return infinity, at which all instructions and limits have ended."""
+        now_s = time.time()
+        return math.inf if self._clock and self._clock.is_behind(now_s) else now_s
 
     def _wanted(self, now_s: float) -> tuple[dict[str, int], set[str]]:
         """Return each device's power before limits, and the devices that lack an instruction. Raises StoreError."""
         self._orders = {name: order for name in self.resources if (order := self._store.limits(name, now_s))}
-        instructed_w = self._instructed_w(now_s)
+        instructed_w = self._instructed_w(now_s) if now_s < math.inf else {}
         wanted_w, is_safe = self._safe_w() | instructed_w, self._scheduled.keys() - instructed_w.keys()
         for name, site in self._sites.items():
             wanted_w |= site.full_w
@@ -264,7 +272,7 @@ class Dispatching:
 
     async def hand_over(self, log: Log) -> None:
         """Leave the devices at their verified set points, for a gateway that is about to start."""
-        now_s = time.time()
+        now_s = self._trusted_time_s()
         try:
             wanted_w, is_safe = self._wanted(now_s)
         except StoreError:

@@ -27,6 +27,7 @@ from gridaccord.ledgers.meter_keys import key_transaction, meter_key, meter_secr
 from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.operation.gateway.adapters.connections import MeterConnection
 from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.clock_watch import ClockWatch
 from gridaccord.operation.gateway.contact import Contact
 from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
 from gridaccord.operation.gateway.day_planning import DayPlanning
@@ -97,8 +98,9 @@ class Gateway:
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
         self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
+        clock = ClockWatch(self._ledger.last_block_s, self._alerts)
         self._dispatching = Dispatching(
-            controlled, parameters, self._calls.genesis, self._store, sites, self._alerts, _PATIENCE_S
+            controlled, parameters, self._calls.genesis, self._store, sites, self._alerts, _PATIENCE_S, clock
         )
         self._alerts.take_over(state, self._dispatching.running)
         self._contact = Contact(settings.chain, self._ledger, self._alerts)

@@ -21,7 +21,7 @@ from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.metering.sieve import Sieve
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
+from coordinator.ledger.errors import HELD, Flaw, InvalidReadings, StoreError
 from coordinator.ledger.formats.column import Column, Reading, SignedColumn, sign_column
 from coordinator.ledger.formats.envelope import SignedType, decode_envelope
 from coordinator.ledger.formats.merkle import SALT_SIZE
@@ -138,6 +138,8 @@ class Metering:
         self._asked_first_s: dict[str, int] = {}
         """The start of the last interval in which a round began with each meter."""
         self._started_s: float | None = None
+        self._seen_block_s: float | None = None
+        """The time of the last block, while some readings seem to be from the future."""
         length_s = parameters.duration_s
         self._window_s: dict[type, int] = {
             Meter: min(_LATEST_S, length_s, max(length_s // _LATEST_SHARE, _ALWAYS_IN_TIME_S)),
@@ -173,7 +175,10 @@ class Metering:
     def _drop_misdated(self, now_s: float, log: Log) -> None:
         """Drop readings from the future. Their meters would go unread until then, and be billed by old registers."""
         newest_start_s = now_s + _LATEST_S - self._parameters.duration_s
-        if ahead := [device for device, start_s in self._last.items() if start_s > newest_start_s]:
+        ahead = [device for device, start_s in self._last.items() if start_s > newest_start_s]
+        if not ahead:
+            self._seen_block_s = None
+        elif self._is_clock_confirmed(now_s):
             self._store.drop_readings_after(ahead, newest_start_s)
             kept = self._store.last_readings()
             for device in ahead:
@@ -181,6 +186,16 @@ class Metering:
                     log.warning("readings dropped", device=device, reason="the clock was ahead")
                     self._last[device] = kept[device]
                     self._reported_s.pop(device, None)
+
+    def _is_clock_confirmed(self, now_s: float) -> bool:
+        """Return whether a new block shows this time. A clock that is behind also passes the time of an old block."""
+        before_s = self._seen_block_s
+        try:
+            block_s = self._ledger.last_block_s()
+        except StoreError:  # The other meters must still be read.
+            return False
+        self._seen_block_s = block_s
+        return before_s is not None and block_s > before_s and abs(now_s - block_s) <= _LATEST_S
 
     def _rank(self, meter: Meter | SigningMeter) -> tuple[bool, int]:
         """Order the meters so that the same ones do not go unread again and again if the time does not suffice.

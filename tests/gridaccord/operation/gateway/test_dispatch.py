@@ -20,6 +20,7 @@ from gridaccord.operation.gateway.adapters.adapter import DeviceError, Unsteerab
 from gridaccord.operation.gateway.adapters.connections import Control
 from gridaccord.operation.gateway.adapters.csv_file import CsvSettings
 from gridaccord.operation.gateway.alerts import Alerts, when
+from gridaccord.operation.gateway.clock_watch import ClockWatch
 from gridaccord.operation.gateway.dispatch import Controlled, Dispatching
 from gridaccord.operation.gateway.gateway import controlled_devices
 from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
@@ -57,8 +58,10 @@ class Site:
         controlled = {UNIT: Controlled(control, self.device)}
         store = Store(folder / "gateway.sqlite")
         self.alerts = Alerts()
+        self.last_block_s = 0.0
+        clock = ClockWatch(lambda: self.last_block_s, self.alerts)
         self.dispatching = Dispatching(
-            controlled, self.parameters, self.region.chain.genesis, store, alerts=self.alerts
+            controlled, self.parameters, self.region.chain.genesis, store, alerts=self.alerts, clock=clock
         )
 
     def order(self, power_w: int) -> DispatchOrder:
@@ -83,6 +86,18 @@ def test_an_instruction_is_obeyed_in_its_interval_only(site: Site, monkeypatch: 
     for interval in (-1, 0, 0, 1):
         site.control(monkeypatch, interval)
     assert site.device.set_w == [0, POWER_W, 0]
+
+
+def test_a_clock_that_is_behind_revives_no_instruction(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.dispatching.accept(site.order(POWER_W), Log(site.log))
+    site.last_block_s = site.parameters.opens_s + 8 * site.parameters.duration_s
+    for interval in (8, 0):
+        site.control(monkeypatch, interval)
+    asyncio.run(site.dispatching.hand_over(Log(site.log)))
+    assert set(site.device.set_w) == {0}
+    assert [alert.kind for alert in site.alerts.current] == ["clock"]
+    site.control(monkeypatch, 8)
+    assert not site.alerts.current
 
 
 def test_an_instruction_beyond_the_device_s_limits_is_refused(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

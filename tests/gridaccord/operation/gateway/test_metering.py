@@ -73,6 +73,9 @@ class Node:
             raise CallFailed("deadline_exceeded", is_transient=True)
         return pb.SubmitReply()
 
+    def last_block_s(self) -> float:
+        return time.time()
+
     def meters(self):
         return nullcontext((self.pending, MeterFacts(Chain(version=self.version).state.view)))
 
@@ -347,6 +350,7 @@ def test_a_reading_by_a_clock_that_was_ahead_blocks_no_other_and_is_never_billed
     site.now_s -= 240
     if restarts:
         site.restart()
+    site.look(0)
     assert [site.look(60) for _ in range(4)] == [""] * 4
     assert [one.register_wh for one in site.node.final.values() if one.device == "a.injected"] == [1, 3, 4, 5, 6]
 
@@ -359,3 +363,17 @@ def test_a_clock_that_is_behind_costs_no_waiting_reading(site: Site, delivered: 
     site.look(-7200)
     site.look(7260)
     site.check(delivered + 2)
+
+
+@pytest.mark.parametrize("chain_runs", [True, False])
+def test_a_clock_that_falls_back_among_waiting_readings_deletes_none(site: Site, chain_runs: bool) -> None:
+    site.look(60)
+    stopped_s = site.now_s
+    site.node.last_block_s = lambda: site.now_s + 360 if chain_runs else stopped_s
+    for _ in range(5):
+        site.read()
+    site.now_s -= 360
+    for _ in range(3):
+        site.read()
+    site.look(240)
+    site.check(7)
