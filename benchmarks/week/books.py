@@ -16,6 +16,7 @@ from coordinator.interval.chain.region.suspension import unsettled
 from coordinator.interval.chain.suspension.debts import unpaid_micro
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
@@ -74,6 +75,8 @@ class Books:
     """The starts of the intervals for which the region has stated a gap in its readings."""
     deviation_rents_eur: dict[int, float]
     """The hub's award for an ordinary deviation, less the deviation's worth."""
+    charges_stores: bool
+    """True under the earlier rules, by which a charging store shares reserve and uplift."""
 
     @property
     def income_eur(self) -> float:
@@ -185,4 +188,5 @@ def read_books(folder: Path, region: str) -> Books:
         transfers_eur,
         gaps_s,
         rents_eur,
+        not Rule.SHARED_BY_DEMAND.applies(history.view),
     )

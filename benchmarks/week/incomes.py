@@ -14,7 +14,7 @@ from itertools import accumulate, groupby
 from benchmarks.week.books import Books, Line
 from benchmarks.week.rents import rents_eur, shared
 from coordinator.interval.chain.region.charges import Reason
-from examples.unattended.physics import DAY_S, HARBOUR, HOUR_S, SQUARE, weather_w
+from examples.unattended.physics import BATTERY, DAY_S, HARBOUR, HOUR_S, SQUARE, weather_w
 
 _REQUIRED_RESERVE_W = 300_000
 _MEGA = 1e6
@@ -80,9 +80,10 @@ def second_income_eur(owner: str, starts_s: range, books: Books, true_wh: Meter)
     """
     hours = starts_s.step / HOUR_S
     income_eur = sum(_worth_eur(line, hours, true_wh) for line in books.lines if line.owner == owner)
+    demand = [line for line in books.lines if books.charges_stores or line.resource != BATTERY]
     for start_s in starts_s:
         lines = books.lines_at(start_s)
-        of_day = [line for line in books.lines if line.start_s // DAY_S == start_s // DAY_S]
+        of_day = [line for line in demand if line.start_s // DAY_S == start_s // DAY_S]
         exported_wh = 0 if start_s in books.fully_coupled_s else sum(line.energy_wh for line in lines)
         sums_eur = {reason: by_start.get(start_s, 0.0) for reason, by_start in books.charges_eur.items()}
         for line in lines:
@@ -93,7 +94,7 @@ def second_income_eur(owner: str, starts_s: range, books: Books, true_wh: Meter)
         for reason, weighted in {
             Reason.DEFICIT: [(line, abs(line.energy_wh)) for line in lines],
             Reason.ADJUSTMENT: [(line, abs(line.energy_wh)) for line in lines if line.energy_wh * exported_wh >= 0],
-            Reason.RESERVE: [(line, max(0, -line.day_ahead.power_w)) for line in lines],
+            Reason.RESERVE: [(line, max(0, -line.day_ahead.power_w)) for line in demand if line.start_s == start_s],
             Reason.SHARE_OF_SIDE_PAYMENTS: [(line, max(0, -line.energy_wh)) for line in of_day],
         }.items():
             weights = dict.fromkeys(books.incomes_eur, 0.0)

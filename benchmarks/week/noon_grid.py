@@ -5,9 +5,9 @@ from __future__ import annotations
 from examples.unattended.physics import DAY_S, SQUARE, Grid
 
 NOON_S = DAY_S // 2
-REGISTER_END_WH = 2**32
-_ROOM_WH = 100_000_000
-"""The town's register reaches its end on the fourth day, and then about every 140 days."""
+REGISTER_END_WH = 10**11
+_ROOM_WH = 15_000_000
+"""The town's register has eight digits of kWh, and reaches its end on the first day."""
 
 
 class NoonGrid(Grid):

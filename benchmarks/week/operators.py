@@ -19,7 +19,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.node.api.alerts import Alert
 from examples.unattended.files import ORGANIZATIONS
 
-_LONGEST_WORK_S = 15
+_LONGEST_WORK_S = 120
 _LONGEST_WAIT_S = 600
 
 
@@ -50,14 +50,19 @@ class Operators:
     def sleep(self, seconds: float) -> None:
         self.run(asyncio.sleep(seconds))
 
-    def watch(self) -> None:
+    def watch(self, within_s: int = _LONGEST_WORK_S) -> None:
         """Let the programs finish their work, and note their alerts."""
-        self.run(self.consortium.work(self.clock.now_s() + _LONGEST_WORK_S))
+        self.run(self.consortium.work(self.clock.now_s() + within_s))
         self.alerts += [(self.today_s, *shown) for shown in self.consortium.alerts()]
 
-    def skip_to(self, time_s: int) -> None:
+    def skip_to(self, time_s: int, within_s: int = _LONGEST_WORK_S) -> None:
         self.run(self.clock.skip_to(time_s))
-        self.watch()
+        self.watch(within_s)
+
+    def wake_at(self, time_s: int) -> None:
+        """Skip whole intervals, and let the programs catch up. The alerts about the missed gates are not noted."""
+        self.run(self.clock.skip_to(time_s))
+        self.run(self.consortium.work(time_s + _LONGEST_WORK_S))
 
     def home(self, organization: str) -> Path:
         return self.consortium.home(organization)

@@ -92,7 +92,16 @@ def unfair_prices(outcome: Outcome) -> Iterator[str]:
 def rest_eur(outcome: Outcome, region: str) -> float:
     """Return what the other regions have paid, less the region's rent and what its bills have passed on."""
     books = outcome.books[region]
-    return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER) - outcome.dues[region].rent_eur
+    earned_eur = outcome.dues[region].rent_eur - _lost_uplift_eur(outcome, region)
+    return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER) - earned_eur
+
+
+def _lost_uplift_eur(outcome: Outcome, region: str) -> float:
+    """Return the shares of uplift that a region has lost with its disk. Its neutral account bears them."""
+    if (Trouble.DISK_LOST, region) not in {(mishap.trouble, mishap.organization) for mishap in outcome.week.mishaps}:
+        return 0.0
+    reasons = (Reason.SIDE_PAYMENT, Reason.SHARE_OF_SIDE_PAYMENTS)
+    return sum(books.charged_eur(*reasons) for books in outcome.books.values())
 
 
 def named_eur(outcome: Outcome, region: str) -> float:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from benchmarks.week.books import Books, Line
 from benchmarks.week.founding import SOUTH_LINE_MW
+from coordinator.interval.chain.region.charges import Reason
 
 _ENDS = ("coast", "town")
 _SOLAR_PER_MWH = 5
@@ -24,13 +25,19 @@ def rents_eur(regions: dict[str, Books], start_s: int, hours: float) -> dict[str
         rents |= {name: regions[name].deviation_rents_eur.get(start_s, 0.0) for name in coupled}
     elif not any(start_s in books.gaps_s for books in regions.values()):
         rents = _deviation_rents_eur(coupled, hours)
-    if coupled.keys() == {"coast"}:
-        # The coast's only partner has lost its prices, so only the transfer shows the rent.
-        worth_eur = sum(line.scheduled_w * line.price_per_mwh for line in coupled["coast"]) * hours / _MEGA
-        return rents | {"coast": regions["coast"].transfers_eur[start_s] - worth_eur}
     for end in coupled.keys() & _ENDS:
-        rents[end] += _line_rent_eur_per_h(coupled) * hours / 2
+        if len(coupled) > 1:
+            rents[end] += _line_rent_eur_per_h(coupled) * hours / 2
+        else:
+            rents[end] += _rent_in_transfer_eur(regions[end], start_s, hours)
     return rents
+
+
+def _rent_in_transfer_eur(books: Books, start_s: int, hours: float) -> float:
+    """If a region's only partner has lost its schedule, only the transfer shows the rent."""
+    worth_eur = sum(line.scheduled_w * line.price_per_mwh for line in books.lines_at(start_s)) * hours / _MEGA
+    worth_eur += sum(books.charges_eur[reason].get(start_s, 0.0) for reason in (Reason.POSITIONS, Reason.RESERVE))
+    return books.transfers_eur[start_s] - worth_eur
 
 
 def _line_rent_eur_per_h(coupled: dict[str, list[Line]]) -> float:

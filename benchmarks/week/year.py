@@ -1,13 +1,17 @@
 """Runs a market twice in intervals of a day: with the calendar of upkeep, and with nothing that needs upkeep.
 
 In the first run, certificates and authorities would end two days before the market does. The second run has lasting
-certificates, forecasts and credit. Each check yields its faults.
+certificates, forecasts and credit.
+
+Both runs skip the same quiet weeks, as if all computers were suspended. The power flows on, and is billed afterwards.
+Each check yields its faults.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
@@ -20,10 +24,10 @@ from benchmarks.week.market_upkeep import FORECAST_DAYS
 from benchmarks.week.mishaps import GATE_CLOSURE_S, OPENS_S, Week
 from benchmarks.week.noon_grid import NOON_S, NoonGrid
 from benchmarks.week.operators import Operators
-from benchmarks.week.upkeep import CALENDAR, Task
+from benchmarks.week.upkeep import CALENDAR, Task, busy_days
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import MICRO
-from coordinator.node.api.alerts import Alert
+from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.setup import certificates
 from examples.unattended.files import REGIONS, iso_time, write_forecasts
 from examples.unattended.physics import DAY_S, ENGINE, HOUR_S, RATED_W
@@ -32,6 +36,7 @@ _OPENS_S = OPENS_S + NOON_S
 _LASTING_CREDIT = "10000000 EUR"
 _SHORTEST_EPOCH = 10
 _ROUNDING_W = 10
+_ALERTS_OF_GAPS = (Kind.METER, Kind.ADJUSTED)
 _CENT_EUR = 0.01
 
 
@@ -63,7 +68,7 @@ def _found_for_upkeep(folder: Path, days: int) -> None:
         terms["certificate_days"] = valid_days
         for chain in terms["chains"]:
             # The skipped time has no blocks, so epochs of the usual length would never end.
-            chain["epoch_length"] = max(_SHORTEST_EPOCH, days // 4)
+            chain["epoch_length"] = max(_SHORTEST_EPOCH, days // 10)
     with patch.object(certificates, "AUTHORITY_DAYS", valid_days):
         found(folder, NEWEST_VERSION - 1)
 
@@ -84,8 +89,10 @@ def _found_to_last(folder: Path, days: int) -> None:
 
 
 def _begin_day(operators: Operators, start_s: int) -> None:
+    if start_s > operators.today_s + DAY_S:
+        operators.wake_at(start_s - HOUR_S)
     operators.today_s = start_s
-    operators.skip_to(start_s - GATE_CLOSURE_S)
+    operators.skip_to(start_s - GATE_CLOSURE_S, within_s=GATE_CLOSURE_S - 1)
     operators.skip_to(start_s)
 
 
@@ -114,8 +121,8 @@ def run_year(days: int, folder: Path, *, has_upkeep: bool) -> Year:
         operators.run(consortium.start_all())
         operators.watch()
         with operators.at_terminals():
-            for day, start_s in enumerate(starts_s):
-                _begin_day(operators, start_s)
+            for day in busy_days(days):
+                _begin_day(operators, starts_s[day])
                 tasks = {name: task for name, task in CALENDAR.items() if has_upkeep and day in task.days(days)}
                 if tasks or operators.tomorrow:
                     _keep_up(operators, tasks)
@@ -147,11 +154,19 @@ def changed_incomes(kept_up: Year, untouched: Year) -> Iterator[str]:
 
 
 def unannounced_alerts(kept_up: Year, untouched: Year) -> Iterator[str]:
-    for day, observer, alert in dict.fromkeys(kept_up.alerts):
-        if not any(task.announces(alert.kind, day, kept_up.days) for task in CALENDAR.values()):
-            yield f"{observer} on day {day}: {alert.text}"
+    """Tasks announce their alerts. A skipped stretch explains only alerts that the untouched market has too."""
+    days = busy_days(untouched.days)
+    after_skips = {later + shift for earlier, later in pairwise(days) if later > earlier + 1 for shift in (0, 1)}
+    explained = set()
     for day, observer, alert in dict.fromkeys(untouched.alerts):
-        yield f"{observer} on day {day} without upkeep: {alert.text}"
+        if day in after_skips and alert.kind in _ALERTS_OF_GAPS:
+            explained.add((day, observer, alert.kind, alert.subject))
+        else:
+            yield f"{observer} on day {day} without upkeep: {alert.text}"
+    for day, observer, alert in dict.fromkeys(kept_up.alerts):
+        is_announced = any(task.announces(alert.kind, day, kept_up.days) for task in CALENDAR.values())
+        if not is_announced and (day, observer, alert.kind, alert.subject) not in explained:
+            yield f"{observer} on day {day}: {alert.text}"
 
 
 YEAR_CHECKS: dict[str, Callable[[Year, Year], Iterator[str]]] = {
