@@ -61,6 +61,8 @@ class Operators:
 
     def wake_at(self, time_s: int) -> None:
         """Skip whole intervals, and let the programs catch up. The alerts about the missed gates are not noted."""
+        # Gateways act on whole seconds. After a skip from a whole second, they would wake up a second later.
+        self.sleep((0.5 - self.clock.now_s()) % 1)
         self.run(self.clock.skip_to(time_s))
         self.run(self.consortium.work(time_s + _LONGEST_WORK_S))
 
