@@ -33,7 +33,7 @@ README = " ".join(PAGES["examples/unattended/README"].read_text(encoding="utf-8"
 OPENS_S = int(datetime(2031, 1, 7, 11, 58, 23, tzinfo=UTC).timestamp())
 """No multiple of 30 s, and the first day crosses the hour."""
 STOPPED_S = 35
-RESTARTED_S = 72
+RESTARTED_S = 80
 CALM_AGAIN_S = RESTARTED_S + 60
 PAID_S = 165
 """In seconds after the opening: the node stops, it starts again, all alerts have ended, and all debts are paid."""
