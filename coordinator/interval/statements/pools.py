@@ -1,7 +1,7 @@
 """The one rule for uplift, reserve and the surplus of losses: all demand pays or gets the same per MWh.
 
 Each region first shares its own amount among its own demand, and states both sums. `transfers_micro` then evens out the
-regions. The hub and studies both use it. Nobody can check another region's sums at once, so each limits its own share.
+regions. The hub and studies both use it. No region can check the others at once, so each limits its own share.
 """
 
 from __future__ import annotations

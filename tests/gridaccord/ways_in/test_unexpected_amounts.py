@@ -153,7 +153,7 @@ def test_a_feeder_on_a_larger_transmission_grid_gets_the_warning_too(tmp_path, s
 
 
 def test_a_store_pays_uplift_only_in_an_earlier_run(run_of_version_5):
-    """The store buys 10 MWh at 30, and sells them at 35. That is a 25th of all withdrawals."""
+    """The store buys 10 MWh at 30, and sells them at 35. Its purchase is a 25th of all withdrawals."""
     units = {"base": unit("a", 0, 120, 30), "plant": unit("a", 10, 100, 35)}
     market = market_of({"a": "A"}, units, {"demand:a": [80, 160]}, starts={"plant": 2500})
     columns = ["bus", "max_mwh", "initial_mwh", "charge_mw", "discharge_mw"]
