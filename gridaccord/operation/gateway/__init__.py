@@ -11,8 +11,8 @@ metering      reads the meters at the end of each interval, and delivers the rea
 offering      submits offers for coming intervals
 controlled    a device whose power the gateway sets
 limiting      keeps the devices behind a connection within its limits
-dispatch      verifies instructions and limits, and sets the devices' power
 clock_watch   notices that the gateway's clock is behind its chain
+dispatch      verifies instructions and limits, and sets the devices' power
 contact       notices that the gateway is cut off from a node that runs
 restarting    chooses the moment of a planned restart
 day_planning  plans each day by the clock
