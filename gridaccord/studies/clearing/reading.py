@@ -79,7 +79,8 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     shed_w = {bus: power for part in outcome.certificates for bus, power in part.shed_w.items()}
     curtailed_w = {bus: power for part in outcome.certificates for bus, power in part.curtailed_w.items()}
     dispatch = _dispatch(coupled, curtailed_w, shed_w)
-    outages = tuple(_outage_flows(cut.network, clearing.outages, flow_w))
+    full_outages = tuple(_outage_flows(cut.network, clearing.outages, flow_w, coupled.rules.tolerance_w))
+    outages = tuple(limit for limit in full_outages if limit.shadow_price >= LEAST_SHADOW_PRICE_PER_MWH)
     limits = tuple(_limit_flow(one) for kind in clearing.others for one in kind.results(cut.network, flow_w))
     binding: tuple[OutageFlow | LimitFlow, ...] = (*outages, *limits)
     broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in binding]
@@ -116,6 +117,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         ),
         measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
         outages=outages,
+        unpriced_outages=full_outages[len(outages) :],
         limits=limits,
         overloads=_overloads(flows, outages, coupled.rules.tolerance_w),
         penalties=_penalties(coupled, clearing, sum(shed_w.values()), sum(curtailed_w.values())),
@@ -243,14 +245,16 @@ def _priced_demand(
     return priced
 
 
-def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray) -> Iterator[OutageFlow]:
+def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray, tolerance_w: int) -> Iterator[OutageFlow]:
     """Yield the limits that bind after an outage, the dearest first."""
     if network.security is None:
         return
     limits = limits[np.argsort(-np.abs(limits.shadow_price), kind="stable")]
     after, price = network.security[limits.line], from_fixed(limits.shadow_price, PRICE_BITS) / MICRO
-    after_w, limit_w = limits.combined(flow_w), np.where(price > 0, after.flow_min_w, after.flow_max_w)
-    for place in np.flatnonzero(np.abs(price) >= LEAST_SHADOW_PRICE_PER_MWH):
+    after_w = limits.combined(flow_w)
+    is_priced = np.abs(price) >= LEAST_SHADOW_PRICE_PER_MWH
+    limit_w = np.where(np.where(is_priced, price > 0, after_w < 0), after.flow_min_w, after.flow_max_w)
+    for place in np.flatnonzero(is_priced | (np.abs(after_w - limit_w) <= tolerance_w)):
         names = network.branch_ids[limits.line[place]], limits.outage_name(int(place), network)
         powers_mw = int(after_w[place]) / W_PER_MW, int(limit_w[place]) / W_PER_MW
         yield OutageFlow(*names, int(limits.factor[place]) / (1 << FACTOR_BITS), *powers_mw, abs(float(price[place])))

@@ -148,7 +148,7 @@ def summarize(
         figures.append(_figures(result, _commitment(unit_of, previous, result)))
         for tie in result.congested_ties:
             tie_hours[tie.name] += hours
-        for limit in result.outages:
+        for limit in (*result.outages, *result.unpriced_outages):
             outage_hours[limit.name] += hours
         for other in result.limits:
             limit_hours[other.name] += hours

@@ -1,6 +1,7 @@
 """`--security` and `--losses` in the commands for a case, and the same keys in sweeps."""
 
 import csv
+from collections import Counter
 
 import pytest
 
@@ -28,7 +29,9 @@ def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     assert splitting == "outages that would split the grid, and are left out: 2 (52, 90)"
     assert unsecured.startswith("links and units whose outage `n-1` leaves out")
     rows = list(csv.DictReader((tmp_path / "out" / "outages.csv").read_text().splitlines()))
-    assert len(rows) == sum(day["outage_hours"].values()) > 48
+    priced_hours = Counter(f"branch {row['branch']} after the outage of {row['outage']}" for row in rows)
+    assert len(rows) > 48
+    assert priced_hours <= Counter(day["outage_hours"])
     assert all(float(row["flow_mw"]) == pytest.approx(float(row["limit_mw"]), abs=1e-3) for row in rows)
 
 
