@@ -67,5 +67,5 @@ class ClearedOutcome(Outcome):
     side_payment: FloatArray
     loss_refund: FloatArray
     pooled: FloatArray | float = 0.0
-    """What each region receives from the others for reserve and losses."""
+    """Each region receives this sum from the others for reserve and losses."""
     pooled_uplift: FloatArray | float = 0.0

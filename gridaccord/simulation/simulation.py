@@ -267,7 +267,7 @@ class Simulation:
 
     @property
     def strategy_results(self) -> dict[str, list[Settled]]:
-        """What each strategy has been told so far, by its resource."""
+        """The results that each strategy has been told so far, by its resource."""
         return {name: bidder.settled for name, bidder in self._bidders.strategic.items()}
 
     @property

@@ -1,4 +1,4 @@
-"""What a plan says about the charges that its regions share. Each region derives this from the checked messages."""
+"""A plan states the charges that its regions share. Each region derives them from the checked messages."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ class Contribution(Record):
 
 @dataclass(frozen=True, slots=True)
 class PoolResult(Record):
-    """What a transfer is for. With the sum of all earlier transfers, a restored region finds those that it has lost."""
+    """A transfer's purpose. With the sum of all earlier transfers, a restored region finds those that it has lost."""
 
     pool: Pool
     subject: str

@@ -1,4 +1,4 @@
-"""What the devices of a run with strategies need from its rehearsal, so that they offer and learn as they did there."""
+"""Keeps the results of a rehearsal, so that the strategies of its run offer and learn as they did there."""
 
 from __future__ import annotations
 

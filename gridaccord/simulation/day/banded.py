@@ -18,7 +18,7 @@ from gridaccord.simulation.day.schedules import Schedule
 
 
 class UnitFacts(NamedTuple):
-    """What a plan does not say about a unit. `briefing` has the prices to expect at its site."""
+    """The facts about a unit that its plan lacks. `briefing` has the prices to expect at its site."""
 
     site: int
     is_fast_start: bool

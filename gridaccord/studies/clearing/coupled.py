@@ -236,7 +236,7 @@ class IntervalResult:
     own_lmp: Mapping[str, float] = field(default_factory=dict)
     """The LMP of each unit and end of a link whose outage is secured. It includes the effect of that outage."""
     unpriced_outages: tuple[OutageFlow, ...] = ()
-    """The limits after an outage that are full without a shadow price. Of two equal limits, only one has that price."""
+    """The limits after an outage that are full without a shadow price. An equal limit may have that price."""
 
     @property
     def loss_mw(self) -> float:
