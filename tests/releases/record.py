@@ -174,7 +174,9 @@ def kept(member):
         or (path.parts[0] in FINISHED_RUNS and path.name in ONLY_FOR_NODES)
     ):
         return None
-    return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+    member.uid = member.gid = 0
+    member.uname = member.gname = ""
+    return member
 
 
 def record(commit, inputs):

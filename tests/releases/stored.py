@@ -18,7 +18,8 @@ study/         a study, stopped after two of its three parts. `finished/study/` 
 orders/        an invoice folder after January, whose orders the bank has not booked yet; `invoice.json` proves one
 ledgers/       nodes from other uses of the release: a consortium with new terms and a bank payment, a run with a paid
                reserve, and an invoice folder with components, a credit note and a quarter. In 0.6.0, the consortium has
-               a deviation and a recovery instead of new terms, and the invoice folder has a final invoice
+               a deviation and a recovery instead of new terms, and the invoice folder has a final invoice. In 0.7.0,
+               a validator rotates its key, a contract has `pays`, and payments have `id` and `for`
 finished/secured/
                (from 0.6.0) a study with plans that secures the outage of a unit
 
@@ -51,8 +52,8 @@ from coordinator.node.setup.identity import certificate_pem, key_pem, make_autho
 from tests.support import simulation
 
 HERE = Path(__file__).parent
-RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc", "c7608ae")
-FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6 = RELEASES
+RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc", "c7608ae", "ac6dc2b")
+FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7 = RELEASES
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 
