@@ -62,6 +62,7 @@ docs: $(READY)
 
 protos: $(READY)
 	$(BIN)/python tools/generate_protos.py
+	$(BIN)/python tools/generate_layouts.py
 
 bench-quick: $(READY)
 	$(BIN)/python -m benchmarks.pglib --quick

@@ -35,16 +35,31 @@ const Proof = (() => {
   // Records. u and i are integers of so many bytes, and a bare number is that many bytes. t is text, y is bytes, and
   // [...] is a list of such items.
   const HEADER = "version:u2 chain:32 epoch:u8 height:u8 timeMs:u8 parent:32 transactions:32 state:32 receipts:32 history:32 validators:32 nextValidators:32 payload:32";
-  const RECEIPT = "chain:32 height:u8 _:4 transaction:32 code:t events:[t,y]";
-  const PARAMETERS = "asset:t _:32 _:t _:t _:8 duration:u4 _:20";
-  const POSITION = "power:i8 price:i8 owner:t _:8 version:u4 energy:i8 estimated:u1 credited:i8 _:12 spread:i8";
-  const CONTRACT = "name:t payer:t payee:t resources:[t] start:u8 until:u8 formula:t values:[t,i8] covers:u4 _:[16] payerDeposit:i8 payeeDeposit:i8"
-    + " notice:u4 baseline:u4 noticed:u8 bus:t from_bus:t payer_region:t payee_region:t currency:t pays:+t quantities:+[t,t] zone:+t ended:u8 _:8 owed:i16 _:8 problem:t";
   const READING = "_:16 meter:t start:i8 duration:u4 version:u4 _:8 register:i8";
-  const INVOICE = "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 _:8 cancels:u4 replaces:u4 sender:t currency:t"
-    + " zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+ou4,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1]"
-    + " taxes:+[u4,i8,i8] registers:+[t,i8,i8,i8,i8] paid:+i8";
-  const ACCOUNT = "balance:i8 limit:i8", MATCHED = "used:i16 claimed:i16", REGION = "interval_region/";
+  // Generated from the record classes by tools/generate_layouts.py.
+  const layouts = {
+    ACCOUNT: "balance:i8 limit:i8",
+    CHARGE: "credited:i16 from_s:u8 energy_wh:i16",
+    CONTRACT: "name:t payer:t payee:t resources:[t] start:u8 until:u8 formula:t values:[t,i8] covers:u4 offsets:[u8,i8] payerDeposit:i8 payeeDeposit:i8 notice:u4 baseline:u4 noticed:u8 bus:t from_bus:t payer_region:t payee_region:t currency:t pays:+t quantities:+[t,t] zone:+t ended:u8 closes_s:u8 owed:i16 since_s:u8 problem:t",
+    CUSTOMER_ACCOUNT: "invoiced:i16 paid:i16",
+    HOLDER: "supplier:t customer:t permission:u4",
+    INTERVAL: "start:u8 duration:u4 run:u4",
+    INVOICE: "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 readings_height:u8 cancels:u4 replaces:u4 sender:t currency:t zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+ou4,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1] taxes:+[u4,i8,i8] registers:+[t,i8,i8,i8,i8] paid:+i8",
+    LOST: "ppm:i8 day:u8",
+    MATCHED: "used:i16 claimed:i16",
+    PARAMETERS: "asset:t topology:32 stepper:t operator:t opens_s:u8 duration:u4 gate_closure_s:u4 billing_delay_s:u4 horizon:u4 imbalance_spread:i8",
+    PAYMENT: "customer:t reference:t at:u8 amount:i8 is_instalment:+u1 id:+t target:+t period_s:+u8 returns:+t",
+    PERMISSION: "_:1 reader:32 meter:t from:u8 until:u8 expires:u8 note:32 granted:u8 revoked:u8 reads:u4",
+    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8",
+    RANGE: "leaves:[y] edges:[y,y]",
+    READ: "at:u8 from:u8 until:u8",
+    RECEIPT: "chain:32 height:u8 place:u4 transaction:32 code:t events:[t,y]",
+    SETPOINT: "start:u8 duration:u4 run:u4 resource:t power:i8 price:i8 salt:16 reactive:+oi8",
+  };
+  const REASONS = {"deficit": 1, "loss refund": 2, "side payment": 3, "share of side payments": 4, "unopened offer": 5, "positions": 6, "reserve": 7, "surplus": 8, "adjustment": 9};
+  // End of the generated part.
+  const { ACCOUNT, CONTRACT, INTERVAL, INVOICE, LOST, MATCHED, PARAMETERS, POSITION, RANGE, RECEIPT, SETPOINT } = layouts;
+  const REGION = "interval_region/";
 
   function record(data, layout) {
     let at = 0;
@@ -178,7 +193,7 @@ const Proof = (() => {
 
   // Return the readings of the range that a proven receipt has as its content.
   async function readings({ events, content, content_path }) {
-    const { leaves, edges } = record(content, "leaves:[y] edges:[y,y]"), event = events.find(([name]) => name === "readings_committed");
+    const { leaves, edges } = record(content, RANGE), event = events.find(([name]) => name === "readings_committed");
     let nodes = await Promise.all(leaves.map(([leaf]) => digest([0], leaf)));
     for (const [left, right] of edges) {
       const level = [left, ...nodes, right].filter((node) => node.length);
@@ -420,8 +435,8 @@ const Proof = (() => {
       return { at: join(uint(start, 8), uint(rules.duration, 4), uint(1, 4)), period: during(start, rules.duration), asset: rules.asset };
     }
     function score(entry) {
-      let { ppm, day } = get([REGION, "lost/", entry], "ppm:i8 day:u8");
-      for (const today = get([REGION, "gate"], "start:u8 _:8").start / 86400n; day < today && ppm; day++) ppm = (ppm * 9n) / 10n;
+      let { ppm, day } = get([REGION, "lost/", entry], LOST);
+      for (const today = get([REGION, "gate"], INTERVAL).start / 86400n; day < today && ppm; day++) ppm = (ppm * 9n) / 10n;
       return `had a score of ${ppm > 1000000n ? 0 : 1000n - ppm / 1000n} out of 1000`;
     }
     function matched(owner, key, period) {
@@ -499,7 +514,7 @@ const Proof = (() => {
         return `meter ${meter} showed a series of ${series.length} from ${register(ends[0])} to ${register(ends[1])}`;
       },
       instruction(resource, when) {
-        const one = leaf("dispatch", 16, "start:u8 duration:u4 run:u4 resource:t power:i8 _:24 reactive:+oi8");
+        const one = leaf("dispatch", 16, SETPOINT);
         need(one.resource === resource && one.start === startOf(when) && one.run === 1n, "subject: another instruction");
         const reactive = one.reactive === null ? "" : ` and ${one.reactive < 0n ? "absorb" : "supply"} ${decimal(one.reactive)} Mvar`;
         return `${resource} was instructed to ${one.power < 0n ? "withdraw" : "inject"} ${decimal(one.power)} MW${reactive} ${during(one.start, one.duration)}`;
@@ -585,6 +600,6 @@ const Proof = (() => {
   return {
     Invalid, need, FILE_MAX, verify: guarded(verify), evidence: guarded(evidence), write: guarded(write), readings: guarded(readings),
     verifyPage: guarded(verifyPage), checkpointOf, merkleRoot, figures, money, digest, isSum, shownWh,
-    record, layouts: { PARAMETERS, POSITION, CONTRACT, ACCOUNT, MATCHED, INVOICE }, hex, unhex, utf8, join, uint, sized, same, abs, time,
+    record, layouts, REASONS, hex, unhex, utf8, join, uint, sized, same, abs, time,
   };
 })();

@@ -6,8 +6,8 @@ let periods, chosenPeriod;
 // Return the invoices, newest first, each with its amounts from the server's open items. These must add up to the proven account.
 function ledgerOf(own) {
   const invoices = own("supply/invoice/").map(({ value }) => record(value, layouts.INVOICE)).sort((one, other) => Number(other.number - one.number));
-  const payments = own("supply/payment/").map(({ value }) => record(value, "_:t reference:t at:u8 amount:i8 isInstalment:+u1")).sort((one, other) => Number(other.at - one.at));
-  const [entry] = own("supply/account/"), { invoiced, paid } = entry ? record(entry.value, "invoiced:i16 paid:i16") : { invoiced: 0n, paid: 0n };
+  const payments = own("supply/payment/").map(({ value }) => record(value, layouts.PAYMENT)).sort((one, other) => Number(other.at - one.at));
+  const [entry] = own("supply/account/"), { invoiced, paid } = entry ? record(entry.value, layouts.CUSTOMER_ACCOUNT) : { invoiced: 0n, paid: 0n };
   Proof.need(total(invoices, "total") === invoiced && total(payments, "amount") === paid, "entries: an invoice or a payment is missing");
   const items = about.open_items.map(({ number, open, due }) => ({ number: BigInt(number), open: BigInt(open), due: BigInt(due) })), instalments = BigInt(about.instalments);
   Proof.need(total(items, "open") - instalments === invoiced - paid, "entries: the open amounts differ from your account; load the page again");

@@ -1,7 +1,11 @@
 // The page of a market's customer, who signs in with a key file. It decodes every bill, contract and certificate from checked bytes.
 
 const BILLS_AT_ONCE = 12, PRICE_UNIT = 2n ** 20n;
-const REASONS = ["Share of a deficit", "Refund of losses", "Side payment", "Share of side payments", "Penalty for an unopened offer"];
+const CHARGE_TITLES = {
+  deficit: "Share of a deficit", "loss refund": "Refund of losses", "unopened offer": "Penalty for an unopened offer",
+  positions: "Day-ahead positions", surplus: "Share of a surplus",
+};
+const chargeTitle = (reason) => CHARGE_TITLES[reason] ?? reason[0].toUpperCase() + reason.slice(1);
 let region, intervalS = 3600, spanDays = 1, loads = 0, own;
 
 async function signerOf(file) {
@@ -13,7 +17,7 @@ async function signerOf(file) {
 
 function decoded(shown) {
   const timed = (prefix, layout) => under(shown, prefix).map(({ rest, value }) => {
-    const { start, duration } = record(rest.subarray(0, 12), "start:u8 duration:u4");
+    const { start, duration } = record(rest.subarray(0, 16), layouts.INTERVAL);
     return { start: Number(start), duration, rest: rest.subarray(16), ...record(value, layout) };
   });
   const [party] = under(shown, "participant/"), [rules] = under(shown, "interval_region/parameters"), [account] = under(shown, "account/");
@@ -23,7 +27,8 @@ function decoded(shown) {
     shown, name: Proof.utf8(party.rest), ...record(rules.value, layouts.PARAMETERS), balance: account ? record(account.value, layouts.ACCOUNT).balance : 0n,
     unpaid: debt ? -record(debt.value, `sum:i${debt.value.length}`).sum : 0n,
     bills: timed("interval_region/schedule/", layouts.POSITION).map((one) => ({ ...one, resource: Proof.utf8(one.rest) })),
-    charges: REASONS.flatMap((reason, at) => timed(join("interval_region/charge/", [at + 1]), "credited:i16 _:24").map((one) => ({ ...one, reason }))),
+    charges: Object.entries(Proof.REASONS).flatMap(([reason, number]) => (
+      timed(join("interval_region/charge/", [number]), layouts.CHARGE).map((charge) => ({ ...charge, reason: chargeTitle(reason) })))),
     contracts: under(shown, "contracts/contract/").map(({ rest, value }) => {
       const terms = record(value, layouts.CONTRACT), isPayee = [Proof.utf8(party.rest), ...shown.names].includes(terms.payee);
       const paid = payments.filter((one) => Proof.same(one.rest, rest)).map((one) => ({ start: one.start, cost: isPayee ? -one.amount : one.amount }));

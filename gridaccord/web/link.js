@@ -1,7 +1,5 @@
 // What the pages of links share: the key in the link, days in the supplier's time zone, consent, and readings with proofs.
 
-const HOLDER = "supplier:t customer:t permission:u4";
-const PERMISSION = "_:1 reader:32 meter:t from:u8 until:u8 expires:u8 note:32 granted:u8 revoked:u8 reads:u4";
 let chain, about;
 addEventListener("hashchange", () => location.reload());
 
@@ -16,10 +14,10 @@ async function linked() {
   [{ chain, answer: about }] = await knowing((await ask("market")).chains, "about", "This server does not know this link. Check it, or ask for a new one.");
   const shown = await excerpt(chain, 0), [entry] = under(shown, join("consent/key/", signer.publicKey));
   Proof.need(entry, "entries: the answer is about another link");
-  const holder = record(entry.value, HOLDER), own = (kind) => under(shown, join(kind, holder.supplier, [0], holder.customer, [0]));
-  const reads = own("consent/read/").map(({ rest, value }) => ({ ...record(rest, "permission:u4 _:4"), ...record(value, "at:u8 from:u8 until:u8") }));
+  const holder = record(entry.value, layouts.HOLDER), own = (kind) => under(shown, join(kind, holder.supplier, [0], holder.customer, [0]));
+  const reads = own("consent/read/").map(({ rest, value }) => ({ ...record(rest, "permission:u4 _:4"), ...record(value, layouts.READ) }));
   const permissions = await Promise.all(own("consent/permission/").map(async ({ rest, value }) => {
-    const one = { ...record(rest, "number:u4"), ...record(value, PERMISSION) }, text = about.notes[one.number];
+    const one = { ...record(rest, "number:u4"), ...record(value, layouts.PERMISSION) }, text = about.notes[one.number];
     Proof.need(!text || Proof.same(await Proof.digest(text), one.note), "permission: its name or purpose was changed");
     const log = reads.filter((read) => read.permission === one.number);
     Proof.need(holder.permission || BigInt(log.length) === one.reads, "permission: a read is missing");

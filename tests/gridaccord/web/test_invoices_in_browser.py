@@ -135,6 +135,23 @@ def test_the_link_shows_the_tariff_and_what_is_owed(browser: Browser, invoiced: 
         check_page(browser, width)
 
 
+def test_the_link_shows_payments_that_use_every_field(browser, tmp_path):
+    """400 kWh cost 100. The customer pays 10, and an instalment of 30 that comes back."""
+    meter = "time,import register kWh\n2025-01-01 00:00,1000\n2025-02-01 00:00,1400\n"
+    write_folder(tmp_path, "{per_kwh: 0.25}", "web_address: https://energy.example.org", "0", M1=meter)
+    page = Path(only_invoice(tmp_path, "2025-01")["file"]).read_text("utf-8")
+    (tmp_path / "payments.csv").write_text(
+        "customer,date,amount,reference,instalment,id,for\nA,2025-02-10,10,Power,,B1,invoice 1\n"
+        "A,2025-02-11,30,Rate,yes,B2,2025-03\nA,2025-02-12,-30,Back,yes,B3,B2\n"
+    )
+    assert gridaccord("invoice", tmp_path, "--month", "2025-01").code == 0
+    with serving(tmp_path) as served:
+        browser.open(served.url + re.findall(r'href="https://energy.example.org(/[^"]+)', page)[0])
+        assert words(browser, "#tiles").startswith("You owe 90.00 EUR")
+        assert "12 Feb 2025 to you 30.00 EUR 11 Feb 2025 from you 30.00 EUR" in words(browser, "#payments")
+    assert browser.errors == []
+
+
 def test_an_invoice_is_settled_only_when_all_is_paid(browser: Browser, street: Path) -> None:
     with (street / "payments.csv").open("a") as stream:
         stream.write("C1,2025-03-06,70.00,b\n")
