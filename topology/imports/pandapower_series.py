@@ -88,9 +88,9 @@ class ControlledSeries:
 
     def _scaled(self, row: Element, variable: str) -> FloatArray | None:
         """Return a power times the scaling, or None if both are constant."""
-        saved = self._elements[row.id]
         if not {(row.id, variable), (row.id, "scaling")} & self._values.keys():
             return None
+        saved = self._elements[row.id]
         scaling = self._values.get((row.id, "scaling"), saved.number("scaling", 1))
         return np.asarray(self._values.get((row.id, variable), saved.number(variable, 0)) * scaling)
 

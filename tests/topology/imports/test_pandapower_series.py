@@ -95,3 +95,11 @@ def test_other_series_replace_the_controllers_of_an_edited_case_in_memory(tmp_pa
     study = ga.Study(case, minimums="kept", saved=False, **{key: values[key]})
     assert study.simulate().dispatch["ext_grid_0"].tolist() == [25, 25]
     assert not study.scenario.held_case.series
+
+
+def test_an_sgen_with_reactive_power_works_beside_a_file_of_series(tmp_path):
+    """The grid supplies 3 and 2 MW of demand less the sgen's 1 MW, at 50."""
+    costs = frame(element=[0], et=["ext_grid"], cp1_eur_per_mw=[50])
+    file = pandapower(tmp_path, sgen=frame(bus=[1], p_mw=[1], q_mvar=[0.2]), poly_cost=costs)
+    (tmp_path / "series.csv").write_text("time,demand:1\n2030-01-01T00:00Z,3\n2030-01-01T01:00Z,2")
+    assert ga.Study(file).simulate().totals["production_cost"] == pytest.approx(150)
