@@ -286,6 +286,22 @@ class Feeder:
     """False on chains without `Rule.SETTLED_TAPS`. It is a rule of the interval, and no part of the grid."""
     has_ac_losses: bool = True
     """False on chains without `Rule.FEEDER_LOSSES`, which buy only resistance * flow**2. It is such a rule too."""
+    guessed_minimum_pu: IntArray | None = None
+    """The lowest voltage that a bus should keep if no demand is shed for it. It is 0 where the case states a limit."""
+
+    @cached_property
+    def with_guessed_minimums(self) -> Feeder:
+        """The feeder whose lower limits include the guessed ones."""
+        if self.guessed_minimum_pu is None:
+            return self
+        highest_pu, lowest_pu = self.limit_pu
+        return replace(self, limit_pu=np.array([highest_pu, np.maximum(lowest_pu, self.guessed_minimum_pu)]))
+
+    def is_guessed(self, bound: int) -> bool:
+        """Return whether a bound is the lower voltage of a bus with a guessed minimum."""
+        if self.guessed_minimum_pu is None or self.kinds[bound] != LOWER:
+            return False
+        return bool(self.guessed_minimum_pu[bound - len(self.bus_ids)])
 
     @property
     def has_controls(self) -> bool:
@@ -355,8 +371,7 @@ class Feeder:
         values = {one.name: getattr(self, one.name) for one in fields(self)}
         del values["settles_taps"]
         del values["has_ac_losses"]
-        if self.load_model is None:
-            del values["load_model"]
+        values = {key: value for key, value in values.items() if value is not None}
         for kind in ("taps", "inverters"):
             if controls := values.pop(kind):
                 values[kind] = len(controls)

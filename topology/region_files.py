@@ -201,6 +201,9 @@ def _feeder(fields: _Fields, prefix: str, own_buses: Sequence[str]) -> Feeder:
         taps=tuple(_tap(fields, key, len(buses), branches) for key in prefixes("taps")),
         inverters=tuple(_inverter(fields, key, len(buses)) for key in prefixes("inverters")),
         load_model=array("load_model", 6, len(buses)) if fields.has(f"{prefix}load_model") else None,
+        guessed_minimum_pu=(
+            array("guessed_minimum_pu", len(buses), low=0) if fields.has(f"{prefix}guessed_minimum_pu") else None
+        ),
     )
 
 

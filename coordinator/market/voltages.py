@@ -7,6 +7,10 @@ and `topology.ac.feeder_proof` checks them.
 The certificate proves that the dispatch keeps the true AC limits, and that it is the optimum for rows that are true at
 this dispatch and at the stated taps and reactive power. The AC problem is not convex, so a distant dispatch or other
 set points might still be better.
+
+A minimum voltage that the case does not state is only a guess. A feeder first keeps it like any other limit. If the
+final dispatch sheds demand for the guess or breaks it, the feeder begins again without the guess. A penalty on the
+guess would set the prices of a feeder that has no remedy.
 """
 
 from __future__ import annotations
@@ -28,16 +32,38 @@ from coordinator.market.linear_program import LinearProgram
 from coordinator.market.offers import MICRO, MarketRules
 from topology.ac.feeder_flow import ONE_PU, as_complex
 from topology.ac.feeder_proof import Fault, Proof, Witness, fixed_parts, witness_of
-from topology.ac.feeder_rows import ROUNDING_W, SLOPE_BITS, Point, Row, Trend, is_cautious, largest_scale, next_rows
+from topology.ac.feeder_rows import (
+    MARGIN_BITS,
+    ROUNDING_W,
+    SLOPE_BITS,
+    Point,
+    Row,
+    Trend,
+    costly_guess,
+    is_cautious,
+    largest_scale,
+    next_rows,
+)
 from topology.ac.feeder_state import BusPower, Tracker
 from topology.ac.newton import NoSolutionError
 from topology.ac.set_points import FeederSteps, set_points_var
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import CURRENT, UNLIMITED_W, Control, DcNetwork, Feeder, Inverter, PowerTransferFactors, Settings
+from topology.dc import (
+    CURRENT,
+    PU_BITS,
+    UNLIMITED_W,
+    Control,
+    DcNetwork,
+    Feeder,
+    Inverter,
+    PowerTransferFactors,
+    Settings,
+)
 from topology.units import RATIO_BITS
 
 WITH_RESERVE = ", with a reserve"
 """Ends the name of a limit whose row may be narrower than its bound."""
+_USUAL_RULES = MarketRules()
 
 
 class FeederRows(NamedTuple):
@@ -55,6 +81,16 @@ class FeederRows(NamedTuple):
     witness: Witness | None = None
     settings: Settings = Settings()
     trend: Trend | None = None
+    waives_guess: bool = False
+
+    @property
+    def limited(self) -> Feeder:
+        """The feeder with the limits of its rows. Stated voltages show by themselves if a guess was waived."""
+        is_waived = self.waives_guess
+        if self.witness is not None and self.feeder.guessed_minimum_pu is not None:
+            lowest_pu = (self.feeder.guessed_minimum_pu - (1 << (PU_BITS - MARGIN_BITS))).clip(0).astype(object)
+            is_waived = bool(((self.witness.voltage_pu.astype(object) ** 2).sum(axis=0) < lowest_pu**2).any())
+        return self.feeder if is_waived else self.feeder.with_guessed_minimums
 
     @property
     def voltage_pu(self) -> FloatArray:
@@ -139,6 +175,11 @@ class FeederDispatch:
         count = Counter(inverter.bus for inverter in feeder.inverters)
         return tuple(int(generation_w[inverter.bus]) // count[inverter.bus] for inverter in feeder.inverters)
 
+    def has_shed(self, buses: IntArray, rules: MarketRules) -> bool:
+        steps, accepted_w, _ = self._operation
+        sheds = steps.price_micro_per_mwh >= rules.value_of_lost_load_micro_per_mwh
+        return bool(np.isin(steps.bus[sheds & (accepted_w > ROUNDING_W)], buses).any())
+
     def steps(self, buses: IntArray) -> FeederSteps:
         """Return the steps in a feeder, by bus and price."""
         steps, accepted_w, _ = self._operation
@@ -167,7 +208,7 @@ class Voltages(Limits):
     violation_w: IntArray
     dispatch: FeederDispatch | None = None
     """The dispatch at all buses of the network, once `at` has given it."""
-    _trackers: dict[int, Tracker] = field(default_factory=dict, repr=False, compare=False)
+    _trackers: dict[tuple[int, bool], Tracker] = field(default_factory=dict, repr=False, compare=False)
     _set_points: dict[str, tuple[object, tuple[int, ...]]] = field(default_factory=dict, repr=False, compare=False)
     """The last dispatch for which each feeder has chosen set points, and these."""
 
@@ -191,7 +232,7 @@ class Voltages(Limits):
 
     @classmethod
     def search(cls, _network: DcNetwork, rules: MarketRules) -> Callable[[Voltages, FloatArray], Voltages | None]:
-        return partial(cls.following, keeps_apart=rules.keeps_apart)
+        return partial(cls.following, keeps_apart=rules.keeps_apart, rules=rules)
 
     def __bool__(self) -> bool:
         """Even without rows, a clearing must state its voltages."""
@@ -218,15 +259,22 @@ class Voltages(Limits):
             return power._replace(set_var=placed.settings.reactive_var)
         steps = self.dispatch.steps(placed.bus)
         name = placed.feeder.name
-        key = np.concatenate([power.injection_w, power.demand_w, *steps]).tobytes(), power.inverter_w
+        key = (
+            np.concatenate([power.injection_w, power.demand_w, *steps]).tobytes(),
+            power.inverter_w,
+            placed.waives_guess,
+        )
         if name not in self._set_points or self._set_points[name][0] != key:
             self._set_points[name] = key, set_points_var(tracker, power, steps, _minimize)
         return power._replace(set_var=self._set_points[name][1])
 
     def _tracker(self, number: int) -> Tracker:
-        if number not in self._trackers:
-            self._trackers[number] = Tracker(self.feeders[number].feeder)
-        return self._trackers[number]
+        placed = self.feeders[number]
+        limited = placed.limited
+        key = number, limited is placed.feeder
+        if key not in self._trackers:
+            self._trackers[key] = Tracker(limited)
+        return self._trackers[key]
 
     def states_for_losses(self) -> Iterator[tuple[FeederRows, Settings, IntArray]]:
         """Yield each feeder whose AC losses count, with its settings, and its voltages as in a `Witness`.
@@ -257,14 +305,16 @@ class Voltages(Limits):
                 raise SolverError(f"{one.feeder.name} has no AC power flow ({error}); check its data") from None
         return tuple(found)
 
-    def following(self, flow_w: FloatArray | IntArray, *, keeps_apart: bool = True) -> Voltages | None:
+    def following(
+        self, flow_w: FloatArray | IntArray, *, keeps_apart: bool = True, rules: MarketRules = _USUAL_RULES
+    ) -> Voltages | None:
         """Return the rows of the next pass, or None if the dispatch is final. Raises SolverError."""
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             power = self._with_set_points(tracker, one)
             point = Point(tracker, power, one.net_w(flow_w), keeps_apart=keeps_apart)
             if (following := next_rows(point, one.rows, one.passes, one.trend)) is None:
-                return one
+                return self._without_costly_guess(one, point, flow_w, rules)
             rows, trend = following
             settings = point.settings._replace(reactive_var=power.set_var)
             return one._replace(rows=rows, passes=one.passes + 1, settings=settings, trend=trend)
@@ -274,6 +324,20 @@ class Voltages(Limits):
             return None
         nothing = np.zeros(sum(len(one.rows) for one in feeders), dtype=np.int64)
         return replace(self, feeders=feeders, shadow_price=nothing, violation_w=nothing)
+
+    def _without_costly_guess(
+        self, placed: FeederRows, point: Point, flow_w: FloatArray | IntArray, rules: MarketRules
+    ) -> FeederRows:
+        """Return final rows as they are, or the first pass without guessed minimums."""
+        assert self.dispatch is not None, "`at` gives the dispatch first"
+        if placed.limited is placed.feeder or not placed.rows:
+            return placed
+        bounds = costly_guess(point, placed.rows, has_shed=self.dispatch.has_shed(placed.bus, rules))
+        if not bounds.size:
+            return placed
+        # A region withdraws its rows only by stating others. So one row stays, with the limit that always holds.
+        rows = Point(Tracker(placed.feeder), point.power, placed.net_w(flow_w)).rows(bounds)
+        return FeederRows(placed.feeder, placed.bus, placed.line, tuple(rows), waives_guess=True)
 
     def stated(self) -> Voltages:
         """Return the rows with a price or a violation, and their witness. Raises SolverError."""
@@ -331,7 +395,7 @@ class Voltages(Limits):
 
     def _label(self, row: int) -> str:
         one, own = self.rows[row]
-        return one.feeder.label(own.bound) + (WITH_RESERVE if is_cautious(one.feeder, one.passes) else "")
+        return one.limited.label(own.bound) + (WITH_RESERVE if is_cautious(one.feeder, one.passes) else "")
 
     @cached_property
     def _is_current(self) -> BoolArray:
@@ -415,12 +479,12 @@ class Voltages(Limits):
         outcomes = zip((self.bounds_w()[1] - self.values(flow_w)).tolist(), self.violation_w.tolist(), strict=True)
         for one in self.feeders:
             assert one.witness is not None, "the feeder is well formed"
-            proof = Proof(one.feeder, self._power_of(one), one.witness, one.settings)
+            proof = Proof(one.limited, self._power_of(one), one.witness, one.settings)
             yield from chain(proof.faults_of_voltages(), proof.faults_of_settings(), proof.faults_of_bounds(one.rows))
             for (number, row), (slack_w, violation_w) in zip(enumerate(one.rows), outcomes, strict=False):
                 yield from proof.faults_of_row(number, row, slack_w, one.passes)
                 if slack_w + violation_w < -2 * ROUNDING_W:
-                    yield Fault(one.feeder.label(row.bound), "its row is exceeded by more than its violation")
+                    yield Fault(one.limited.label(row.bound), "its row is exceeded by more than its violation")
 
 
 def _minimize(

@@ -241,5 +241,12 @@ def next_rows(
     return (*kept, *point.worst_rows(is_wanted)), None if point.has_collapsed else trend
 
 
+def costly_guess(point: Point, rows: Sequence[Row], *, has_shed: bool) -> IntArray:
+    """Return a guessed minimum that a final dispatch breaks or sheds demand for, as a list of at most one bound."""
+    binding = [row.bound for row in rows if has_shed and point.slack_w(row) <= _NEAR_W]
+    broken = np.flatnonzero(point.excess > 2 * point.tolerance).tolist()
+    return np.array([*filter(point.feeder.is_guessed, binding + broken)][:1], dtype=np.int64)
+
+
 def _bounds(rows: Sequence[Row]) -> IntArray:
     return np.array([row.bound for row in rows], dtype=np.int64)

@@ -91,7 +91,7 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
     netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
     dependent = {bus for bus, model in data.loads.items() if model.current_q or model.impedance_q} & inside
-    unkept = "" if data.keeps_guessed_minimums else " (the market does not keep an assumed minimum)"
+    unkept = "" if data.keeps_guessed_minimums else " (the market sheds no demand for an assumed minimum)"
     checked = checked_heads(grid, data, network.feeders, network)
     weak = [head for head in _weak_heads(grid, data, network.feeders) if head not in checked]
     checks = (
@@ -245,6 +245,10 @@ def _feeder(
     fixed_var, var_per_w = _reactive(grid, data, inverters, buses)
     real_bus = {terminal.id: terminal.bus for terminal in grid.terminals}
     limits_pu = np.array([data.market_limits_pu(real_bus.get(bus.id, bus.id)) for bus in buses]).T
+    checked_pu = np.array([data.bus(real_bus.get(bus.id, bus.id)).min_voltage_pu for bus in buses])
+    guessed_pu = np.where(checked_pu > limits_pu[1], checked_pu, 0.0)
+    guessed_pu[0] = 0.0  # The head has its set point.
+    has_guess = guessed_pu.any() and not grid.drops_guessed_minimums
     load_model = load_model_of(buses, data)
     return Feeder(
         bus_ids=circuit.bus_ids,
@@ -262,6 +266,7 @@ def _feeder(
         taps=taps_of(circuit, data),
         inverters=inverters,
         load_model=None if load_model is None else _whole(grid, buses, load_model),
+        guessed_minimum_pu=_whole(grid, buses, guessed_pu * (1 << PU_BITS)) if has_guess else None,
     )
 
 

@@ -8,9 +8,11 @@ import pytest
 import gridaccord as ga
 from coordinator.market.direct.overloads import overloads
 from gridaccord.scenario.market import Choices, market_of
+from gridaccord_base.stamps import Format
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from tests.topology.imports.pandapower_files import frame
+from topology.case_archive import case_archive, read_case_archive
 from topology.case_files import read_case
 from topology.csv_folder.writing import write_csv_folder
 
@@ -43,6 +45,54 @@ def test_only_a_stated_minimum_or_a_collapse_sheds_demand(tmp_path, demand_mw, l
     assert result.dispatch["load-end"].iloc[0] == pytest.approx(-served_mw, abs=0.01)
     assert result.voltages["end"].iloc[0] == pytest.approx(voltage_pu, abs=1e-3)
     assert result.ac.buses["violated"].any() == (voltage_pu < 0.95)
+
+
+def with_local_unit(folder, limits=",", **keys):
+    """The line delivers 4.75 MW at 0.95 pu. With 3 MW at 150, that is enough for 4 and 7 MW, but not for 9 MW."""
+    feeder(folder, limits=limits)
+    hours = (f"2030-01-01T0{hour}:00Z,{demand_mw}" for hour, demand_mw in enumerate((4, 7, 9, 7)))
+    (folder / "series.csv").write_text("\n".join(["time,demand:end", *hours]))
+    (folder / "buses.csv").write_text("id,area,demand_mw\nhead,town,0\nend,village,9")
+    (folder / "ac/units.csv").write_text("id,voltage_pu,min_mvar,max_mvar\ngrid,1,,\nchp,,0,0")
+    for name, row in {"units": "chp,end,0,3", "cost_polynomials": "chp,0,150"}.items():
+        with (folder / f"{name}.csv").open("a") as file:
+            file.write(f"\n{row}")
+    return ga.Study(folder, voltage=True, devices={"meters": 9, "flexible_share": 0}, organizations=1, **keys)
+
+
+def assert_guess_is_kept_without_shedding(result):
+    assert result.dispatch["chp"].tolist() == pytest.approx([0, 2.25, 0, 2.25], abs=0.01)
+    assert result.dispatch["load-end"].tolist() == pytest.approx([-4, -7, -9, -7])
+    assert result.prices["end"].tolist() == pytest.approx([50, 150, 50, 150], abs=0.01)
+    assert "by up to 0.05 pu (bus end)" in raised("low-voltage", result.diagnostics)
+
+
+@pytest.mark.parametrize("coupled", [False, True])
+@pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}, {"groups": 2}], ids=str)
+def test_a_local_unit_keeps_a_guessed_minimum_where_it_can(tmp_path, keys, coupled):
+    result = with_local_unit(tmp_path, **keys).simulate(coupled=coupled)
+    assert_guess_is_kept_without_shedding(result)
+    assert result.voltages["end"].tolist()[1:] == pytest.approx([0.95, 0.9, 0.95], abs=1e-4)
+    assert "bus end at least 0.95 pu" in result.shadow_prices
+
+
+def test_chains_keep_a_guessed_minimum_where_they_can(tmp_path):
+    result = ga.run(with_local_unit(tmp_path).scenario, tmp_path / "run", in_process=True)
+    assert result.verified, result.verification.failures
+    assert_guess_is_kept_without_shedding(result)
+
+
+def test_a_stated_minimum_near_the_collapse_is_no_guess(tmp_path):
+    assert not with_local_unit(tmp_path, "0.75,").simulate().dispatch["chp"].any()
+
+
+def test_the_stored_case_of_release_0_7_has_no_guessed_minimum(tmp_path, monkeypatch):
+    case = with_local_unit(tmp_path).case
+    with monkeypatch.context() as patch:
+        patch.setattr("topology.case_archive._FORMAT", Format("case", 2))
+        (tmp_path / "case.npz").write_bytes(case_archive(case, with_actual=False))
+    stored = read_case_archive(tmp_path / "case.npz")
+    assert not ga.Study(stored, voltage=True).simulate().dispatch["chp"].any()
 
 
 def test_a_study_and_a_run_name_a_low_voltage_without_an_ac_check(tmp_path):

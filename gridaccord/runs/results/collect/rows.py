@@ -294,7 +294,7 @@ def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
     yield from (("taps", row) for row in stated.tap_positions.items())
     for placed in stated.feeders:
         buses = placed.feeder.bus_ids
-        limits_pu = (placed.feeder.limit_pu[::-1].T / ONE_PU).round(12).tolist()
+        limits_pu = (placed.limited.limit_pu[::-1].T / ONE_PU).round(12).tolist()
         for bus, size_pu, limits in zip(buses, placed.voltage_pu.tolist(), [[None] * 2, *limits_pu[1:]], strict=True):
             yield "voltages", (buses[1], bus, size_pu, *limits)
         for inverter, var in zip(placed.feeder.inverters, placed.settings.reactive_var, strict=True):
