@@ -62,6 +62,7 @@ __all__ = [
     "SweepWarning",
     "Unit",
     "UnitOffer",
+    "Withheld",
     "Zonal",
     "connected",
     "copy_example",
@@ -110,6 +111,7 @@ _HOMES = {
     "SweepWarning": "gridaccord.studies.sweep.sweeping",
     "Unit": "actors.fleet.strategies",
     "UnitOffer": "actors.fleet.strategies",
+    "Withheld": "actors.fleet.strategies",
     "Zonal": "gridaccord.simulation.pricing",
     "connected": "actors.cluster.connection",
     "copy_example": "gridaccord.api.examples",
@@ -143,7 +145,7 @@ import_module("gridaccord.sweep").__class__ = _SweepPackage
 if TYPE_CHECKING:
     from actors.cluster.connection import connected
     from actors.fleet.plan import Limits
-    from actors.fleet.strategies import Result, Strategy, Unit, UnitOffer
+    from actors.fleet.strategies import Result, Strategy, Unit, UnitOffer, Withheld
     from coordinator.consensus.signing import Ed25519Signer
     from coordinator.ledger.formats.column import Column, sign_column
     from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession

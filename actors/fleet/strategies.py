@@ -136,13 +136,17 @@ class UnitOffer:
     """In money per MWh. The market weighs this price when it decides if the unit runs."""
 
 
+class Withheld(tuple[tuple[float, float], ...]):
+    """An offer without steps, which says that the whole unit is withheld, including its minimum power."""
+
+
 class Strategy(Protocol):
     """The methods of a strategy. A class needs no base class, and may omit `operate`. A subclass may omit both."""
 
     def offer(self, unit: Unit) -> Steps | UnitOffer:
         """Return the steps to offer in the next interval, in any order. To withhold power, leave it out.
 
-        Without any step, the whole unit is withheld.
+        To withhold the whole unit, return `Withheld()`.
         """
         return unit.cost
 
@@ -214,6 +218,8 @@ class UserStrategy(UserObject):
         """Return the next offer, as numbers. Raises FleetError."""
         with self.errors_named(unit.start):
             offer = self._strategy.offer(unit)
+            if isinstance(offer, Withheld):
+                return Withheld()
             given = offer.steps if isinstance(offer, UnitOffer) else offer
             steps = [(float(power_mw), float(price)) for power_mw, price in given]
             return UnitOffer(steps, float(offer.minimum_price)) if isinstance(offer, UnitOffer) else steps
@@ -230,12 +236,19 @@ class Briefing:
     """What a strategy knows in advance about the intervals of real time, which last for `duration_s`.
 
     `firm_costs` takes the number of an interval, and returns the expected cost of each unit of the firm.
+    `shown_starts_s` has the time in the case for each start that the market has moved.
+    A unit adds its name to `empty_offers` if an empty list withholds its minimum. Its previews share that set.
     """
 
     duration_s: int = SECONDS_PER_HOUR
     prices_micro_per_mwh: Sequence[int] = ()
     firm_costs: Callable[[int], Mapping[str, Curve]] | None = None
     rules: MarketRules = _USUAL_RULES
+    shown_starts_s: Mapping[int, int] = field(default_factory=dict)
+    empty_offers: set[str] = field(default_factory=set)
+
+    def start_of(self, interval: Interval) -> datetime:
+        return datetime.fromtimestamp(self.shown_starts_s.get(interval.start_s, interval.start_s), UTC)
 
     def __deepcopy__(self, memo: object) -> Briefing:
         return self
@@ -348,7 +361,7 @@ class StrategyOffers:
         """Pass on the power, the price and the profit of an interval."""
         if self.user is None:
             return
-        start = datetime.fromtimestamp(interval.start_s, UTC)
+        start = self._briefing.start_of(interval)
         result = Result(start, per_mwh(price), power_w / W_PER_MW, earned, self.name)
         self.user.operate(result)
         self.past.append(result)
@@ -365,7 +378,7 @@ class StrategyOffers:
         steps = _signed_steps(shown)
         return Unit(
             self.name,
-            datetime.fromtimestamp(interval.start_s, UTC),
+            briefing.start_of(interval),
             interval.duration_s / SECONDS_PER_HOUR,
             steps,
             idle_power_w(shown) / W_PER_MW,
@@ -395,6 +408,8 @@ class StrategyOffers:
         if isinstance(answer, UnitOffer):
             return self._marked_up(offer, cost, number, is_running, round(answer.minimum_price * MICRO))
         if is_running and cost.fixed_w > 0 and not (offer.steps if is_block(cost) else steps):
+            if not (steps or isinstance(answer, Withheld)):
+                self._briefing.empty_offers.add(self.name)
             return NOTHING
         return self._marked_up(offer, cost, number, is_running)
 

@@ -9,7 +9,6 @@ pypsa_plan     warns if a market differs from the one for which PyPSA has planne
 scenario       the keys of a scenario file
 cases          the intervals of a case, with the demand and the offers in each
 horizon        fits the intervals of a case to devices and to chains, and gives the network of each
-store_time     moves the intervals to the time in which the stores of a PyPSA network fill and empty
 saved          the operating point that a file has saved, as a market for the smallest redispatch
 units          the offers of units, with the steps of quadratic costs, and within the price cap
 forecast       the prices that stores can expect
@@ -20,5 +19,6 @@ allotment      the offers with which units keep limits on CO2 and energy
 market_checks  refuses keys that do not fit the case, and warns of those without effect
 market_model   a market as data: grid, regions, intervals, offers, and what stores expect
 market_stages  plans the days of a market, and relates its forecast to real time
+store_time     moves the intervals to the time in which the stores of a PyPSA network fill and empty
 market         makes the market of a scenario
 """

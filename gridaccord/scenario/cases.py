@@ -78,7 +78,23 @@ class MarketInterval:
     weight_h: float | None = None
     day_ahead: Values = field(default_factory=dict)
     moved_from_s: int | None = None
-    """The start in the case, if the market has moved the interval to the time of its stores."""
+    """The start in the case, if the market has moved the interval to the time of its stores. `time` is that start."""
+    stretched_from_s: int | None = None
+    """The length of such an interval in the case."""
+
+    @property
+    def shown_start_s(self) -> int:
+        """The start that results and users' code get, which is always that of the case."""
+        return self.start_s if self.moved_from_s is None else self.moved_from_s
+
+    @property
+    def shown_duration_s(self) -> int:
+        return self.stretched_from_s or self.duration_s
+
+    @property
+    def local_start(self) -> datetime:
+        """The start in the market, with the UTC offset of the case. It decides the day of a plan."""
+        return datetime.fromtimestamp(self.start_s, datetime.fromisoformat(self.time).tzinfo if self.time else UTC)
 
     @property
     def hours(self) -> float:

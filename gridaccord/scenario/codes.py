@@ -37,7 +37,7 @@ FREE_INVERTERS = Code(
 STORE_TIME = Code(
     "store-time",
     Kind.EVENT,
-    "results show other times than the case, because stores follow PyPSA's weighting `stores`",
+    "stores fill and empty by PyPSA's weighting `stores`, and not by the times of the case",
     "to let stores follow the times of the case, set `ignore_series: [store_hours]`",
 )
 STORES_IN_ONE_INTERVAL = Code(
@@ -136,6 +136,13 @@ PLAN_NOT_SETTLED = Code(
     Kind.INEXACT_RESULT,
     "limits or losses still changed after the last rehearsal of a plan",
     "check the day's dispatch for overloads and shed demand, which a better plan might avoid",
+    MARKET,
+)
+STORE_OUTSIDE_PLAN = Code(
+    "store-outside-plan",
+    Kind.INEXACT_RESULT,
+    "a plan takes the power of some stores as given, so these stores cannot save a start or ease a ramp",
+    "compare with stores that have no costs and no own source, and whose size and losses are constant",
     MARKET,
 )
 PLAN_GAP = Code(

@@ -55,7 +55,7 @@ from gridaccord.scenario.scenario import (
     Scenario,
     owner_of,
 )
-from gridaccord.scenario.store_time import in_store_time, needs_store_time
+from gridaccord.scenario.store_time import in_store_time, needs_store_time, with_case_times
 from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
@@ -121,7 +121,8 @@ def market_of(
     if choices and choices.is_before_0_7:
         case = replace(case, reactive=replace(case.reactive, keeps_guessed_minimums=True), store_costs={})
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage, monitoring_of(scenario))
-    if needs_store_time(scenario, case, has_chains=on_chains or for_chains):
+    given_series = case.table
+    if is_moved := needs_store_time(scenario, case, has_chains=on_chains or for_chains):
         case, intervals = in_store_time(scenario, case, intervals or _intervals(scenario, case))
     of_intervals = partial(_market, on_chains=on_chains, choices=choices, has_terminals=not (on_chains or for_chains))
     if scenario.day_ahead:
@@ -136,6 +137,8 @@ def market_of(
         market = replace(market, ahead=ahead, forced_outages=outages, notes=(*market.notes, *notes))
     else:
         market = of_intervals(scenario, case, intervals)
+    if is_moved:
+        market = with_case_times(market, given_series)
     stores = (site.store for site in market.parameters.stores)
     is_before_0_6 = bool(choices and choices.is_before_0_6)
     alone = {store.name for store in stores if (store.strategy and is_before_0_6) or market.is_before_0_5}

@@ -56,7 +56,8 @@ class DayPlanner:
         inputs = market.intervals, self._inputs, self._cut_with, market.parameters.rules
         seam_s = market.planning.warm_up_until_s
         left_at = {seam_s: market.planning.left[0]} if seam_s is not None and market.planning.left else {}
-        return planning.planned_days(*inputs, say, seams_s, done, as_offered, left_at)
+        days = planning.planned_days(*inputs, say, seams_s, done, as_offered, left_at)
+        return (self._with_given_stores(day) for day in days)
 
     def planned_day(
         self,
@@ -70,7 +71,11 @@ class DayPlanner:
         newer = self.updated(range(numbers.start, self._look_ahead(numbers).stop), update, levels)
         inputs = {region: begin(day) for region, day in self._inputs(numbers.start, len(numbers), newer).items()}
         intervals = newer.market.intervals[numbers.start :]
-        return planning.planned_day(intervals, inputs, self._cut_with, self.market.parameters.rules, say)
+        day = planning.planned_day(intervals, inputs, self._cut_with, self.market.parameters.rules, say)
+        return self._with_given_stores(day)
+
+    def _with_given_stores(self, day: PlannedDay) -> PlannedDay:
+        return replace(day, given_stores=self.market.outlook().unrecordable)
 
     def updated(self, numbers: range, update: Update, levels: Mapping[str, int]) -> NewerForecast:
         """Return a newer forecast of these intervals, given the real `levels` as they begin."""

@@ -2,7 +2,7 @@
 
 PyPSA takes the times of snapshots as labels. A store gains `power * weighting` in each snapshot, and keeps its energy
 over gaps. GridAccord's stores follow the clock, so a market with stores gets intervals that last their `store_hours`.
-Each interval keeps its values and its weight in totals. A market without stores keeps its times.
+Each interval keeps its values, its weight in totals, and the time at which results show it.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import numpy as np
 
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case, UnitRules
@@ -65,11 +66,31 @@ def in_store_time(
     new = Series(tuple(map(_shown, starts_s, old.times)), columns)
     factor = min(lengths_s) / min(old.durations_s)
     commitment = replace(case.commitment, units=tuple(_slowed(rules, factor) for rules in case.commitment.units))
-    moved = f"stores fill and empty as in PyPSA, so results show the interval of {old.times[-1]} at {new.times[-1]}"
-    warnings = (*case.warnings, codes.STORE_TIME(moved, remedy=codes.STORE_TIME.remedy))
+    moved = "stores fill and empty by PyPSA's weighting `stores`, which differs from the time between the snapshots"
+    warnings = (*case.warnings, codes.STORE_TIME(moved, [STORE_HOURS[0]], codes.STORE_TIME.remedy))
     case = replace(case, series=new, commitment=commitment, warnings=warnings)
     by_row = groupby(intervals, lambda interval: bisect_right(old.starts_s, interval.start_s) - 1)
     return case, [_moved(list(parts), row, old, new) for row, parts in by_row]
+
+
+def with_case_times(market: ScenarioMarket, of_case: Series) -> ScenarioMarket:
+    """Return a market `in_store_time` whose intervals know their times in the series of the given case."""
+    of_market = market.case.table
+
+    def labelled(interval: MarketInterval) -> MarketInterval:
+        row = bisect_right(of_market.starts_s, interval.start_s) - 1
+        start_s = _converted_s(interval.start_s, row, of_market, of_case)
+        end_s = _converted_s(interval.end_s, row, of_market, of_case)
+        time = _shown(start_s, of_case.times[row])
+        return replace(interval, time=time, moved_from_s=start_s, stretched_from_s=end_s - start_s)
+
+    ahead = market.ahead and with_case_times(market.ahead, of_case)
+    return replace(market, intervals=tuple(map(labelled, market.intervals)), ahead=ahead)
+
+
+def _converted_s(time_s: int, row: int, source: Series, target: Series) -> int:
+    """Return the time at which the same share of a row has passed in another series."""
+    return target.starts_s[row] + (time_s - source.starts_s[row]) * target.durations_s[row] // source.durations_s[row]
 
 
 def _closes_gaps(scenario: Scenario, case: Case) -> bool:
@@ -91,12 +112,10 @@ def _lengths_s(series: Series, source: str) -> tuple[int, ...]:
 def _moved(parts: Sequence[MarketInterval], row: int, old: Series, new: Series) -> MarketInterval:
     """Return one interval for the studied parts of a row. The market has divided the row if times are uneven."""
     interval = parts[0]
-    start_s, end_s = (
-        new.starts_s[row] + (time_s - old.starts_s[row]) * new.durations_s[row] // old.durations_s[row]
-        for time_s in (interval.start_s, parts[-1].end_s)
-    )
+    start_s = _converted_s(interval.start_s, row, old, new)
+    end_s = _converted_s(parts[-1].end_s, row, old, new)
     moved = replace(interval, time=_shown(start_s, interval.time), start_s=start_s, duration_s=end_s - start_s)
-    return replace(moved, weight_h=sum(part.hours for part in parts), moved_from_s=interval.start_s)
+    return replace(moved, weight_h=sum(part.hours for part in parts))
 
 
 def _shown(start_s: int, old_time: str) -> str:

@@ -50,7 +50,7 @@ class SimulatedAcCheck:
         for table in ("ac_buses", "ac_branches"):
             violated = COLUMNS[table].index("violated")
             self._violations.add(dict(zip(COLUMNS[table], row, strict=True)) for row in rows[table] if row[violated])
-        start = datetime.fromtimestamp(timed.start_s, UTC)
+        start = datetime.fromtimestamp(timed.shown_start_s, UTC)
         self._totals.append(dict(zip(COLUMNS["ac_intervals"], rows["ac_intervals"][0], strict=True), interval=start))
         self._hours[start] = timed.energy_hours
         return rows

@@ -10,6 +10,7 @@ from actors.fleet.strategies import Briefing
 from coordinator.interval.statements.schedules import Curve
 from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.forecast import Forecast
+from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.offers import OfferTables
 
@@ -31,6 +32,8 @@ class Foreknowledge:
         self.running = self._expected.running_costs(names)
         self._prices: dict[int, Forecast] = {}
         self._costs: tuple[int, Mapping[str, Curve]] = -1, {}
+        told = without_gaps(market.intervals) if market.intervals[0].moved_from_s is not None else ()
+        self._shown_starts_s = {interval.start_s: interval.shown_start_s for interval in told}
 
     def briefing(self, name: str, firm: Mapping[str, str]) -> Briefing:
         """Return the briefing of a resource. `firm` has the resource of each unit that shares its strategy."""
@@ -38,7 +41,9 @@ class Foreknowledge:
         bus = self._site_of[name]
         prices = _Prices(self, bus, len(market.intervals)) if bus in market.case.grid.bus_position else ()
         firm_costs = partial(self._firm_costs, firm) if firm else None
-        return Briefing(market.intervals[0].duration_s, prices, firm_costs, market.parameters.rules)
+        return Briefing(
+            market.intervals[0].duration_s, prices, firm_costs, market.parameters.rules, self._shown_starts_s
+        )
 
     def costs(self, period: int) -> Mapping[str, Curve]:
         """Return the true costs of the units and loads. Those of a committed unit are its costs if it runs."""

@@ -15,6 +15,12 @@ LINK_LIMIT_GUESSED = Code(
     "run `gridaccord convert`, and give the true limit in links.csv; with a saved dispatch, also give costs",
     (*MARKET, "flows"),
 )
+EMPTY_OFFER = Code(
+    "empty-offer",
+    Kind.EVENT,
+    "a strategy returns no step for a planned unit, which withholds even its minimum power",
+    "return `gridaccord.Withheld()` if you mean that, or `[(0, 0)]` to offer only the minimum, at cost",
+)
 STORE_SHORTFALL = Code(
     "store-shortfall",
     Kind.EVENT,
@@ -43,7 +49,7 @@ LOW_VOLTAGE = Code(
     "low-voltage",
     Kind.EVENT,
     "a bus of a feeder has no stated minimum voltage, and falls below 0.95 pu",
-    "state the minimum, so that the market keeps it",
+    "state the minimum, so that the market sheds demand to keep it",
 )
 OVERLOAD = Code(
     "overload",

@@ -28,6 +28,7 @@ from gridaccord.simulation.security.simulated import SimulatedSecurity
 from gridaccord.simulation.security.verdict import Coverage, Violation
 from gridaccord.simulation.simulation import Owner, Simulation
 from gridaccord.simulation.tally import shadow_prices_of_links
+from gridaccord.simulation.terminal_prices import with_terminal_prices
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.diagnostics import Diagnostic, note_texts, warning_texts
 from gridaccord_base.errors import GridAccordError
@@ -167,6 +168,10 @@ class StudyResult:
     """The angle in degrees that the market has chosen for each phase shifter with a range."""
     security: SecurityResult | None = field(repr=False, default=None)
     """The `verdict` on all outages, secured or not, and their `violations`. This needs the key `security`."""
+
+    def __post_init__(self) -> None:
+        for name in ("prices", "lmp"):
+            object.__setattr__(self, name, with_terminal_prices(getattr(self, name), self.own_lmp))
 
     @property
     def warnings(self) -> list[str]:
@@ -342,7 +347,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
     modelled = setting.market.case.grid
     grid = without_terminals(modelled)
     resources = np.array(setting.resources, dtype=object)
-    starts = pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True)
+    starts = pd.to_datetime([one.shown_start_s for one in intervals], unit="s", utc=True)
     index = pd.DatetimeIndex(starts, name="interval").as_unit("us")
     sells = setting.is_unit | setting.is_store
     is_shown = np.array([bus.carrier != INSIDE and bus.id in grid.bus_position for bus in modelled.buses])
@@ -434,7 +439,7 @@ def line_columns(grid: Grid) -> tuple[list[str], dict[str, str]]:
 
 
 def _interval_frame(intervals: Sequence[MarketInterval], index: pd.Index) -> pd.DataFrame:
-    rows = [(timed.duration_s, timed.energy_hours, timed.discount_factor) for timed in intervals]
+    rows = [(timed.shown_duration_s, timed.energy_hours, timed.discount_factor) for timed in intervals]
     table = pd.DataFrame(rows, index, ["duration_s", "hours", "discount_factor"])
     return table if intervals and DISCOUNT in intervals[0].changes else table.drop(columns="discount_factor")
 

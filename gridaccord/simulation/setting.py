@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
-from datetime import UTC, datetime
 from functools import cached_property
 from itertools import chain, islice
 
@@ -281,10 +280,7 @@ class Setting:
     def time_of_day(self) -> tuple[int, ...]:
         """For each interval, the time on the case's clock, in intervals since midnight."""
         intervals = self.market.intervals
-        starts = (
-            datetime.fromisoformat(timed.time) if timed.time else datetime.fromtimestamp(timed.start_s, UTC)
-            for timed in intervals
-        )
+        starts = (timed.local_start for timed in intervals)
         seconds = (start.hour * SECONDS_PER_HOUR + start.minute * 60 + start.second for start in starts)
         return tuple(since_midnight_s // intervals[0].duration_s for since_midnight_s in seconds)
 

@@ -35,6 +35,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.voltages import Voltages
 from gridaccord.scenario.day_ahead.planning import Account
+from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.budget_meter import BudgetMeter
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
@@ -67,6 +68,7 @@ from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.tally import Tally
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import some_of
 from topology.arrays import FloatArray
 from topology.budgets import without_kept_budgets
 from topology.dc import DcNetwork
@@ -158,6 +160,7 @@ class Simulation:
         self.setting, self.number = setting, 0
         self.strategies = {unit: _own_object(unit, given) for unit, given in (strategies or {}).items()}
         strategic = self._strategies()
+        self._briefings = strategic.briefings
         self.days = (
             MarketDays(setting, strategic.classes, say) if setting.scenario.commitment or setting.market.ahead else None
         )
@@ -426,7 +429,7 @@ class Simulation:
             book, honest, cleared = self._dispatch(self._with_needed_shifts(network, cleared), plan)
         zonal_book = self._books(self._zonal_refiner(), zonal_plan)[0] if is_zonal else None
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
-        start = datetime.fromtimestamp(timed.start_s, UTC)
+        start = datetime.fromtimestamp(timed.shown_start_s, UTC)
         auction = Auction.of(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         settlement = self._rule(auction)
         prices, extra, redispatch_mw = settled(self._rule, auction, settlement)
@@ -756,10 +759,18 @@ class Simulation:
         return (*self.kept_rules.remaining(warnings), *self.interval_warnings)
 
     @property
+    def planning_warnings(self) -> tuple[Diagnostic, ...]:
+        """The warnings about the plans so far, and about the offers of their units."""
+        warnings = self.days.warnings if self.days else ()
+        if units := [unit for briefing in self._briefings.values() for unit in briefing.empty_offers]:
+            problem = f"an empty offer withholds the whole unit, including its minimum power ({some_of(units)})"
+            warnings += (codes.EMPTY_OFFER(problem, units, codes.EMPTY_OFFER.remedy),)
+        return warnings
+
+    @property
     def interval_warnings(self) -> tuple[Diagnostic, ...]:
         """The warnings about the intervals so far, and about their plans."""
-        planned = self.days.warnings if self.days else ()
-        own = (*planned, *self._connections.warnings)
+        own = (*self.planning_warnings, *self._connections.warnings)
         own += self.setting.previews.warnings if self.setting.previews else ()
         return (*own, *self.monitor.warnings)
 

@@ -84,7 +84,7 @@ class TrialAuctions:
         if (cleared := clearing.clear(book, any_prices=True)) is None:
             return None
         return Auction.of(
-            datetime.fromtimestamp(timed.start_s, UTC), cleared.lmp, cleared.power_w / W_PER_MW, book, venue
+            datetime.fromtimestamp(timed.shown_start_s, UTC), cleared.lmp, cleared.power_w / W_PER_MW, book, venue
         )
 
     def _spread(self, auction: Auction, places: Sequence[int], power_w: FloatArray) -> FloatArray:

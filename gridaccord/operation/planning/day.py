@@ -37,7 +37,7 @@ from gridaccord.operation.planning.trade import expected_trades
 from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
-from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning
+from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning, given_stores_warning
 from gridaccord.scenario.day_ahead.reserves import counted_for
 from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
@@ -362,6 +362,9 @@ class DayInPlanning:
             yield PLAN_SHORTFALL(problem, [self._region])
         if warning := gap_warning(day, outcome.planned.turn):
             yield warning
+        has_units = any(decision.on for decision in outcome.planned.turn.decisions)
+        if has_units and (stores := [name for name in self._forecast.given_stores if name not in day.site_of]):
+            yield given_stores_warning(stores)
         if not outcome.planned.is_settled:
             yield PLAN_NOT_SETTLED("limits or losses still changed in the last rehearsal", [self._region])
         if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):

@@ -113,8 +113,13 @@ class RunFigures:
 
     @property
     def is_in_store_time(self) -> bool:
-        """True if the study has moved its intervals, so that its times are not those of its case."""
+        """True if the weighting of stores has set the lengths of the study's intervals."""
         return any(diagnostic.code == STORE_TIME.name for diagnostic in self.diagnostics)
+
+    @property
+    def has_case_times(self) -> bool:
+        """False if release 0.7.0 has stored the times of the stores. Only its diagnostic has no subject."""
+        return all(diagnostic.subjects for diagnostic in self.diagnostics if diagnostic.code == STORE_TIME.name)
 
     def has(self, figure: Figure) -> bool:
         """Return whether a figure needs a row. The parts of the total cost that are zero need none."""

@@ -29,7 +29,7 @@ def page(comparison: Comparison, sweep: SweepFigures | None = None) -> str:
         "only_studies": all(run.is_study for run in runs),
         "currency": comparison.currency,
         "notes": comparison.notes,
-        "has_common_times": len({run.is_in_store_time for run in runs}) == 1,
+        "has_common_times": len({run.has_case_times for run in runs}) == 1,
         "has_flow_rents": all(run.loop_flow_payments for run in runs),
         "gains": [{"name": name, "rows": gain_rows(gains)} for name, gains in comparison.gains.items()],
         "regions": [run.name for run in runs],

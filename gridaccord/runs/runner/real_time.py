@@ -89,7 +89,7 @@ def rehearse(scenario: Scenario, case: Case, say: Say, warn: _Warn) -> Simulatio
     simulation = Simulation(Setting(scenario, case, say=say), coupled=True, say=say)
     while not simulation.is_over:
         simulation.step()
-    warn(simulation.days.warnings if simulation.days else ())
+    warn(simulation.planning_warnings)
     return simulation
 
 

@@ -6,7 +6,6 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import (
@@ -52,7 +51,7 @@ def days(intervals: Sequence[MarketInterval], *, from_midnight: bool = True) -> 
             problem = f"commitment needs intervals of one length, but the one at {one.time} differs"
             raise CommitmentError(f"{problem}; give the series equal steps")
         if from_midnight and first.time and one.time:
-            is_over = datetime.fromisoformat(one.time).date() > datetime.fromisoformat(first.time).date()
+            is_over = one.local_start.date() > first.local_start.date()
         else:
             is_over = one.end_s - first.start_s > SECONDS_PER_DAY
         if is_over or number - firsts[-1] == INTERVALS_MAX or one.start_s != intervals[number - 1].end_s:

@@ -43,6 +43,7 @@ from gridaccord.scenario.day_ahead.handover import UnitStates, taken_over
 from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.day_ahead.stores import with_reachable_limits
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.text import some_of
 from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
@@ -112,13 +113,19 @@ def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) ->
     return codes.PLAN_GAP(f"the plan has a gap of {gap:.2%}, and misses that of {100 * wanted:g}%", remedy=remedy)
 
 
+def given_stores_warning(stores: Sequence[str]) -> Diagnostic:
+    """The program that plans these stores knows no starts, minimums or ramps, so no gap covers its error."""
+    problem = f"plans take the power of {some_of(stores)} as given, so they may cost more than their gap says"
+    return codes.STORE_OUTSIDE_PLAN(problem, stores, codes.STORE_OUTSIDE_PLAN.remedy)
+
+
 @dataclass(frozen=True)
 class PlannedDay:
     """The inputs and plans of all regions for the intervals of one day.
 
     `cut_off` names the units whose series force them to break a rule as the day begins. `true_outputs` has the
     costs of the units for which `inputs` has a strategy's offers. After a day without positions, `final_outputs` has
-    what strategies have really offered in each interval.
+    what strategies have really offered in each interval. `given_stores` names the stores that the plan cannot move.
     """
 
     intervals: Sequence[MarketInterval]
@@ -127,6 +134,7 @@ class PlannedDay:
     cut_off: tuple[str, ...] = ()
     true_outputs: Mapping[str, tuple[Output | None, ...]] = field(default_factory=dict)
     final_outputs: Mapping[str, Sequence[Output]] = field(default_factory=dict)
+    given_stores: tuple[str, ...] = ()
 
     def at_true_costs(self, true: Mapping[str, RegionDay]) -> PlannedDay:
         """Return the day that knows these costs, which differ from its offers."""
@@ -334,6 +342,8 @@ def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[Diagnostic]:
         yield line(unsettled, codes.PLAN_NOT_SETTLED(problem))
     if (wide := [day for day in planned if day.missed_gap]) and (first_gap := wide[0].missed_gap):
         yield line(wide, first_gap)
+    if stores := next((day.given_stores for day in planned if day.given_stores and any(day.units)), ()):
+        yield given_stores_warning(stores)
     if cut := [day for day in planned if day.cut_off]:
         problem = counted("units whose series break a ramp or minimum time at once", cut[0].cut_off)
         yield line(cut, codes.SERIES_BREAK_UNIT_RULES(problem, (unit for day in cut for unit in day.cut_off)))

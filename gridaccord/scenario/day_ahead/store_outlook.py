@@ -281,12 +281,21 @@ class StoreOutlook:
         ]
 
     @cached_property
+    def unrecordable(self) -> tuple[str, ...]:
+        """The stores that would follow a day's plan, but whose rules that plan cannot describe."""
+        market_days = days(self.intervals) if self.followers else []
+        return tuple(store.name for store in self._free_stores if not is_recordable(store, market_days))
+
+    @property
+    def _free_stores(self) -> list[PlannedStore]:
+        """The stores whose power no strategy and no other pricing rule decides."""
+        sites = () if self.leader or self.spreads_of else self.followers
+        return [site.store for site in sites if site.store.name not in self._steered]
+
+    @cached_property
     def _recordable(self) -> set[str]:
-        if self.leader or self.spreads_of:
-            return set()
-        market_days = days(self.intervals)
-        free = (site.store for site in self.followers if site.store.name not in self._steered)
-        stores = (store for store in free if is_recordable(store, market_days))
+        unrecordable = set(self.unrecordable)
+        stores = (store for store in self._free_stores if store.name not in unrecordable)
         ranked = sorted(stores, key=lambda store: -store.capacity_wh)
         return {store.name for rank, store in enumerate(ranked) if rank < _FEW or store.capacity_wh >= _LARGE_WH}
 

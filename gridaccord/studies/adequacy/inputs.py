@@ -246,7 +246,7 @@ def _periods(intervals: Sequence[MarketInterval]) -> dict[str, range]:
         or intervals[-1].end_s - intervals[0].start_s <= LONGEST_YEAR_H * SECONDS_PER_HOUR
     ):
         return whole
-    first = datetime.fromisoformat(intervals[0].time)
+    first = intervals[0].local_start
 
     def year_of(number: int) -> int:
         start = datetime.fromtimestamp(intervals[number].start_s, first.tzinfo)

@@ -25,7 +25,7 @@ def period_costs(variant: Variant, study: StoredStudy) -> pd.DataFrame:
     table = table.assign(year=0, weight=1.0)
     if periods:
         market = market_of(variant.scenario, variant.case, on_chains=False, with_plans=False)
-        starts_s = [interval.moved_from_s or interval.start_s for interval in (market.ahead or market).intervals]
+        starts_s = [interval.shown_start_s for interval in (market.ahead or market).intervals]
         later_starts_s = [period.start_s for period in periods[1:]]
         places = np.searchsorted(later_starts_s, starts_s, side="right").repeat(market.parts)
         table["year"] = [periods[place].year for place in places]

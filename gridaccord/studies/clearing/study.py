@@ -282,7 +282,7 @@ class Study:
             checked = self._security_check.checked(timed, outcome)
             self.security_rows = {"security_intervals": [checked.coverage], "security_violations": checked.violations}
             self._security_log.cover(checked.coverage)
-            start = datetime.fromtimestamp(timed.start_s, UTC)
+            start = datetime.fromtimestamp(timed.shown_start_s, UTC)
             for violation in checked.violations:
                 self._security_log.add(start, violation)
         if self.case.grid.shifters:
@@ -337,7 +337,7 @@ class Study:
 
     def in_market(self, interval: MarketInterval) -> MarketInterval:
         """Return an interval of the case at its time in the market, which differs if stores have moved it."""
-        if interval.start_s in self._moved and interval == self._given_at[interval.start_s]:
+        if interval.start_s in self._moved and interval == self._given_at.get(interval.start_s):
             return self._moved[interval.start_s]
         return interval
 

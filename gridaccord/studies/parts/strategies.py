@@ -17,7 +17,7 @@ import cloudpickle
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
-from actors.fleet.strategies import Result, Steps, Strategy, Unit, UnitOffer, UserObject
+from actors.fleet.strategies import Result, Steps, Strategy, Unit, UnitOffer, UserObject, Withheld
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Owner
 
@@ -48,7 +48,7 @@ def without_memory(planned: PlannedStrategy, seed: int) -> object:
         states.add(_state(strategy))
         if len(states) > 1:
             _refuse(f"{planned.class_name} changes its attributes")
-        return offered
+        return answer if isinstance(answer, Withheld) else offered
 
     return SimpleNamespace(offer=offer)
 

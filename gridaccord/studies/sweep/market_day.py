@@ -133,7 +133,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
             checked = security.checked(timed, outcome)
             log.cover(checked.coverage)
             for violation in checked.violations:
-                log.add(datetime.fromtimestamp(timed.start_s, UTC), violation)
+                log.add(datetime.fromtimestamp(timed.shown_start_s, UTC), violation)
     verdict = log.summary()["verdict"] if security else None
     return replace(figures.day(simulation.totals), seconds=time.perf_counter() - started_s, security_verdict=verdict)
 

@@ -13,6 +13,7 @@ from topology.series import STORE_HOURS
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 HOURS = pd.date_range("2030-01-01", periods=6, freq="h")
+THREE_HOURS = pd.date_range("2030-01-01", periods=6, freq="3h")
 LABELS = {
     "numbers": range(6),
     "hours": HOURS,
@@ -46,16 +47,60 @@ def test_the_labels_of_snapshots_change_nothing(labels):
     assert cost_of(network) == 46_000 * 15 / 7 - 100 * 80
 
 
-def test_a_battery_of_the_scenario_follows_the_weighting_and_other_markets_keep_their_times():
+def test_a_battery_of_the_scenario_follows_the_weighting_and_results_keep_their_times():
     network = town(HOURS, 4.0)
     assert ga.Study(network).simulate().lmp.index[-1].hour == 5
     study = ga.Study(network, changes=[BATTERY], start="2030-01-01T01:00Z", intervals=3)
     result = study.simulate()
     assert result.totals["total_cost"] == pytest.approx(4 * 10_000 - 100 * 80, abs=0.5)
-    assert list(result.lmp.index.hour) == [4, 8, 12]
+    assert list(result.lmp.index.hour) == [1, 2, 3]
     assert raised("store-time", result.diagnostics)
     with pytest.raises(ga.GridAccordError, match=r"`store_hours`.*chains follow the clock"):
         market_of(study.scenario, study.case)
+
+
+class Diary:
+    def __init__(self):
+        self.starts = set()
+
+    def offer(self, unit):
+        self.starts.add(unit.start)
+        return unit.cost
+
+    def operate(self, result):
+        self.starts.add(result.start)
+
+
+def with_small_store(labels, weights_h=1.0):
+    """The store charges 10 MW beside cheap coal, and replaces as much gas."""
+    network = town(labels, weights_h)
+    network.add("StorageUnit", "battery", bus="town", p_nom=10, max_hours=50)
+    return network
+
+
+@pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}], ids=str)
+@pytest.mark.parametrize("labels", [THREE_HOURS, LABELS["gap"], LABELS["uneven"]], ids=["3 h", "gap", "uneven"])
+def test_results_and_strategies_get_the_times_of_the_network(labels, keys):
+    result = ga.Study(with_small_store(labels), **keys).simulate({"coal": Diary})
+    times = list(labels.tz_localize("UTC"))
+    assert list(result.prices.index) == sorted(result.strategies["coal"].starts) == times
+    assert result.prices.loc[[times[1], times[3]], "town"].tolist() == pytest.approx([20, 100], abs=0.01)
+    assert result.intervals.iloc[0].tolist() == [(times[1] - times[0]).seconds, 1]
+
+
+def test_the_parts_of_a_snapshot_lie_within_its_time():
+    result = ga.Study(with_small_store(THREE_HOURS, [1.0, 3, 1, 1, 1, 1])).simulate()
+    assert list(result.prices.index.hour) == [0, 3, 4, 5, 6, 9, 12, 15]
+
+
+def test_commands_write_the_times_of_the_network(tmp_path):
+    with_small_store(THREE_HOURS).export_to_csv_folder(tmp_path / "town")
+    (coupled,) = gridaccord("couple", tmp_path / "town", "--json").json["scenarios"]
+    times = list(THREE_HOURS.tz_localize("UTC"))
+    assert [pd.Timestamp(interval["time"]) for interval in coupled["interval_results"]] == times
+    (tmp_path / "town.yaml").write_text("name: town\ncase: town")
+    assert gridaccord("study", tmp_path / "town.yaml", "--workers", "1", "-o", tmp_path / "study").code == 0
+    assert list(ga.read_study(tmp_path / "study").prices.index) == times
 
 
 def test_the_level_and_the_power_of_a_store_use_one_length():
