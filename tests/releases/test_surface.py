@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pyarrow as pa
 import pytest
 
-from tests.gridaccord.laws.markets import HOURS, drawn_market
+from tests.gridaccord.markets.support.markets import HOURS, drawn_market
 from tests.releases.stored import RELEASES
 from tests.releases.surface import problem
 

@@ -30,7 +30,7 @@ from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario
 from tests.coordinator.day_ahead.support import scenario_file
-from tests.gridaccord.ways_in.test_payers import triangle
+from tests.gridaccord.markets.support.payers import triangle
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.case_files import read_case
 from topology.regions import cut_network

@@ -4,8 +4,8 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
+from tests.gridaccord.markets.support.incidents import UNITS, lake, simulated
 from tests.gridaccord.simulation.stages import two_areas
-from tests.gridaccord.ways_in.test_warnings import UNITS, lake, simulated
 
 pytestmark = pytest.mark.slow
 

@@ -8,9 +8,9 @@ from scipy.optimize import linprog
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
 from gridaccord.scenario.market import market_of
+from tests.gridaccord.markets.support.textbook_cases import folder_of, rows
 from tests.gridaccord.simulation.support import frames
 from tests.gridaccord.support import gridaccord
-from tests.gridaccord.ways_in.test_known_figures import folder_of, rows
 
 pytestmark = pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
 BUSES, UNITS = ["hill", "port", "mill", "town", "bay"], ["lignite", "cycle", "steam", "turbine", "diesel", "waste"]

@@ -13,7 +13,7 @@ import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
-from tests.gridaccord.laws.markets import market_of
+from tests.gridaccord.markets.support.markets import market_of
 from topology.csv_folder import write_csv_folder
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")]

@@ -13,7 +13,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
-from tests.gridaccord.laws.markets import market_of
+from tests.gridaccord.markets.support.markets import market_of
 from topology.csv_folder import write_csv_folder
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]

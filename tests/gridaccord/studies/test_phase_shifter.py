@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 
 import gridaccord as ga
 from gridaccord.cli import app
-from tests.gridaccord.laws.markets import market_of, rows
+from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.support.diagnostics import codes_of, raised
 from topology.pypsa.reading import pypsa_library
 

@@ -24,10 +24,10 @@ from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.test_interval_region import FIRST, state
 from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
 from tests.coordinator.treasury.support import EUR, stored, with_treasury
+from tests.gridaccord.markets.support.feeders import controlled_lane
 from tests.gridaccord.runs.results.test_voltage_run import OPENS_S, maker
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_prove import changed, paid, proofs  # noqa: F401
-from tests.gridaccord.ways_in.test_voltage import controlled_lane
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.support import TARIFF, Village, serving
 from tests.gridaccord.web.test_checkpoints import ACCEPTED

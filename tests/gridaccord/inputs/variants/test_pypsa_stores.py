@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from tests.gridaccord.studies.test_pypsa_habits import town
+from tests.gridaccord.markets.support.pypsa_networks import town
 from tests.support.diagnostics import raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]

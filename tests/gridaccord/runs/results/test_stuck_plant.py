@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from actors.fleet.readings import Meters
-from tests.gridaccord.laws.markets import market_of
+from tests.gridaccord.markets.support.markets import market_of
 
 
 @pytest.mark.slow

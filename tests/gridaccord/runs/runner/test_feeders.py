@@ -4,10 +4,10 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.runs.results.collect import read_run
+from tests.gridaccord.markets.support.feeders import controlled_lane, saved
 from tests.gridaccord.runs.runner.support import METERS, run, scenario_file
 from tests.gridaccord.runs.runner.test_groups import rows
 from tests.gridaccord.support import hour
-from tests.gridaccord.ways_in.test_voltage import controlled_lane, saved
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource

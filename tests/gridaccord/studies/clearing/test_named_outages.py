@@ -4,9 +4,9 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
+from tests.gridaccord.markets.support.saved_points import RAW
 from tests.gridaccord.studies.clearing.test_limits import UNITS, cleared, coupled, hourly, verified_run, written
 from tests.gridaccord.support import gridaccord
-from tests.gridaccord.ways_in.test_saved_point import RAW
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError

@@ -7,7 +7,7 @@ import pytest
 import gridaccord as ga
 from gridaccord.cli.sweep import comparison
 from gridaccord.studies.sweep.sweeping import run_combination
-from tests.gridaccord.laws.markets import market_of
+from tests.gridaccord.markets.support.markets import market_of
 
 
 def compared(*costs: float | None, shed_mwh: float = 0, column: str = "total_cost") -> list[str]:

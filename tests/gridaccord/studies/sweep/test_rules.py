@@ -9,7 +9,7 @@ import pytest
 import gridaccord as ga
 from gridaccord.report.compare.figures import compare_runs
 from gridaccord.report.compare.sweeps import sweep_figures
-from tests.gridaccord.laws.markets import market_of
+from tests.gridaccord.markets.support.markets import market_of
 
 pytestmark = pytest.mark.slow
 UNITS = {"coal": ("a", "coal", 0, 100, 0, 20), "gas": ("a", "gas", 0, 100, 0, 80)}

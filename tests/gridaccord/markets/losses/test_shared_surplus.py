@@ -1,0 +1,41 @@
+"""The demand of the whole market shares the surplus of losses, in a study and in a verified run."""
+
+import pytest
+
+from tests.gridaccord.markets.support.markets import hourly, market_of
+from tests.gridaccord.markets.support.payers import unit
+from tests.gridaccord.markets.support.shared_charges import AREAS, lossy, simulated
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_a_small_load_beside_the_plant_gets_only_its_share_of_the_losses(sign, tmp_path):
+    """The line loses 9 MW at about 51.5. At negative prices, that surplus is a deficit."""
+    study = simulated(lossy({"demand:a": [3], "demand:b": [300]}, 50 * sign), tmp_path if sign < 0 else None)
+    assert study.payments["load-a"].item() == pytest.approx(sign * (-150 + 464 * 3 / 303), abs=0.02)
+
+
+def test_the_refund_is_what_both_stages_have_collected():
+    market = lossy({"demand:b": [300]}).with_tables(actual=hourly({"demand:b": [320]}))
+    study = simulated(market.with_keys(day_ahead=True, regions=1))
+    assert study.payments["load-b"].item() == pytest.approx(-50 * (320 + 0.01 * 325**2 / 100), abs=10)
+
+
+def test_in_a_tree_each_group_shares_its_own_surplus(tmp_path):
+    lines = {ends: (*ends, 0.1, 900) for ends in ("ab", "bc")}
+    market = lossy({"demand:b": [100], "demand:c": [100]}, areas=AREAS | {"c": "C"}, lines=lines)
+    study = simulated(market.with_keys(groups=[["A", "B"], "C"]), tmp_path)
+    # The lines lose 4 MW and 1 MW at about 52. Only half of the second lies outside the group.
+    assert study.regions["loss_refund"].iloc[0].tolist() == pytest.approx([0, 4.5 * 52, 0.5 * 52], rel=0.05)
+
+
+def test_a_grid_that_is_solved_centrally_refunds_both_stages_too():
+    lines = {ends: (*ends, 0.1, 900) for ends in ("ab", "bc", "ca")}
+    units = {"gas": unit("a", 0, 900, 50), "oil": unit("b", 0, 900, 90)}
+    market = market_of(AREAS | {"c": "B"}, units, {"demand:b": [100], "demand:c": [200]}, lines)
+    branches = market.tables["branches"].assign(resistance_pu=0.01)
+    market = market.with_tables(branches=branches, actual=hourly({"demand:c": [260]}))
+    study = market.with_keys(losses=True, day_ahead=True, security="unit-oil").study().simulate()
+    assert "solved centrally" in " ".join(study.warnings)
+    assert study.regions["congestion_rent"].to_numpy() == pytest.approx(0, abs=0.02)

@@ -1,0 +1,110 @@
+"""A study and a run name the amounts for losses that their reader would not expect."""
+
+import warnings
+from itertools import pairwise
+
+import pytest
+
+from tests.gridaccord.markets.support.markets import Market, hourly, market_of
+from tests.gridaccord.markets.support.payers import TWO_REGIONS, unit
+from tests.gridaccord.markets.support.warned_amounts import in_both_ways, lane
+from tests.support.diagnostics import raised
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+
+
+def with_losses(local_cost, north_mw):
+    """The south needs 100 MW. If all of it comes from the north at 50, one more MW costs 10 % more."""
+    units = {"g": unit("n", 0, 300, 50), "h": unit("s", 0, 300, local_cost)}
+    demand = {"demand:s": [100] * 2} | ({"demand:n": [north_mw] * 2} if north_mw else {})
+    market = market_of(TWO_REGIONS, units, demand, {"ns": ("n", "s", 0.2, 500)})
+    return market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.05)).with_keys(losses=True)
+
+
+def test_offers_that_differ_by_less_than_the_marginal_losses_get_a_warning(tmp_path):
+    """The true optimum imports 50 MW, but a linear market takes all or nothing."""
+    study, (text,) = in_both_ways(with_losses(52.5, 10), tmp_path)
+    assert text.startswith("the loss part of prices is inexact")
+    assert raised("inexact-loss-price", study.diagnostics)
+
+
+def test_an_earlier_region_without_consumers_names_the_surplus_in_its_rent(run_of_version_5):
+    """The north has half of 0.05 * 102.6**2 / 100 MW of losses, at 50 for two hours."""
+    run = run_of_version_5(with_losses(90, 0))
+    rent = run.totals["congestion_rent_eur"]
+    assert rent == pytest.approx(263, 0.06)
+    assert run.warnings[0].startswith(f"congestion_rent includes {rent:.2f}".rstrip("0"))
+    assert raised("loss-surplus-in-rent", run.diagnostics).subjects == ("n",)
+
+
+def test_only_an_earlier_run_refunds_losses_that_the_positions_have_not_paid(run_of_version_5):
+    """A day ahead, the line loses 5.3 MW at about 52.7, so prices collect 277 an hour. Then the second hour deviates.
+
+    110 MW flow, and lose 6.05 MW at about 474. The deviation itself adds only about 13 to what prices collect.
+    """
+    market = with_losses(500, 10).with_keys(day_ahead=True)
+    market = market.with_tables(
+        units=market.tables["units"].assign(max_mw=[123.025, 300]), actual=hourly({"demand:s": [100, 130]})
+    )
+    study = market.study().simulate()
+    assert study.totals[["congestion_rent", "loss_refund"]].tolist() == pytest.approx([0, 567], rel=0.05, abs=0.02)
+    assert not study.warnings
+    run = run_of_version_5(market)
+    assert run.totals["congestion_rent_eur"] == pytest.approx(-2577, rel=0.1)
+    text = raised("loss-deficit-in-rent", run.diagnostics)
+    assert float(text.split()[2].replace(",", "")) == pytest.approx(-run.totals["congestion_rent_eur"], rel=0.03)
+
+
+def test_an_earlier_run_names_its_deficit_from_losses_at_negative_prices(run_of_version_5):
+    """The line loses 5.26 MW for two hours, at about -21."""
+    market = with_losses(90, 10)
+    run = run_of_version_5(market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-20, 90])))
+    assert run.totals["operator_deficit_eur"] == pytest.approx(222, rel=0.06)
+    assert "at negative prices" in raised("loss-deficit-in-rent", run.diagnostics)
+
+
+def test_a_feeder_buys_the_losses_of_its_reactive_power_too(tmp_path):
+    """The lane loses 0.02 * (1.9**2 + 1) / 0.938**2 = 0.105 MW."""
+    study, texts = in_both_ways(lane(tmp_path, 1, 0.9).with_keys(losses=True), tmp_path)
+    assert study.dispatch["grid"].item() == pytest.approx(1.9 + 0.105, abs=0.002)
+    assert not texts
+
+
+def test_an_earlier_feeder_names_the_losses_that_it_does_not_buy(tmp_path, run_of_version_5):
+    """The market buys only 0.02 * 1.94**2 = 0.075 MW."""
+    run = run_of_version_5(lane(tmp_path, 1, 0.9).with_keys(losses=True))
+    assert float(raised("unbought-feeder-losses", run.diagnostics).split()[2]) == pytest.approx(0.030, abs=0.001)
+
+
+@pytest.mark.parametrize(("base_kv", "losses", "count"), [(20, True, 1), (0, True, 1), (220, True, 0), (20, False, 0)])
+def test_losses_in_a_feeder_get_a_warning_without_voltage_too(tmp_path, base_kv, losses, count):
+    lane(tmp_path, 1, 0.9)
+    buses = f"id,demand_mw,base_kv\nhead,0,{base_kv}\nend,2,{base_kv}\nnext,0,{base_kv}\n"
+    (tmp_path / "lane/buses.csv").write_text(buses)
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        Market(tmp_path / "lane").with_keys(losses=losses).study().simulate()
+    assert sum("`losses` may miss half of the true losses" in str(one.message) for one in caught) == count
+
+
+@pytest.mark.parametrize("substation", ["head", "t1"])
+def test_a_feeder_on_a_larger_transmission_grid_gets_the_warning_too(tmp_path, substation):
+    """The market buys 0.02 * 1.94**2 = 0.075 MW, as above, although the lane loses 0.105 MW."""
+    lane(tmp_path, 1, 0.9)
+    ring = ["head", "t1", "t2", "t3", "t4", "head"]
+    tables = {
+        "buses": ["id,demand_mw,base_kv", *(f"{bus},0,220" for bus in ring[1:]), "bar,0,20", "end,2,20"],
+        "branches": [
+            "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw",
+            *(f"to-{far},{near},{far},0,0.0001,10" for near, far in pairwise(ring)),
+            f"transformer,{substation},bar,0,0.0001,10",
+            "lane,bar,end,0.02,0.02,10",
+        ],
+        "units": ["id,bus,min_mw,max_mw", "grid,head,0,10", "plant,end,0,0.1", "engine,t2,0,2"],
+        "ac/buses": ["id,demand_mvar", "end,1"],
+    }
+    for name, lines in tables.items():
+        (tmp_path / f"lane/{name}.csv").write_text("\n".join(lines) + "\n")
+    with pytest.warns(UserWarning, match="`losses` may miss half of the true losses") as caught:
+        result = Market(tmp_path / "lane").with_keys(losses=True).study().simulate()
+    assert result.dispatch.sum(axis=1).item() == pytest.approx(0.075, abs=0.002)
+    assert sum("2 (bar, end)" in str(one.message) for one in caught) == 1

@@ -1,0 +1,253 @@
+"""Only running units with room replace a lost unit or plant, and the market keeps that room."""
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.simulation import pickup_bound
+from tests.gridaccord.markets.support.secured_cases import LINES, written
+from tests.gridaccord.markets.support.unit_outages import CITY, LIMIT, RIGID, STAGES, cleared
+from tests.support.diagnostics import raised
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+
+UNITS = "id,bus,min_mw,max_mw,pickup_share\n"
+KINDS = "id,bus,kind,min_mw,max_mw\n"
+AMPLE_LINE = {"branches": LINES + "line,north,south,0,0.1,3000,3000"}
+CORRIDOR = "east,north,south,0,0.1,200,220\nwest,north,south,0,0.1,200,220\n"
+SPUR = {
+    "buses": "id,demand_mw\nnorth,0\nsouth,600\nplant,0",
+    "branches": LINES + CORRIDOR + "spur,plant,south,0,0.02,500,500",
+    "units": UNITS + "hydro,north,0,1000,1\nblock1,plant,0,200,0\nblock2,plant,0,200,0\ngas,south,0,200,0",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\nblock1,0,20\nblock2,0,21\ngas,0,60",
+}
+
+
+@pytest.fixture
+def studied(tmp_path):
+    def simulate(tables, security="unit-coal", **keys):
+        return ga.Study(written(tmp_path / "case", CITY | tables), security=security, **RIGID, **keys).simulate()
+
+    return simulate
+
+
+def city_mw(result):
+    return result.dispatch.iloc[0][["hydro", "coal", "gas"]].tolist()
+
+
+def codes_of(result):
+    return {diagnostic.code for diagnostic in result.diagnostics}
+
+
+def test_solar_power_picks_up_nothing_at_night(studied):
+    """Without coal, the city has 360 MW of import and 100 MW of gas."""
+    units = "hydro,north,hydro,0,600\ncoal,south,coal,0,200\ngas,south,gas,0,100\nsolar,south,solar,0,1400"
+    costs = CITY["cost_polynomials"] + "\nsolar,0,0"
+    night = "time,available:solar\n2030-01-01T00:00:00Z,0"
+    result = studied({"units": KINDS + units, "cost_polynomials": costs, "series": night})
+    assert result.totals["shed_mwh"] == pytest.approx(40)
+    # Gas picks up a seventh of coal, and must then be full.
+    assert city_mw(result) == pytest.approx([300, 70, 90], abs=0.01)
+    assert "local-pickup-optimum" not in codes_of(result)
+
+
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_a_full_wind_farm_cannot_overload_its_cable(studied, stages):
+    tables = {
+        "buses": "id,demand_mw\ncity,900\ncoast,0",
+        "branches": LINES + "cable,coast,city,0,0.1,300,300",
+        "units": KINDS + "wind,coast,wind,0,300\nnuclear,city,nuclear,0,500\ngas,city,gas,0,900",
+        "cost_polynomials": "unit,c0,c1\nwind,0,0\nnuclear,0,10\ngas,0,60",
+    }
+    result = studied(tables, "unit-nuclear", **stages)
+    assert result.totals["production_cost"] == pytest.approx(500 * 10 + 100 * 60)
+    assert "plan-with-fixed-pickup" not in codes_of(result)
+
+
+def test_a_unit_picks_up_only_from_its_minimum_on(studied):
+    """Without gas, the line would carry 500 MW. Gas gets its own cost, and the city pays that of coal."""
+    result = studied(
+        {"units": UNITS + "hydro,north,0,900,1\ncoal,south,0,200,0\ngas,south,100,300,3"}, minimums="relaxed"
+    )
+    assert city_mw(result) == pytest.approx([300, 100, 100])
+    assert result.lmp["south"].tolist() == pytest.approx([20])
+    assert result.own_lmp["unit-gas"].tolist() == pytest.approx([60])
+    assert result.profits["gas"].tolist() == pytest.approx([0], abs=0.01)
+    assert "local-pickup-optimum" not in codes_of(result)
+
+
+def test_the_others_take_over_from_a_unit_at_its_limit(tmp_path):
+    """Gas makes 50 MW, and can add 10. So the line carries 550 - 60 MW, and overloads are cheap."""
+    tables = {"units": CITY["units"].replace("400", "60"), "buses": CITY["buses"].replace("500", "550")}
+    tables["cost_polynomials"] = CITY["cost_polynomials"].replace("60", "25")
+    found = cleared(written(tmp_path / "city", CITY | tables), "unit-coal", "--violation-price", "100")
+    assert [(row["flow_mw"], row["limit_mw"]) for row in found["outages"]] == [pytest.approx((490, 360))]
+    assert found["objective"] == pytest.approx(300 * 10 + 200 * 20 + 50 * 25 + 130 * 100)
+
+
+def test_the_market_keeps_room(studied):
+    """Only hydro picks up, so hydro and coal together may make 450 MW. Hydro is the dearer of them here."""
+    units = UNITS + "hydro,north,0,450,1\ncoal,south,0,200,0\ngas,south,0,400,0"
+    result = studied(AMPLE_LINE | {"units": units, "cost_polynomials": "unit,c0,c1\nhydro,0,30\ncoal,0,20\ngas,0,60"})
+    assert city_mw(result) == pytest.approx([250, 200, 50])
+    assert result.own_lmp.iloc[0].to_dict() == pytest.approx({"unit-hydro": 30, "unit-coal": 30})
+
+
+@pytest.mark.parametrize(("gas_mw", "expected_mw"), [(600, [450, 0, 50]), (400, [350, 100, 50])])
+def test_the_market_starts_only_the_units_whose_room_it_needs(studied, gas_mw, expected_mw):
+    """The start of gas costs 50 * 50, and that of coal 100 * 40. Their sizes must add up to the demand of 500 MW."""
+    units = UNITS + f"hydro,north,0,900,\ncoal,south,100,200,\ngas,south,50,{gas_mw},"
+    tables = {"units": units, "cost_polynomials": CITY["cost_polynomials"].replace("20", "50")}
+    assert city_mw(studied(AMPLE_LINE | tables, "unit-hydro", minimums="relaxed")) == pytest.approx(expected_mw)
+
+
+def test_no_demand_is_shed_for_room(studied):
+    """Only gas has a share, and can replace 100 of the 500 MW."""
+    result = studied(AMPLE_LINE | {"units": CITY["units"].replace("400", "100")}, "unit-hydro")
+    assert city_mw(result) == pytest.approx([500, 0, 0], abs=0.01)
+    assert "400 MW" in raised("missing-pickup", result.diagnostics)
+
+
+def test_quadratic_costs_are_exact_at_the_secure_dispatch(studied):
+    """Gas still makes 90 MW, and its last MW costs 60 + 2 * 0.1 * 90."""
+    result = studied({"cost_polynomials": "unit,c0,c1,c2\nhydro,0,10,0\ncoal,0,20,0\ngas,0,60,0.1"})
+    assert result.shadow_prices[LIMIT].tolist() == pytest.approx([78 - 10], abs=1e-2)
+
+
+@pytest.mark.parametrize(("security", "cost"), [("n-1", 9980), ("n-1,units", 16_220)])
+@pytest.mark.parametrize("ends", ["plant,south", "south,plant"])
+def test_with_units_the_outage_of_a_spur_is_the_loss_of_its_plant(tmp_path, ends, security, cost):
+    """Without the plant, both lines together may carry 440 MW, so gas makes 160."""
+    case = written(tmp_path / "spur", SPUR | {"branches": SPUR["branches"].replace("plant,south", ends)})
+    found = cleared(case, security)
+    assert found["objective"] == pytest.approx(cost)
+    assert found["gap"] < 0.1
+    assert any("split the grid" in warning for warning in found["warnings"]) == (security == "n-1")
+
+
+def test_a_tower_cuts_off_a_plant_with_its_own_demand(studied):
+    """The plant's 30 MW of demand go with it. One line is left for the south, so gas makes 600 - 220 MW."""
+    tables = {
+        "buses": SPUR["buses"].replace("plant,0", "plant,30"),
+        "units": SPUR["units"].replace("south,0,200", "south,0,400"),
+        "contingencies": "id,kind,element\ntower,branch,spur\ntower,branch,east",
+    }
+    assert studied(SPUR | tables, "tower").dispatch["gas"].tolist() == pytest.approx([380])
+
+
+def test_a_named_outage_may_cut_off_demand(studied):
+    """The mill takes 200 of hydro's MW. Without it, only gas goes down, so the line of 300 MW may carry only 100."""
+    tables = {
+        "buses": "id,demand_mw,area\nnorth,0,n\nsouth,600,s\nmill,200,n",
+        "branches": LINES + "line,north,south,0,0.1,300,300\nspur,north,mill,0,0.1,500,500",
+        "units": UNITS + "hydro,north,0,1000,0\ngas,south,0,800,1",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60",
+    }
+    result = studied(tables, "spur", strict=True)
+    assert result.dispatch.iloc[0][["hydro", "gas"]].tolist() == pytest.approx([300, 500], abs=0.01)
+    # A further MW for the mill would reach the line after the outage, if hydro made it.
+    assert result.prices.iloc[0].to_dict() == pytest.approx({"north": 10, "south": 60, "mill": 60})
+    assert raised("solved-centrally", result.diagnostics).subjects == ("spur",)
+
+
+@pytest.mark.parametrize(("outage", "gas_mw"), [("tower", [500, 500]), ("spur", [300, 500]), ("line", [200, 200])])
+def test_a_named_split_follows_the_series(studied, outage, gas_mw):
+    """Only series give the demand, and the mill's second line is out in the second hour.
+
+    If the mill can be cut off, the line carries 100 MW, as above. If the line fails, the south stays in operation,
+    so gas keeps 300 of its 500 MW free.
+    """
+    tables = {
+        "buses": "id,area\nmill,n\nnorth,n\nsouth,s",
+        "branches": LINES
+        + "line,north,south,0,0.1,300,300\nspur,north,mill,0,0.1,500,500\ntwin,north,mill,0,0.1,500,500",
+        "units": UNITS + "hydro,north,0,1000,0\ngas,south,0,500,1\noil,south,0,300,0",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\noil,0,90",
+        "contingencies": "id,kind,element\ntower,branch,spur\ntower,branch,twin",
+        "series": "time,demand:mill,demand:south,branch_in_service:twin\n"
+        "2030-01-01T00:00Z,200,600,1\n2030-01-01T01:00Z,200,600,0",
+    }
+    assert studied(tables, outage).dispatch["gas"].tolist() == pytest.approx(gas_mw, abs=0.01)
+
+
+def test_a_plan_that_misjudges_a_full_line_says_so(studied):
+    result = studied(SPUR, ["n-1", "units"], commitment=True)
+    assert result.totals["production_cost"] == pytest.approx(16_220)
+    assert raised("plan-with-fixed-pickup", result.diagnostics).subjects == ("spur",)
+
+
+def with_idle_gas(folder, tables):
+    case = written(folder, tables)
+    (case / "commitment").mkdir()
+    (case / "commitment/units.csv").write_text("id,on_before\ngas,false\n")
+    (case / "commitment/starts.csv").write_text("unit,cost\ngas,600\n")
+    return case
+
+
+@pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
+def test_real_time_starts_a_unit_that_the_plan_has_left_off(tmp_path, stage):
+    """The plan of the next day knows that gas runs, so gas starts only once. Its minimum leaves no line full."""
+    tables = {
+        "units": SPUR["units"].replace("south,0,200", "south,170,200"),
+        "series": "time,demand:south\n" + "\n".join(f"2030-01-{at}:00:00Z,600" for at in ("01T00", "01T12", "02T00")),
+    }
+    case = with_idle_gas(tmp_path / "spur", SPUR | tables)
+    result = ga.Study(case, security=["n-1", "units"], **{stage: True}, **RIGID).simulate()
+    assert result.dispatch["gas"].tolist() == pytest.approx([170] * 3, abs=1e-3)
+    assert result.totals["production_cost"] == pytest.approx(36 * (16_220 + 10 * (60 - 21)) + 600)
+    assert raised("plan-with-fixed-pickup", result.diagnostics).subjects == ("spur",)
+
+
+@pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
+@pytest.mark.parametrize(("coal_mw", "expected_mw"), [(499, [450, 0, 50]), (501, [500, 0, 0])])
+def test_a_plan_commits_room_for_the_largest_loss(tmp_path, stage, coal_mw, expected_mw):
+    """Without hydro, the running units must be able to make 500 MW."""
+    units = UNITS + f"hydro,north,0,900,\ncoal,south,0,{coal_mw},\ngas,south,50,400,"
+    case = with_idle_gas(tmp_path / "city", CITY | AMPLE_LINE | {"units": units})
+    result = ga.Study(case, security="units", **{stage: True}, **RIGID).simulate()
+    assert city_mw(result) == pytest.approx(expected_mw, abs=0.01)
+    assert not codes_of(result) & {"missing-pickup", "local-pickup-optimum"}
+
+
+@pytest.mark.parametrize(("own_demand_mw", "gas_mw"), [(0, 50), (100, 0)])
+def test_a_plan_commits_room_for_the_export_of_a_spur(tmp_path, own_demand_mw, gas_mw):
+    """Hydro can replace 350 MW. The blocks run at 400 MW, and export what their own bus leaves."""
+    tables = {
+        "buses": f"id,demand_mw\nnorth,0\nsouth,{400 - own_demand_mw}\nplant,{own_demand_mw}",
+        "units": UNITS + "hydro,north,0,350,1\nblock1,plant,0,200,0\nblock2,plant,0,200,0\ngas,south,50,200,1",
+        "cost_polynomials": SPUR["cost_polynomials"].replace("10", "30"),
+    }
+    case = with_idle_gas(tmp_path / "spur", SPUR | tables)
+    result = ga.Study(case, security=["spur", "units"], commitment=True, **RIGID).simulate()
+    assert result.dispatch["gas"].tolist() == pytest.approx([gas_mw], abs=0.01)
+
+
+IDLE_OIL = {
+    "units": UNITS + "hydro,north,0,900,1\ncoal,south,0,200,0\ngas,south,0,400,0\noil,south,0,400,3",
+    "cost_polynomials": CITY["cost_polynomials"] + "\noil,0,90",
+}
+
+
+def test_the_market_starts_a_unit_whose_pickup_relieves_a_line(studied):
+    """At 1 kW, oil replaces 150 of coal's 200 MW. The line then carries 350 MW, and no gas is needed."""
+    result = studied(IDLE_OIL)
+    assert city_mw(result) == pytest.approx([300, 200, 0], abs=0.01)
+    assert "local-pickup-optimum" not in codes_of(result)
+
+
+def test_a_case_too_large_for_the_exact_search_states_its_gap(tmp_path, monkeypatch):
+    """Without oil, 140 MW of gas replace coal, at 40 more per MWh."""
+    monkeypatch.setattr(pickup_bound, "_MOST_WHOLE", 0)
+    case = written(tmp_path / "city", CITY | IDLE_OIL)
+    assert cleared(case, "unit-coal")["gap"] == pytest.approx(5600, abs=0.1)
+    result = ga.Study(case, security="unit-coal", **RIGID).simulate()
+    assert "up to 5,600" in raised("local-pickup-optimum", result.diagnostics)
+
+
+def test_the_error_of_a_benefit_covers_the_gap(tmp_path, monkeypatch):
+    """A link of 10 MW seems to replace gas by hydro, although it would truly replace only coal."""
+    monkeypatch.setattr(pickup_bound, "_MOST_WHOLE", 0)
+    series = {"series": "time,demand:south\n2030-01-01T00:00:00Z,500\n2030-01-01T01:00:00Z,500"}
+    case = written(tmp_path / "city", CITY | IDLE_OIL | series)
+    link = {"add": "link", "id": "new", "from_bus": "north", "to_bus": "south", "max_mw": 10}
+    result = ga.Study(case, security="unit-coal", changes=[link], **RIGID).benefit(workers=1)
+    assert result.errors["pickup"] == pytest.approx(2 * 5600, abs=0.1)

@@ -1,4 +1,0 @@
-"""Random markets of several days, and the properties that their results must have.
-
-`python -m tests.gridaccord.ways_in.days SEED` shows one market with its result.
-"""
