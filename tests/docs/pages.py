@@ -91,11 +91,11 @@ class Block:
         return self.language == "sh" and self.mark != "form"
 
 
-def blocks(page: str) -> list[Block]:
-    """Return the blocks of a page in their order; outputs are with their commands."""
+def blocks(page: str, file: Path | None = None) -> list[Block]:
+    """Return the blocks of a page in their order; outputs are with their commands. `file` is another version of it."""
     found: list[Block] = []
     is_output_next = False
-    for part in _PART.finditer(PAGES[page].read_text(encoding="utf-8")):
+    for part in _PART.finditer((file or PAGES[page]).read_text(encoding="utf-8")):
         if part["heading"]:
             is_output_next = False
             continue
@@ -138,9 +138,9 @@ def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:
         if not step.runs:
             continue
         assert number in ends, f"{step.page} stopped at:\n{step.text}\n{output[-3000:]}"
-        came = _comparable(ends[number])
+        came = comparable(ends[number])
         for line in "\n".join(step.expected).splitlines():
-            shown = _comparable(line)
+            shown = comparable(line)
             if shown in ("", "...") or shown in came:
                 continue
             assert rewrite, f"{step.page} shows\n{line}\nand this came:\n{ends[number]}"
@@ -198,7 +198,7 @@ def _outputs(output: str) -> Iterator[tuple[int, str]]:
     yield from zip(map(int, parts[1::2]), parts[::2], strict=True)
 
 
-def _comparable(text: str) -> str:
+def comparable(text: str) -> str:
     """Return a text without what differs from run to run."""
     plain = "\n".join(" ".join(line.split()) for line in text.splitlines())
     return _MEASURED.sub("…", plain)
