@@ -44,7 +44,8 @@ endif
 run: $(RUNS)
 	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml --strict
 
-# ALL=1 adds the slow tests. Of large families of seeds, it runs a sample that the commit's hash draws, unless SEEDS=all.
+# ALL=1 adds the slow and the heavy tests. Of large families of seeds, it runs CI's sample and one that the commit's hash
+# draws, unless SEEDS=all.
 # SKIPPED=1 leaves out the tests that have passed the last time.
 test: $(READY)
 	$(BIN)/python -m pytest -n auto --durations 30 $(if $(ALL),,-m "not slow") $(if $(SEEDS),--all-seeds) $(if $(SKIPPED),--rest)

@@ -1,7 +1,8 @@
 """Settings of all tests. Property tests draw the same examples on every machine, and print the failing one.
 
-Tests with the mark `slow` run with `make test ALL=1` and in CI. A slow test with the mark `sample(3, keep=[17])`
-runs for three values of its parameter `seed`, which the commit's hash draws, and for the seeds that have ever failed.
+`make test` runs the tests without a mark, CI adds those with `slow`, and `make test ALL=1` adds those with `heavy`.
+A slow test with the mark `sample(3, keep=[17])` runs for three fixed values of its parameter `seed`, and for the seeds
+that have ever failed. Outside CI, the commit's hash draws three more.
 Of the tests with the mark `processes`, CI runs those that name a subject, as `processes(ci="tls")` does.
 
 A run with `in_process` takes place on a simulated clock and network, and a verification audits its ledgers in the
@@ -26,11 +27,13 @@ from xdist.scheduler import LoadScopeScheduling
 from tests.support.inline_audits import inline_audits
 from tests.support.programs import LACKS
 from tests.support.selection import (
+    FIXED_DRAW,
     SUBJECTS,
     commit_of,
     function_of,
     group_of,
     in_order,
+    missing_cases,
     runs_in_ci,
     subject_of,
     undrawn,
@@ -54,7 +57,7 @@ os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # At Python's 700 new objects between two collections, the collector takes a seventh of the time.
 gc.set_threshold(50_000)
 
-_ALL_SLOW = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.slow\b", re.MULTILINE)
+_ALL_SLOW = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.(slow|heavy)\b", re.MULTILINE)
 _PASSED = "gridaccord/passed"
 """Under this key, pytest's cache lists the tests that have passed in the last run."""
 _GROUPS = "groups.json"
@@ -63,9 +66,11 @@ _FUNCTIONS = "functions.json"
 """In this temporary file, a worker lists all test functions, and whether CI runs each."""
 _SUBJECTS = "subjects.json"
 """In this temporary file, a worker names the subject of each test, if it has one."""
+_MISSING = "missing.json"
+"""In this temporary file, a worker lists the cases that a mark `heavy` keeps in vain."""
 _NICENESS = 5
 """The priority of computing tests beside real processes. They get a third of the time that a real process gets."""
-_ONLY_WITH_ALL = "long tests with real processes, which `make test ALL=1` runs"
+_ONLY_WITH_ALL = "heavy tests and long tests with real processes, which `make test ALL=1` runs"
 _NO_VECTORS = "the shared test vectors are not beside the repository"
 
 
@@ -101,7 +106,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="write golden files and shown outputs anew")
     parser.addoption("--all-seeds", action="store_true", help="run every seed, instead of this commit's sample")
     parser.addoption("--rest", action="store_true", help="leave out the tests that have passed in the last run")
-    parser.addoption("--ci", action="store_true", help="leave out the long tests of processes, and fail on a skip")
+    parser.addoption("--ci", action="store_true", help="run the fixed choice of CI, and fail on a skip")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -114,6 +119,9 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out the seeds that are not drawn, unless the command names a case. Run slow tests first."""
+    for item in items:
+        if item.get_closest_marker("heavy"):
+            item.add_marker(pytest.mark.slow)
     beyond_ci = {item for item in items if not runs_in_ci(item)} if config.getoption("--ci") else set()
     if _is_reporting_worker(config):
         is_due = {function_of(item.nodeid): False for item in items}
@@ -122,8 +130,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         _note(config, _SUBJECTS).write_text(json.dumps({item.nodeid: subject_of(item) for item in items}))
         _note(config, _GROUPS).write_text(json.dumps({item.nodeid: group_of(item) for item in items}))
     takes_all_seeds = config.getoption("--all-seeds") or any("[" in argument for argument in config.args)
-    commit = commit_of(config.rootpath)
-    left_out = beyond_ci | (set() if takes_all_seeds else undrawn(items, commit))
+    draws = [FIXED_DRAW] if config.getoption("--ci") else [FIXED_DRAW, commit_of(config.rootpath)]
+    left_out = beyond_ci | (set() if takes_all_seeds else undrawn(items, draws))
+    if _is_reporting_worker(config):
+        _note(config, _MISSING).write_text(json.dumps(sorted(missing_cases(items, left_out))))
     passed = _passed_before(config)
     left_out |= {item for item in items if item.nodeid in passed}
     config.hook.pytest_deselected(items=list(left_out))
@@ -193,6 +203,11 @@ def _conclude(session: pytest.Session) -> None:
     if unexpected := {*left_out, *skips.values()} - {_ONLY_WITH_ALL, _NO_VECTORS}:
         reporter.write_line(f"not allowed: {'; '.join(sorted(unexpected))}", red=True)
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    if missing := json.loads(_note(config, _MISSING).read_text()):
+        reporter.write_line(f"correct `keep` of the mark `heavy`, because CI lacks: {', '.join(missing)}", red=True)
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    if config.args_source is pytest.Config.ArgsSource.ARGS:  # A chosen folder need not have all subjects.
+        return
     subjects = json.loads(_note(config, _SUBJECTS).read_text())
     if untested := {*SUBJECTS} - {subjects.get(test) for test in passed}:
         reporter.write_line(f"no test with real processes has passed for: {', '.join(sorted(untested))}", red=True)
@@ -216,7 +231,7 @@ def _passed_before(config: pytest.Config) -> set[str]:
 
 
 def _is_reporting_worker(config: pytest.Config) -> bool:
-    return getattr(config, "workerinput", {}).get("workerid") == "gw0"
+    return getattr(config, "workerinput", {}).get("workerid", "gw0") == "gw0"
 
 
 def _note(config: pytest.Config, name: str) -> Path:

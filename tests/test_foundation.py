@@ -53,9 +53,8 @@ def test_readme_names_the_two_commands_and_make_has_them() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("module", MODULES)
-def test_every_module_has_a_docstring(module: str) -> None:
-    assert ast.get_docstring(ast.parse((ROOT / module).read_text(encoding="utf-8")))
+def test_every_module_has_a_docstring() -> None:
+    assert [module for module in MODULES if not ast.get_docstring(ast.parse(text_of(ROOT / module)))] == []
 
 
 def test_console_script_is_installed_and_loads() -> None:

@@ -1,4 +1,4 @@
-"""CI leaves out only what it says: seeds that are not drawn, and long tests with real processes."""
+"""CI leaves out only what it says: heavy cases, seeds that are not drawn, and long tests with real processes."""
 
 import re
 import shutil
@@ -30,6 +30,15 @@ def test_short(subject): pass
 @pytest.mark.slow
 @pytest.mark.processes
 def test_long(): pass
+
+@pytest.mark.heavy(keep=["small"])
+@pytest.mark.parametrize("size", ["small", "large"])
+def test_sizes(size): pass
+
+@pytest.mark.heavy
+@pytest.mark.sample(1, keep=[3])
+@pytest.mark.parametrize("seed", [3, 4])
+def test_heavy_family(seed): pass
 """
 BEYOND_CI = {
     "several hosts": """
@@ -56,12 +65,16 @@ BEYOND_CI = {
         gridaccord/studies/parts/test_jobs gridaccord/studies/sweep/test_sweeping
     """,
 }
-"""The files with tests that CI leaves out, by what these tests start. Length alone is no reason."""
+"""The files with tests of real processes that CI leaves out, by what these tests start."""
 
 
-def run(folder, *options, more=""):
+def run(folder, *options, more="", commit="a" * 40):
+    (folder / ".git").mkdir(exist_ok=True)
+    (folder / ".git/HEAD").write_text(commit)
     shutil.copy(ROOT / "tests/conftest.py", folder)
-    (folder / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT}\nmarkers =\n slow\n sample\n processes\n")
+    (folder / "pytest.ini").write_text(
+        f"[pytest]\npythonpath = {ROOT}\nmarkers =\n slow\n heavy\n sample\n processes\n"
+    )
     (folder / "test_suite.py").write_text(SUITE + more)
     command = [sys.executable, "-m", "pytest", "-n", "1", "-v", *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
@@ -96,18 +109,29 @@ def test_the_commit_is_read_from_loose_and_packed_references(tmp_path):
 
 
 @pytest.mark.slow
-def test_ci_leaves_out_only_long_tests_with_real_processes(tmp_path):
+def test_ci_leaves_out_only_heavy_cases_and_long_tests_and_has_fixed_seeds(tmp_path):
     first = run(tmp_path, "--ci")
     assert first.returncode == 0, first.stdout
     assert first.stdout.splitlines()[-2:] == [
-        "of 4 test functions, left out: 1",
-        "  1: long tests with real processes, which `make test ALL=1` runs",
+        "of 6 test functions, left out: 1",
+        "  1: heavy tests and long tests with real processes, which `make test ALL=1` runs",
     ]
     assert "PASSED test_suite.py::test_family[7]" in first.stdout
-    assert " 10 passed" in first.stdout
+    assert "PASSED test_suite.py::test_heavy_family[3]" in first.stdout
+    assert "PASSED test_suite.py::test_sizes[small]" in first.stdout
+    assert " 12 passed" in first.stdout
+    assert "PASSED" not in run(tmp_path, "--ci", "--rest", commit="b" * 40).stdout
     second = run(tmp_path, "--rest")
     assert "PASSED test_suite.py::test_long" in second.stdout
-    assert " 1 passed" in second.stdout
+    assert second.stdout.count("PASSED test_suite.py::test_family[") == 2
+    assert " 5 passed" in second.stdout
+
+
+@pytest.mark.slow
+def test_a_kept_case_that_is_gone_fails_ci(tmp_path):
+    ran = run(tmp_path, "--ci", more="\n@pytest.mark.heavy(keep=['old'])\ndef test_renamed(): pass\n")
+    assert ran.stdout.endswith("CI lacks: test_suite.py::test_renamed[old]\n")
+    assert ran.returncode == 1
 
 
 @pytest.mark.slow

@@ -13,6 +13,8 @@ from gridaccord_base.release import release
 
 SUBJECTS = ("tls", "kill", "ray", "wheel", "gateway", "upgrade")
 """CI tests each of these with real processes."""
+FIXED_DRAW = "7a2c68a811ee5975ee119ba0d7aa88f4c3790260"
+"""Draws the seeds of CI. If each commit drew its own, a rebase would change the tests, and old faults would fail it."""
 _LONGEST_FIRST = ("tests/examples/", "tests/docs/", "tests/benchmarks/", "tests/releases/")
 """The folders with the longest groups of tests. A long group that began late would leave the other cores idle."""
 
@@ -42,7 +44,7 @@ def drawn(seeds: Iterable[object], count: int, commit: str) -> set[object]:
     return set(sorted(set(seeds), key=lambda seed: _rank(commit, seed))[:count])
 
 
-def undrawn(items: Iterable[pytest.Item], commit: str) -> set[pytest.Item]:
+def undrawn(items: Iterable[pytest.Item], draws: Sequence[str]) -> set[pytest.Item]:
     """Return the slow cases of tests with the mark `sample` whose seeds are neither drawn nor kept."""
     families = defaultdict(list)
     for item in items:
@@ -51,11 +53,35 @@ def undrawn(items: Iterable[pytest.Item], commit: str) -> set[pytest.Item]:
     left = set()
     for cases in families.values():
         mark = cases[0].get_closest_marker("sample")
-        seeds = {case: case.callspec.params[mark.kwargs.get("of", "seed")] for case in cases}
+        seeds = {case: _seed_of(case) for case in cases}
         kept = set(mark.kwargs.get("keep", ()))
-        wanted = kept | drawn(set(seeds.values()) - kept, mark.args[0], commit)
+        wanted = kept.union(*(drawn(set(seeds.values()) - kept, mark.args[0], draw) for draw in draws))
         left |= {case for case, seed in seeds.items() if seed not in wanted}
     return left
+
+
+def _seed_of(item: pytest.Item) -> object:
+    return item.callspec.params[item.get_closest_marker("sample").kwargs.get("of", "seed")]
+
+
+def is_heavy(item: pytest.Item) -> bool:
+    """Return whether the mark `heavy` applies. It spares the cases that it keeps, and each seed that has failed."""
+    heavy = item.get_closest_marker("heavy")
+    if heavy is None or _case_of(item) in heavy.kwargs.get("keep", ()):
+        return False
+    sample = item.get_closest_marker("sample")
+    return not (sample and _seed_of(item) in sample.kwargs.get("keep", ()))
+
+
+def missing_cases(items: Sequence[pytest.Item], left_out: set[pytest.Item]) -> set[str]:
+    """Return the cases that a mark `heavy` keeps, but that are renamed or not drawn."""
+    marks = {function_of(item.nodeid): item.get_closest_marker("heavy") for item in items}
+    kept = {f"{function}[{case}]" for function, mark in marks.items() if mark for case in mark.kwargs.get("keep", ())}
+    return kept - {item.nodeid for item in items if item not in left_out}
+
+
+def _case_of(item: pytest.Item) -> str:
+    return item.name.partition("[")[2].removesuffix("]")
 
 
 def subject_of(item: pytest.Item) -> str | None:
@@ -65,8 +91,8 @@ def subject_of(item: pytest.Item) -> str | None:
 
 
 def runs_in_ci(item: pytest.Item) -> bool:
-    """Return False only for a test with real processes that names no subject."""
-    return not item.get_closest_marker("processes") or subject_of(item) is not None
+    """Return False for a heavy case, and for a test with real processes that names no subject."""
+    return subject_of(item) is not None if item.get_closest_marker("processes") else not is_heavy(item)
 
 
 def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:

@@ -118,7 +118,7 @@ def test_the_last_unit_that_holds_a_voltage_has_its_limit_too():
 
 
 def test_a_file_with_zeros_for_all_reactive_limits_has_no_data_of_units():
-    path = Path(__file__).parents[1] / "gridaccord/studies/clearing/cases/phase_shifter.m"
+    path = Path(__file__).parents[1] / "gridaccord/markets/costs/cases/phase_shifter.m"
     grid = read_matpower(path).grid
     assert any("units: hold 1 pu" in line for line in read_reactive(path, grid).guesses(grid))
 

@@ -14,7 +14,6 @@ from gridaccord.runs.results.checks import audits
 from gridaccord.runs.runner import audit_worker
 from gridaccord.runs.runner.run_folder import RunFolder
 from tests.gridaccord.runs.runner.support import PATIENT, events, of_kind, scenario_file
-from tests.support.simulated_runs import simulated_runs
 
 pytestmark = pytest.mark.slow
 
@@ -25,12 +24,11 @@ def bills(result: gridaccord.RunResult) -> list[tuple[object, ...]]:
     return sorted(tuple(row.values()) for row in result.tables["bills"].select(BILL).to_pylist())
 
 
-@pytest.mark.real_time
 def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scenario = scenario_file(tmp_path, intervals=3, organizations=1, devices={"meters": 40}, market=PATIENT)
-    with simulated_runs(), monkeypatch.context() as patch:
+    with monkeypatch.context() as patch:
         patch.setattr(RegionGateway, "can_overlap", lambda self: asyncio.sleep(0, False))
         expected = gridaccord.run(scenario, tmp_path / "in-turn", in_process=True)
     trade, deliver, save = RegionGateway.trade, RegionGateway.deliver, RunFolder.save_interval
@@ -52,15 +50,13 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
             raise OSError("the disk has failed")
         save(self, number, *more)
 
-    with simulated_runs(), monkeypatch.context() as patch:
+    with monkeypatch.context() as patch:
         patch.setattr(RegionGateway, "trade", noting)
         patch.setattr(RegionGateway, "deliver", after_the_next_schedule)
         patch.setattr(RunFolder, "save_interval", lose_the_second)
         with pytest.raises(OSError, match="the disk has failed"):
             gridaccord.run(scenario, tmp_path / "run", in_process=True)
 
-    modes, worker = [], audits._Worker
-    monkeypatch.setattr(audits, "_Worker", lambda chains, mode: modes.append(mode) or worker(chains, mode))
     result = gridaccord.run(scenario, tmp_path / "run", in_process=True, resume=True)
     assert result.verified
     assert bills(result) == bills(expected)
@@ -68,6 +64,16 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     assert not of_kind(events(result.folder), "refused_readings")
     assert [one["readings"] for one in of_kind(events(result.folder), "interval_ended")] == [80, 40, 40]
     assert not any(file.stat().st_size for file in result.folder.rglob("*-wal"))
+    assert all(proof.blocks == proof.height for proof in result.verification.chains)
+
+
+@pytest.mark.real_time
+def test_audits_follow_the_chains_while_they_trade(tmp_path, monkeypatch):
+    scenario = scenario_file(tmp_path, intervals=2, organizations=1, devices={"meters": 40}, market=PATIENT)
+    modes, worker = [], audits._Worker
+    monkeypatch.setattr(audits, "_Worker", lambda chains, mode: modes.append(mode) or worker(chains, mode))
+    result = gridaccord.run(scenario, tmp_path / "run", in_process=True)
+    assert result.verified
     assert modes[0] == audit_worker.FOLLOW
     assert all(proof.blocks == proof.height for proof in result.verification.chains)
 
