@@ -28,7 +28,7 @@ from gridaccord.simulation.security.simulated import SimulatedSecurity
 from gridaccord.simulation.security.verdict import Coverage, Violation
 from gridaccord.simulation.simulation import Owner, Simulation
 from gridaccord.simulation.tally import shadow_prices_of_links
-from gridaccord.simulation.terminal_prices import with_terminal_prices
+from gridaccord.simulation.terminal_names import with_terminals
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.diagnostics import Diagnostic, note_texts, warning_texts
 from gridaccord_base.errors import GridAccordError
@@ -170,8 +170,12 @@ class StudyResult:
     """The `verdict` on all outages, secured or not, and their `violations`. This needs the key `security`."""
 
     def __post_init__(self) -> None:
-        for name in ("prices", "lmp"):
-            object.__setattr__(self, name, with_terminal_prices(getattr(self, name), self.own_lmp))
+        if self.own_lmp.columns.empty:
+            return
+        # The branch of a unit's terminal carries the unit's power.
+        power_mw = self.dispatch.add_prefix("unit-").filter(self.own_lmp.columns)
+        for name, by_label in (("prices", self.own_lmp), ("lmp", self.own_lmp), ("flows", power_mw)):
+            object.__setattr__(self, name, with_terminals(getattr(self, name), by_label))
 
     @property
     def warnings(self) -> list[str]:

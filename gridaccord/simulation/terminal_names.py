@@ -1,4 +1,4 @@
-"""Answers the names under which release 0.6.0 listed own prices among the buses, such as `coal:terminal`."""
+"""Answers the names under which release 0.6.0 listed terminals as buses and branches, such as `coal:terminal`."""
 
 from __future__ import annotations
 
@@ -7,13 +7,11 @@ from typing import Any
 import pandas as pd
 
 
-def with_terminal_prices(prices: pd.DataFrame, own_lmp: pd.DataFrame) -> pd.DataFrame:
-    """Return the prices of the buses as a frame that also finds the terminals, but does not list them."""
-    if own_lmp.columns.empty:
-        return prices
-    frame = _BusPrices(prices)
-    frame.of_terminals = own_lmp.rename(columns=_terminal_id)
-    return frame
+def with_terminals(frame: pd.DataFrame, by_label: pd.DataFrame) -> pd.DataFrame:
+    """Return a frame that also finds terminals, but does not list them. `by_label` has columns like `own_lmp`."""
+    wider = _Frame(frame)
+    wider.of_terminals = by_label.rename(columns=_terminal_id)
+    return wider
 
 
 def _terminal_id(label: str) -> str:
@@ -23,9 +21,9 @@ def _terminal_id(label: str) -> str:
 
 
 class _Lookup:
-    """An indexer of pandas, such as `loc`, that tries the terminals for a label that no bus has."""
+    """An indexer of pandas, such as `loc`, that tries the terminals for a label that the frame lacks."""
 
-    def __init__(self, frame: _BusPrices, indexer: Any) -> None:
+    def __init__(self, frame: _Frame, indexer: Any) -> None:
         self._frame = frame
         self._indexer = indexer
 
@@ -33,7 +31,7 @@ class _Lookup:
         try:
             return self._indexer[key]
         except KeyError:
-            return getattr(self._frame.with_terminals(), self._indexer.name)[key]
+            return getattr(self._frame.widened(), self._indexer.name)[key]
 
     def __setitem__(self, key: Any, value: Any) -> None:
         self._indexer[key] = value
@@ -45,20 +43,20 @@ class _Lookup:
         return getattr(self._indexer, name)
 
 
-class _BusPrices(pd.DataFrame):
-    """Frames that are computed from this frame are plain ones, with only the buses."""
+class _Frame(pd.DataFrame):
+    """Frames that are computed from this frame are plain ones, without the terminals."""
 
     _metadata = ["of_terminals"]  # noqa: RUF012
     of_terminals: pd.DataFrame
 
-    def with_terminals(self) -> pd.DataFrame:
+    def widened(self) -> pd.DataFrame:
         return pd.concat([self, self.of_terminals], axis="columns")
 
     def __getitem__(self, key: Any) -> Any:
         try:
             return super().__getitem__(key)
         except KeyError:
-            return self.with_terminals()[key]
+            return self.widened()[key]
 
     @property
     def loc(self) -> Any:
