@@ -112,11 +112,8 @@ class Tree(NamedTuple):
         for line in codes.read_text(encoding="utf-8").splitlines():
             code, _, command = line.partition(" ")
             of_walk.setdefault("exit code", {}).setdefault(command, []).append(float(code))
-        values = {walk.name: of_walk}
-        for file in sorted([*folder.rglob("*.csv"), *folder.rglob("*.parquet")]):
-            if not file.is_relative_to(folder / "examples"):
-                values[f"{walk.name}: {file.relative_to(folder)}"] = results.of_file(file)
-        return values
+        of_files = {f"{walk.name}: {path}": values for path, values in results.of_folder(folder).items()}
+        return {walk.name: of_walk, **of_files}
 
     def _output(self, command: Sequence[str], folder: Path) -> str:
         with (self.folder / "errors.log").open("ab") as errors:

@@ -54,6 +54,7 @@ OWN_FEATURES: dict[str, Feature] = {
     "security": {"keys": {"security": "n-1"}},
     "unit_security": {"keys": {"security": "unit-coal"}},
     "zones": {"keys": {"pricing": "zonal"}},
+    "flexible_demand": {"keys": {"devices": {"flexible_share": 0.05}}},
     "co2_price": {"keys": {"co2_price": 40}},
     "mark_up": {"keys": {"strategies": [{"units": ["gas", "coal"], "class": "bidding:MarkUp"}]}},
 }
@@ -79,7 +80,8 @@ def pairs_in_modes(features: Mapping[str, Feature], seed: int) -> Iterator[tuple
     """Yield each pair in one of the modes with plans, in which starts count, and every third pair without plans too."""
     for (first_place, first), (second_place, second) in combinations(enumerate(features), 2):
         turn = first_place + second_place + seed
-        yield (first, second), "day_ahead" if turn % 2 else "commitment"
+        has_two_stages = turn % 2 and "zones" not in (first, second)  # Two stages settle only at nodal prices.
+        yield (first, second), "day_ahead" if has_two_stages else "commitment"
         if turn % 3 == 0:
             yield (first, second), "plain"
 
@@ -96,7 +98,7 @@ def write_markets(folder: Path, seed: int, only: str = "") -> Iterator[Path]:
             draw = round_market if _ROUND in pair else drawn_market
             market = draw(crc32(f"{seed} {name}".encode()), mode)
             tables = _for_pypsa(market.tables) if family == "pypsa" else _with_system(market.tables)
-            keys = {"name": "pair", "case": Path(name).name, **market.keys}
+            keys = {"name": "pair", "case": Path(name).name, "devices": {"flexible_share": 0}, **market.keys}
             for feature in pair:
                 _apply(features[feature], tables, keys)
             yield _write(folder / name, tables, keys)
@@ -163,7 +165,7 @@ def _write(case: Path, tables: Tables, keys: Mapping[str, Any]) -> Path:
         file = case / f"{name}.csv"
         file.parent.mkdir(parents=True, exist_ok=True)
         is_numbered = isinstance(table.index, pd.RangeIndex)
-        table.to_csv(file, index_label=table.index.name or first_columns.get(name, "" if is_numbered else "id"))
+        table.to_csv(file, index_label=str(table.index.name or first_columns.get(name, "" if is_numbered else "id")))
     scenario = case.with_suffix(".yaml")
     scenario.write_text(yaml.safe_dump(dict(keys)), encoding="utf-8")
     return scenario

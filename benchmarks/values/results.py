@@ -16,7 +16,24 @@ _MEASURED_TABLES = {"blocks", "chains", "checks", "faults", "messages", "perform
 """These depend on keys and on the order of messages, so only their columns are compared."""
 _MEASURED_COLUMN = re.compile(r".*_at|(?!duration).*_s|seconds|height|.*bytes.*|settlement|folder|combination")
 _NUMBER = re.compile(r"(?<![\w.:-])-?\d+(?:,\d{3})*(?:\.\d+)?(?![\w:-])")
-_MEASURED_LINE = re.compile(r"…|\b[kKM]B\b|\bblocks?\b|\bfinality\b")
+_MEASURED_LINE = re.compile(r"…|\b[kKM]B\b|\bblocks?\b|\bfinality\b|^bytes ")
+_MEASURED_BY_COUPLE = re.compile(r"^(\S+T\S+ \d+) \d+\.\d \d+\.\d{3}(?= )", re.MULTILINE)
+"""The kB and the seconds that follow the time and the rounds of an interval."""
+
+
+def of_folder(folder: Path) -> dict[str, Values]:
+    """Return the values of each table that a guide has written, by its path."""
+    # A sweep names the folder of a row by a hash, which changes with each release.
+    row_of: dict[str, str] = {}
+    for sweep in folder.rglob("results.parquet"):
+        paths = columns_of(pd.read_parquet(sweep)).get("folder", [])
+        row_of |= {Path(str(path)).name: f"row {row}" for row, path in enumerate(paths) if path}
+    files = sorted(file.relative_to(folder) for pattern in ("*.csv", "*.parquet") for file in folder.rglob(pattern))
+    return {
+        "/".join(row_of.get(part, part) for part in file.parts): of_file(folder / file)
+        for file in files
+        if file.parts[0] != "examples"
+    }
 
 
 def of_file(path: Path) -> Values:
@@ -38,7 +55,7 @@ def of_file(path: Path) -> Values:
 def of_output(text: str) -> Values:
     """Return the printed numbers, under the words of their lines."""
     numbers = defaultdict[str, list[Cell]](list)
-    for line in comparable(text).splitlines():
+    for line in _MEASURED_BY_COUPLE.sub(r"\1", comparable(text)).splitlines():
         if re.search(r"\d", line) and not _MEASURED_LINE.search(line):
             numbers[_NUMBER.sub("#", line)] += (float(number.replace(",", "")) for number in _NUMBER.findall(line))
     return {"printed": dict(numbers)}

@@ -12,6 +12,8 @@ from benchmarks.values.jobs import Walk, cases_in, started, walks_of
 from benchmarks.values.markets import OWN_FEATURES, PYPSA_FEATURES, pairs_in_modes
 from tests.gridaccord.markets.support.markets import MODES
 
+REFUSED = {("zones", "day_ahead")}
+
 
 def listed(before, now):
     return [(found.kind, found.name, found.before, found.now) for found in differences("case", before, now)]
@@ -53,7 +55,7 @@ def test_measured_values_are_left_out(tmp_path):
 def test_each_feature_meets_each_other_feature_and_each_mode(features):
     markets = list(pairs_in_modes(features, seed=0))
     assert {pair for pair, mode in markets if mode != "plain"} == {*combinations(features, 2)}
-    assert {(feature, mode) for pair, mode in markets for feature in pair} == {*product(features, MODES)}
+    assert {(feature, mode) for pair, mode in markets for feature in pair} == {*product(features, MODES)} - REFUSED
 
 
 def test_examples_and_guides_are_found():
