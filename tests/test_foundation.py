@@ -62,6 +62,7 @@ def test_console_script_is_installed_and_loads() -> None:
     assert callable(script.load())
 
 
+@pytest.mark.slow
 def test_no_tracked_file_names_an_absolute_path() -> None:
     found = [str(path.relative_to(ROOT)) for path in tracked_files() if ABSOLUTE_PATH.search(text_of(path))]
     assert found == ["benchmarks/host_cluster.py", "benchmarks/hosts.sh"], "only test hosts have fixed paths, inside"

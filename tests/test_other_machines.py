@@ -250,7 +250,6 @@ def test_a_file_that_hides_a_package_is_named(tmp_path, file):
     assert (command.returncode, command.stderr) == (1, f"error: {problem}\n")
 
 
-@pytest.mark.slow
 def test_a_folder_of_data_may_have_the_name_of_a_package(tmp_path):
     (tmp_path / "topology").mkdir()
     assert python("-c", "import gridaccord, topology.errors", folder=tmp_path).returncode == 0

@@ -76,7 +76,7 @@ def run(folder, *options, more="", commit="a" * 40):
         f"[pytest]\npythonpath = {ROOT}\nmarkers =\n slow\n heavy\n sample\n processes\n"
     )
     (folder / "test_suite.py").write_text(SUITE + more)
-    command = [sys.executable, "-m", "pytest", "-n", "1", "-v", *options]
+    command = [sys.executable, "-m", "pytest", "-v", *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
 
 
@@ -110,7 +110,7 @@ def test_the_commit_is_read_from_loose_and_packed_references(tmp_path):
 
 @pytest.mark.slow
 def test_ci_leaves_out_only_heavy_cases_and_long_tests_and_has_fixed_seeds(tmp_path):
-    first = run(tmp_path, "--ci")
+    first = run(tmp_path, "--ci", "-n", "1")
     assert first.returncode == 0, first.stdout
     assert first.stdout.splitlines()[-2:] == [
         "of 6 test functions, left out: 1",
@@ -121,7 +121,7 @@ def test_ci_leaves_out_only_heavy_cases_and_long_tests_and_has_fixed_seeds(tmp_p
     assert "PASSED test_suite.py::test_sizes[small]" in first.stdout
     assert " 12 passed" in first.stdout
     assert "PASSED" not in run(tmp_path, "--ci", "--rest", commit="b" * 40).stdout
-    second = run(tmp_path, "--rest")
+    second = run(tmp_path, "--rest", "-rp")
     assert "PASSED test_suite.py::test_long" in second.stdout
     assert second.stdout.count("PASSED test_suite.py::test_family[") == 2
     assert " 5 passed" in second.stdout

@@ -44,6 +44,7 @@ def random_instance(seed, hours):
     }
 
 
+@pytest.mark.heavy(keep=["3"])
 @pytest.mark.parametrize("seed", range(4))
 def test_a_region_finds_the_central_optimum_of_an_instance_of_pglib_uc(tmp_path, seed):
     instance = random_instance(seed, 8)
@@ -55,6 +56,7 @@ def test_a_region_finds_the_central_optimum_of_an_instance_of_pglib_uc(tmp_path,
     assert best.bound * (1 - 1e-6) <= found.cost <= best.bound * 1.005
 
 
+@pytest.mark.heavy
 def test_three_regions_come_close_to_the_central_optimum_and_give_a_true_bound():
     for one in islice(comparisons(), 4):
         assert not one.found.broken

@@ -19,7 +19,7 @@ def rows() -> list[dict[str, object]]:
     return table(chosen_cases("14_ieee,57_ieee__api", quick=False), [1, 2, 4], 10, RowFile(_KEY, None, None))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_every_case_has_a_row_for_each_possible_number_of_regions(rows: list[dict[str, object]]) -> None:
     keys = [(row["kind"], row["case"], row["regions"]) for row in rows]
     assert keys == [

@@ -9,7 +9,7 @@ from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["units"])
 @pytest.mark.parametrize("name", RUNS)
 def test_a_tiny_case_is_ready_to_run(name, tmp_path):
     file = tmp_path / "scenario.yaml"

@@ -3,7 +3,7 @@
 import pytest
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("seed", "part_days"), [*((seed, None) for seed in range(1, 6)), (1, 14)])
 def test_a_year_of_seasonal_stores_is_near_the_optimum(seed, part_days, tmp_path):

@@ -138,7 +138,7 @@ def test_each_command_of_the_manual_has_a_tiny_run_with_its_options():
     assert [(name, option) for name in shown for option in shown[name] - tried[name] - UNTRIED_OPTIONS] == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["consensus --sizes 4 --views 3", "contracts --quick --fewest 60"])
 @pytest.mark.parametrize("run", FORKED_RUNS, ids=lambda run: run.command)
 def test_a_tiny_run(run, tmp_path_factory):
     check(run, forking.programs() / "python", tmp_path_factory)
@@ -173,7 +173,7 @@ def check(run, python, tmp_path_factory):
     assert not (missed and "Traceback" in done.stdout)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_assume_gets_the_market_that_the_study_gets(tmp_path):
     single, arrays = at_one_node(first_hours(read_case(tiny_inputs.rts_gmlc(tmp_path / "given")), 2))
     assert {name: values.tolist() for name, values in arrays.items()} == {

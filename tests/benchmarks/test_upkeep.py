@@ -71,7 +71,7 @@ def years(tmp_path_factory):
         return [run_year(FEWEST_DAYS, tmp_path_factory.mktemp("year"), has_upkeep=has) for has in (True, False)]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_whole_calendar_changes_nothing_in_the_market(years):
     kept_up, untouched = years
     assert (set(kept_up.performed), untouched.performed) == (set(TASKS), [])
@@ -83,7 +83,7 @@ def test_the_whole_calendar_changes_nothing_in_the_market(years):
     }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_checks_notice_a_safe_state_two_cents_and_a_reminder_that_stays(years):
     kept_up, untouched = years
     disturbed = replace(

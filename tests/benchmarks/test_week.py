@@ -47,6 +47,7 @@ def bad(tmp_path_factory):
     return Outcome.of(bad_week(7, 1, 2), tmp_path_factory.mktemp("bad"))
 
 
+@pytest.mark.heavy
 def test_unattended_calm_days_equal_the_study(calm):
     assert not faults(calm, *CHECKS.values())
     assert {line.resource for line in calm.lines if line.scheduled_w} == {line.resource for line in calm.lines}
@@ -67,6 +68,7 @@ def test_money_at_the_wrong_owner_of_one_region_fails(bad):
     assert fault.startswith("exchange in coast")
 
 
+@pytest.mark.heavy
 def test_deviations_are_paid_without_an_alert(tmp_path):
     outcome = Outcome.of(replace(deviating_week(0, 1, 6), hub_validators=("exchange",)), tmp_path)
     assert not faults(outcome, *WITHOUT_STUDY)
@@ -125,11 +127,13 @@ def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
         assert len(faults(replace(calm, week=week), oracle.wrong_alerts)) == lacking_alerts
 
 
+@pytest.mark.heavy
 def test_protocol_version_3_bills_a_stopped_neighbour_as_scarcity(tmp_path):
     outcome = Outcome.of(days_with(1, (Trouble.NODE_STOPPED, "upland", 17, 19)), tmp_path, version=3)
     assert "the price is 10,000.00" in " ".join(oracle.unfair_prices(outcome))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "week",
     [

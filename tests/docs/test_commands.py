@@ -65,7 +65,6 @@ def unknown(commands: str) -> Iterator[str]:
     yield from (path for path in re.findall(r"\b(?:examples|benchmarks)/[\w./@-]+", text) if not (ROOT / path).exists())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_the_commands_of_a_page_exist(page: str) -> None:
     prose = re.sub(r"```[\s\S]*?```", "", PAGES[page].read_text(encoding="utf-8"))

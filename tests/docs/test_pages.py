@@ -81,7 +81,6 @@ def test_only_the_listed_blocks_may_be_left_out() -> None:
     assert left_out == allowed, "make the block run, or add it to EXCEPTIONS with the reason"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_every_block_has_a_known_language(page: str) -> None:
     """Commands in a block with another language, or with none, would escape all tests."""
@@ -89,7 +88,6 @@ def test_every_block_has_a_known_language(page: str) -> None:
     assert set(fences[::2]) <= {"sh", "python", "yaml", "text", "toml", "matlab", "{toctree}"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("block", of("yaml"))
 def test_yaml_is_read_by_what_reads_such_files(block: Block, tmp_path: Path) -> None:
     file, problems = tmp_path / "file.yaml", []

@@ -86,7 +86,6 @@ def test_json_output_has_the_keys_of_the_page() -> None:
     assert set(coupled["scenarios"][0]) <= known
 
 
-@pytest.mark.slow
 def test_each_limit_has_a_size_a_remedy_and_diagnostics_that_exist() -> None:
     limits = rows("limits", "Limit")
     assert limits

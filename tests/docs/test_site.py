@@ -108,7 +108,6 @@ def test_the_site_builds_and_every_link_leads_somewhere(tmp_path: Path) -> None:
     assert broken == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("page", [*MANUAL, *OUTSIDE], ids=lambda page: page.relative_to(ROOT).as_posix())
 def test_links_lead_somewhere_in_a_checkout(page: Path) -> None:
     broken = []

@@ -22,8 +22,6 @@ from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
 
-pytestmark = pytest.mark.slow
-
 EXAMPLE = ROOT / "examples" / "five_carriers"
 WINTER = read_scenario(EXAMPLE / "winter.yaml")
 CASE = read_case(WINTER.case)
@@ -36,6 +34,7 @@ def changed(folder: Path, file: str, old: str, new: str) -> Path:
     return folder
 
 
+@pytest.mark.slow
 def test_water_and_heat_losses_are_converted_as_the_case_says(tmp_path: Path) -> None:
     grid = CASE.grid
     assert {unit.id: unit.max_mw for unit in grid.resources}["spring"] == pytest.approx(1400 * 0.004)
@@ -54,6 +53,7 @@ def test_water_and_heat_losses_are_converted_as_the_case_says(tmp_path: Path) ->
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("ends", "used"), [("town-water,city-water", ""), ("city-water,town-water", ":back")])
 def test_a_link_loses_in_both_directions(tmp_path: Path, ends: str, used: str) -> None:
     case = read_case(changed(tmp_path, "links.csv", "town-water,city-water", ends))
@@ -82,6 +82,7 @@ def test_errors_name_what_does_not_fit(tmp_path: Path, file: str, old: str, new:
         read_case(changed(tmp_path, file, old, new))
 
 
+@pytest.mark.slow
 def test_five_carriers_reach_the_optimum_in_one_round_and_keep_offers_private() -> None:
     case = read_case(EXAMPLE / "summer")
     study, shares = Study(case, Settings()), []
@@ -93,6 +94,7 @@ def test_five_carriers_reach_the_optimum_in_one_round_and_keep_offers_private() 
     assert sum(shares) / len(shares) < 0.55
 
 
+@pytest.mark.slow
 def test_a_store_of_the_case_plans_like_one_of_the_scenario(tmp_path: Path) -> None:
     write_csv_folder(CASE, tmp_path)
     rows = "id,bus,max_mwh,charge_mw,discharge_mw,initial_mwh\nold lake,city-water,12000 m3,1000 m3/h,4,24\n"
@@ -113,6 +115,7 @@ def test_a_battery_needs_electricity() -> None:
         market_of(WINTER.model_copy(update={"batteries": (battery,)}), CASE)
 
 
+@pytest.mark.slow
 def test_no_store_loses_at_the_prices_of_its_carrier() -> None:
     market = market_of(WINTER, CASE)
     prices = market.expected_prices()
@@ -123,6 +126,7 @@ def test_no_store_loses_at_the_prices_of_its_carrier() -> None:
     assert market.parameters.stores[-1].store.capacity_wh == 12_000 * 4000
 
 
+@pytest.mark.slow
 def test_the_fuel_of_a_plant_counts_in_costs_and_in_their_bound() -> None:
     """The plant has almost no tank, and must supply 0.45 MW of heat from 1 MW of fuel."""
     costs = []

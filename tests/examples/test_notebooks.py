@@ -14,8 +14,6 @@ from tests.examples.rts import optimum
 from tests.examples.support import proves
 from tests.examples.surprises import surprises_in, unannounced
 
-pytestmark = pytest.mark.slow
-
 NOTEBOOKS = sorted((Path(__file__).parents[2] / "examples" / "notebooks").glob("*.ipynb"))
 _CELL_S = 400
 """Longest time of a cell. One of them starts Ray, and the machine may be several times slower than usual."""
@@ -38,6 +36,7 @@ def test_it_has_no_outputs(path: Path) -> None:
     assert [(cell.outputs, cell.execution_count) for cell in cells] == [([], None)] * len(cells)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning", "ignore:.*a limited number of steps")
 @proves("notebooks/strategies.ipynb")
 def test_strategies_reproduce_three_known_results() -> None:
@@ -55,6 +54,7 @@ def test_strategies_reproduce_three_known_results() -> None:
         assert names[table]["simulated"].tolist() == pytest.approx(values, rel=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @proves("notebooks/sweep.ipynb", "rts_gmlc/storage.yaml")
 def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path: Path) -> None:

@@ -16,8 +16,6 @@ from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur, roo
 from tests.examples.support import EXAMPLES, by_interval, proves, series, simulated, table, text_of
 from tests.examples.surprises import surprises_in
 
-pytestmark = pytest.mark.slow
-
 WALK = ["tutorial", "guides/compare-variants", "guides/python"]
 ANNOUNCED = {
     r"rest on only \d+ samples": "With only 50 samples, the commands warn",
@@ -26,6 +24,7 @@ ANNOUNCED = {
 TEXT = text_of(*WALK)
 
 
+@pytest.mark.slow
 @proves("five_buses/day.yaml")
 def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(tmp_path: Path) -> None:
     study = ga.Study(EXAMPLES / "five_buses/day.yaml", strict=True, organizations=1)
@@ -34,6 +33,7 @@ def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(tmp_path
     check_first_run(tmp_path / "first")
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_the_first_run_pays_the_same_on_ray(walked: Path) -> None:
     check_first_run(walked / "results/first")
@@ -52,6 +52,7 @@ def check_first_run(run: Path) -> None:
     assert f"consumer_payments {(DEMAND_MW * prices[DEMAND_MW.columns]).sum(axis=None):.0f}.0" in TEXT
 
 
+@pytest.mark.slow
 def test_the_battery_saves_what_the_lines_let_it_buy_back(tmp_path: Path) -> None:
     """The battery loses a tenth in a full cycle."""
     bought_mwh = room_at_ridge_mw().clip(upper=40).sum()
@@ -71,6 +72,7 @@ def test_wider_tie_lines_replace_diesel() -> None:
     assert f"[{cost_eur(cleared(0.5)[0]):.0f}.0, {cost_eur(cleared()[0]):.0f}.0," in TEXT
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_diesel_fills_the_gap_of_the_failed_line(walked: Path) -> None:
     """At 9:00, the valley takes 128 + 48 MW. The wind gives 60, and the other line 70."""
@@ -80,6 +82,7 @@ def test_diesel_fills_the_gap_of_the_failed_line(walked: Path) -> None:
     assert second_hour["load-town"] == pytest.approx(-64 * 128, abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @proves("strategies/learn_on_ray.py")
 def test_the_learned_profit_is_the_mark_up_on_what_steam_still_sells(walked: Path) -> None:
@@ -130,6 +133,7 @@ def shown_numbers(row: str, count: int) -> list[float]:
     return [float(number.replace(",", "")) for number in numbers]
 
 
+@pytest.mark.slow
 @proves("tie_line/base.yaml", "tie_line/line.yaml")
 def test_the_second_line_saves_what_two_merit_orders_give() -> None:
     base = pd.Series(two_regions(200))

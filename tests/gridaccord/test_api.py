@@ -31,7 +31,7 @@ def test_a_wrong_path_raises_the_base_class(name):
         getattr(ga, name)("nowhere")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_every_public_error_has_the_base_class():
     built_in = {name for name in dir(builtins) if name.endswith(("Error", "Exception"))}
     classes = [node for path in SOURCES for node in parsed(path).body if isinstance(node, ast.ClassDef)]
@@ -60,7 +60,7 @@ def test_every_example_is_listed():
     assert set(gridaccord("example", "--json").json["examples"]) == folders
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["five_buses"])
 @pytest.mark.parametrize("name", [name for name, example in EXAMPLES.items() if example.command])
 def test_a_copied_example_has_all_that_its_command_reads(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

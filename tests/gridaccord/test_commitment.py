@@ -90,7 +90,7 @@ def test_a_day_without_enough_power_is_cleared_with_a_warning(tmp_path):
     assert "the plan misses demand, a limit or the reserve by up to 10.00" in found["warnings"][0]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_minimum_time_lasts_into_the_next_day(tmp_path):
     times = [f"2030-01-{1 + hour // 24:02}T{hour % 24:02}:00:00+00:00" for hour in range(0, 48, 6)]
     demand = "".join(f"{at},{190 if place == 3 else 60}\n" for place, at in enumerate(times))

@@ -104,6 +104,7 @@ NOW = {"gridaccord": "0.4.0+aaa", "releases": ["0.4.0+aaa"], "solver": "highspy 
 OLD = {"gridaccord": "0.1.0", "solver": "highspy 1.15.1"}
 
 
+@pytest.mark.heavy(keep=["first5-second5-b was solved by highspy 1.13.0, but a by highspy 1.15.1"])
 @pytest.mark.parametrize(
     ("first", "second", "warned"),
     [

@@ -154,7 +154,6 @@ def test_a_proposal_warns_of_a_party_that_its_home_region_may_not_know(monkeypat
     assert not count or raised("contract-party-unknown", shown)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("template", TEMPLATES)
 @pytest.mark.parametrize("options", [[], ["--pays"]])
 def test_each_template_is_a_contract(template: str, options) -> None:
@@ -176,6 +175,7 @@ def test_a_trial_plots_each_payment(small_run: Path, tmp_path: Path, template: s
     assert bars == [f"{time}: {amount:,.{decimals}f}" for time, amount in tried["payments"].items()]
 
 
+@pytest.mark.slow
 def test_an_unchecked_formula_stops_a_strict_trial_and_a_strict_proposal(monkeypatch, tmp_path):
     terms = yaml.safe_load(CliRunner().invoke(contract.commands, ["new", "tariff"]).output)
     terms["contracts"][0] |= {"resources": ["load"], "formula": "withdrawn_wh * 40 / 1000000", "values": {}}

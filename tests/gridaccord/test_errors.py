@@ -122,7 +122,6 @@ BAD = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("arguments", "named"), BAD, ids=[make.__name__.strip("_") for make, _ in BAD])
 def test_bad_input_is_one_line_that_names_file_and_remedy(
     arguments: Callable[[Path], list[str | Path]], named: list[str], tmp_path: Path
@@ -135,7 +134,6 @@ def test_bad_input_is_one_line_that_names_file_and_remedy(
         assert text in ran.err
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments", [_missing, _truncated, _without_units, _infinite_reactance, _not_convex, _gap_in_series]
 )
@@ -158,7 +156,6 @@ def test_without_a_series_one_line_says_what_to_do(tmp_path: Path) -> None:
     assert not (tmp_path / "run").exists(), "a run that is refused leaves no folder"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [

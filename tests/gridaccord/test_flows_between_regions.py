@@ -82,6 +82,7 @@ def test_an_exporter_is_paid_for_its_neighbours_deviation(tmp_path):
     assert [balance(pilot.view(region), "neutral", "EUR") for region in ("west", "east")] == [40 * MICRO, -40 * MICRO]
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_running_consortium_changes_to_the_clock_and_turns_on_its_tie_meters(tmp_path):
     opens_s = opening_in(3)

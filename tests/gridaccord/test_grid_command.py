@@ -60,7 +60,6 @@ def check(home: Path, text: str, *options: str) -> Ran:
     return gridaccord("grid", "change", home, file, "--check", *options)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "message"),
     [

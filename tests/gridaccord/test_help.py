@@ -12,7 +12,6 @@ from typer.testing import CliRunner
 from gridaccord.cli import COMMANDS, OLD_NAMES, app
 
 
-@pytest.mark.slow
 def test_no_group_of_commands_is_long() -> None:
     shown = CliRunner().invoke(app, ["--help"]).output
     for group, size in Counter(group for group, _ in COMMANDS.values()).items():
@@ -20,7 +19,6 @@ def test_no_group_of_commands_is_long() -> None:
         assert size <= 10
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("words", "flag"), [("", "--version"), ("prove", "--json"), ("contract list", "--json")])
 def test_a_flag_shows_no_value(words: str, flag: str) -> None:
     shown = CliRunner().invoke(app, [*words.split(), "-h"]).output
@@ -28,13 +26,11 @@ def test_a_flag_shows_no_value(words: str, flag: str) -> None:
     assert "<bool>" not in shown
 
 
-@pytest.mark.slow
 def test_the_help_lists_only_the_names_of_today() -> None:
     shown = CliRunner().invoke(app, ["--help"]).output
     assert set(re.findall(r"^│ ([a-z][a-z-]*) ", shown, re.MULTILINE)) == set(COMMANDS)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("old", "new"), OLD_NAMES.items())
 def test_an_old_name_leads_to_the_same_command(old: str, new: str) -> None:
     words = [new, old] if new in ("member", "tls") else [new]

@@ -49,17 +49,20 @@ def low_at_midnight():
     return case_of(units, [90] * 23 + [20] + [90] * 12, rules=[rules])
 
 
+@pytest.mark.heavy
 def test_a_unit_ramps_down_for_an_outage_at_midnight():
     result = simulated(midnight_outage())
     assert result.dispatch["coal"].iloc[21:25].tolist() == pytest.approx([100, 80, 40, 0], abs=0.01)
     assert result.totals["production_cost"] == pytest.approx(86_400, abs=0.5)
 
 
+@pytest.mark.heavy
 def test_without_a_look_ahead_the_outage_cuts_the_unit_off():
     with pytest.warns(StudyWarning, match="break a ramp or minimum time at once: 1 .unit-coal"):
         assert simulated(midnight_outage(), look_ahead_h=0).totals["production_cost"] == pytest.approx(84_000)
 
 
+@pytest.mark.heavy
 def test_a_unit_stays_on_for_the_next_morning_and_the_command_prints_the_bound(tmp_path):
     write_csv_folder(low_at_midnight(), tmp_path)
     (found,) = gridaccord("couple", tmp_path, "--commitment", "--json", "--quiet").json["scenarios"]
@@ -69,6 +72,7 @@ def test_a_unit_stays_on_for_the_next_morning_and_the_command_prints_the_bound(t
     assert (first["cost"], first["bound"]) == pytest.approx((117_400, 117_400), rel=0.002)
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 def test_without_a_look_ahead_that_unit_stops_and_demand_is_shed():
     assert simulated(low_at_midnight(), look_ahead_h=0).totals["shed_mwh"] == pytest.approx(210)
@@ -116,6 +120,7 @@ def test_typical_days_get_no_energy_for_free():
     assert (power_mw[:3].sum(), power_mw[3:].sum()) == pytest.approx((0, 0), abs=0.001)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "store",
     [
@@ -144,6 +149,7 @@ def test_a_store_saves_its_energy_for_dear_days_beyond_the_look_ahead(store):
     assert best.fun * (1 - 1e-6) <= result.totals["production_cost"] <= best.fun * 1.002
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize(("hours", "coal_mw"), [(12, [80, 40, 0, 0]), (0, [100, 100, 0, 0])])
 def test_chains_follow_the_plan_across_midnight(tmp_path, hours, coal_mw):

@@ -129,7 +129,6 @@ def test_a_doubtful_content_is_refused(kind, content, message):
         encode_content(kind, json.dumps(content))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "amount", "code"),
     [

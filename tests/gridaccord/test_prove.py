@@ -26,8 +26,6 @@ from tests.gridaccord.runs.results.run_folders import LOAD, METER
 from tests.gridaccord.support import Ran, gridaccord
 from tests.gridaccord.web.street import invoiced_street
 
-pytestmark = pytest.mark.slow
-
 TIME = "2020-01-27T07:00Z"
 HOUR = f"in the hour from {TIME}, on chain 1 (id "
 
@@ -91,6 +89,7 @@ SENTENCES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_proof_says_what_it_proves(proofs: dict[str, Path], kind: str) -> None:
     content = json.loads(proofs[kind].read_text())
@@ -122,6 +121,7 @@ def changed(value: Any) -> Iterator[Any]:
         yield 1 if value is None else value + 1
 
 
+@pytest.mark.heavy(keep=["transaction"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_any_change_is_noticed(proofs: dict[str, Path], kind: str) -> None:
     versions = list(changed(json.loads(proofs[kind].read_text())))
@@ -144,6 +144,7 @@ CHECKS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", CHECKS, ids=lambda place: ".".join(map(str, place)))
 def test_the_failed_check_is_named(proofs: dict[str, Path], place: tuple[Any, ...], tmp_path: Path) -> None:
     kind, *way, last = place
@@ -157,12 +158,14 @@ def test_the_failed_check_is_named(proofs: dict[str, Path], place: tuple[Any, ..
     assert ran.err.startswith(f"error: {CHECKS[place]}")
 
 
+@pytest.mark.slow
 def test_a_proof_of_another_chain_is_refused(proofs: dict[str, Path]) -> None:
     ran = gridaccord("verify", proofs["bill"], "--chain-id", "00" * 32)
     assert ran.code == 1
     assert "error: chain: the proof is for chain" in ran.err
 
 
+@pytest.mark.slow
 def test_a_chain_of_other_validators_has_another_id(paid: tuple[Path, Chain, Receipt], tmp_path: Path) -> None:
     """Whoever runs the same genesis with validators of his own can prove anything, but not for this chain id."""
     home, chain, _ = paid
@@ -187,6 +190,7 @@ def refused(ran: Ran) -> str:
     return ran.err
 
 
+@pytest.mark.slow
 def test_a_proof_shows_nothing_of_others(proofs: dict[str, Path]) -> None:
     parameters, bill = json.loads(proofs["bill"].read_text())["entries"]
     assert bytes.fromhex(parameters["key"]) == b"interval_region/parameters", "they name only the region's operator"
@@ -195,6 +199,7 @@ def test_a_proof_shows_nothing_of_others(proofs: dict[str, Path]) -> None:
     assert b"bob" not in shown
 
 
+@pytest.mark.slow
 def test_what_cannot_be_proven_is_refused_with_a_reason(
     small_run: Path, paid: tuple[Path, Chain, Receipt], tmp_path: Path
 ) -> None:

@@ -24,8 +24,6 @@ from tests.gridaccord.support import folder_that_hides_modules, gridaccord
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.programs import needs
 
-pytestmark = pytest.mark.slow
-
 in_a_browser = needs("chromium")
 
 
@@ -51,6 +49,7 @@ def embedded(run: Path) -> dict[str, object]:
     return document
 
 
+@pytest.mark.heavy
 def test_report_prints_the_results_of_the_verification(
     run: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -70,6 +69,7 @@ def test_report_prints_the_results_of_the_verification(
     assert "reading the ledgers" in ran.err
 
 
+@pytest.mark.heavy
 def test_a_failed_check_is_an_error_and_is_in_the_report(run: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken"
     shutil.copytree(run, broken)
@@ -81,6 +81,7 @@ def test_a_failed_check_is_an_error_and_is_in_the_report(run: Path, tmp_path: Pa
     assert [failure["element"] for failure in embedded(broken)["failures"]] == ["1 of beta"]  # type: ignore[attr-defined]
 
 
+@pytest.mark.heavy
 def test_the_folder_of_a_node_has_a_report_too(run: Path, tables: dict[str, pa.Table], tmp_path: Path) -> None:
     home = tmp_path / "alpha"
     shutil.copytree(run / "consortium" / "alpha", home)
@@ -96,6 +97,7 @@ def test_a_folder_without_a_run_gives_one_line(tmp_path: Path) -> None:
     assert ran.err.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_the_page_has_the_data_of_the_tables_and_uses_no_network(run: Path, tables: dict[str, pa.Table]) -> None:
     document = embedded(run)
     expected = json.loads(json.dumps(figures(tables)))
@@ -107,11 +109,13 @@ def test_the_page_has_the_data_of_the_tables_and_uses_no_network(run: Path, tabl
     assert "{{" not in text
 
 
+@pytest.mark.slow
 def test_refused_readings_are_counted_by_reason(tables: dict[str, pa.Table]) -> None:
     refused = figures(tables)["refused"]
     assert refused == [{"kind": "refused_readings", "reason": "register of … Wh runs backwards", "count": 2}]
 
 
+@pytest.mark.slow
 def test_a_fault_has_the_time_for_which_its_target_was_missing_in_certificates(tables: dict[str, pa.Table]) -> None:
     start = datetime(2030, 1, 1, tzinfo=UTC)
     both, one = ["alpha-validator", "beta-validator"], ["alpha-validator"]
@@ -180,6 +184,7 @@ document.body.dataset.wide = boxes.filter((one) => one.scrollWidth > one.clientW
 """A script that clicks on an arrow, and stores the text of every box that is narrower than its content."""
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_a_browser_shows_the_numbers_of_the_tables(run: Path, tables: dict[str, pa.Table], tmp_path: Path) -> None:
     text, complaints = opened(run / "report.html", tmp_path)
@@ -216,6 +221,7 @@ def test_a_browser_shows_the_numbers_of_the_tables(run: Path, tables: dict[str, 
     assert f"{sum(tables['checks']['checked'].to_pylist()):,} conditions hold" in text
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_eight_areas_have_an_arrow_for_each_pair_and_sums_that_fit(tmp_path: Path) -> None:
     case = many_areas(areas=8, ties=30, intervals=1, scale=2000.0)
@@ -240,6 +246,7 @@ def test_eight_areas_have_an_arrow_for_each_pair_and_sums_that_fit(tmp_path: Pat
     assert "1 Feb 00:00 2035 (UTC+01:00)" in text, "times are those of the case"
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_a_run_without_an_interval_yet_has_a_page(tables: dict[str, pa.Table], tmp_path: Path) -> None:
     filled = ("offers", "blocks", "chains", "checks", "rounds")
@@ -251,6 +258,7 @@ def test_a_run_without_an_interval_yet_has_a_page(tables: dict[str, pa.Table], t
     assert "No interval has ended yet" in text
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_an_error_on_the_page_would_be_noticed(tmp_path: Path) -> None:
     file = tmp_path / "wrong.html"
@@ -259,6 +267,7 @@ def test_an_error_on_the_page_would_be_noticed(tmp_path: Path) -> None:
     assert complaints
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "column", "answer"),
     [
@@ -279,6 +288,7 @@ def test_the_summary_names_shed_demand_and_overloads(
     assert "optimal        not checked" in printed
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_a_node_with_one_region_gets_a_report_that_names_its_gaps(run, tmp_path):
     home = home_with(run, "2", tmp_path / "home")

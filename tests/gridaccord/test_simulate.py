@@ -10,9 +10,8 @@ import pytest
 from coordinator.consensus import validators
 from tests.gridaccord.support import gridaccord
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.heavy
 def test_one_json_object_with_the_totals() -> None:
     document = gridaccord("simulate-faults", "--seeds", "3", "--json", "--quiet").json
     assert document["seeds"] == 3
@@ -24,6 +23,7 @@ def test_one_json_object_with_the_totals() -> None:
     assert sum(document["code"].values()) == 3
 
 
+@pytest.mark.heavy
 def test_one_line_a_seed_and_a_line_of_totals() -> None:
     ran = gridaccord(
         "simulate-faults", "--seeds", "2", "--start-seed", "5", "--validators", "4", "--faults", "network,crash"
@@ -35,18 +35,21 @@ def test_one_line_a_seed_and_a_line_of_totals() -> None:
     assert lines[2].startswith("2 seeds, ")
 
 
+@pytest.mark.slow
 def test_several_regions_settle_with_each_other() -> None:
     document = gridaccord("simulate-faults", "--regions", "2", "--seeds", "1", "--json", "--quiet").json
     assert document["settlements"] > 0
     assert document["first_failing_seed"] is None
 
 
+@pytest.mark.heavy
 def test_processes_give_the_same_lines_in_the_same_order() -> None:
     one = gridaccord("simulate-faults", "--seeds", "6", "--faults", "none")
     two = gridaccord("simulate-faults", "--seeds", "6", "--faults", "none", "--jobs", "2")
     assert two.out.splitlines()[:6] == one.out.splitlines()[:6]
 
 
+@pytest.mark.slow
 def test_a_trace_is_replayed_by_the_command_in_its_first_line() -> None:
     first = gridaccord("simulate-faults", "--trace", "3", "--validators", "4", "--faults", "network,crash")
     assert first.code == 0
@@ -58,6 +61,7 @@ def test_a_trace_is_replayed_by_the_command_in_its_first_line() -> None:
     assert first.out.splitlines()[-1].startswith("# SHA-256 ")
 
 
+@pytest.mark.heavy
 def test_seeds_in_the_file_are_not_run_again(tmp_path: Path) -> None:
     file = tmp_path / "seeds.jsonl"
     common = ("simulate-faults", "--validators", "4", "--resume", file, "--json", "--quiet")
@@ -73,6 +77,7 @@ def test_seeds_in_the_file_are_not_run_again(tmp_path: Path) -> None:
     assert json.loads(stamped[0]) == {"regions": 1, "validators": 4, "faults": first["faults"]}
 
 
+@pytest.mark.slow
 def test_a_file_of_other_settings_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "seeds.jsonl"
     gridaccord("simulate-faults", "--seeds", "1", "--faults", "none", "--resume", file)
@@ -109,6 +114,7 @@ def test_a_file_that_is_no_result_file_is_refused_and_kept(content: str, tmp_pat
     assert file.read_text() == content
 
 
+@pytest.mark.slow
 def test_a_line_that_is_no_outcome_is_named(tmp_path: Path) -> None:
     file = tmp_path / "seeds.jsonl"
     gridaccord("simulate-faults", "--seeds", "1", "--faults", "none", "--resume", str(file))

@@ -76,7 +76,6 @@ def test_an_amount_with_decimals_gets_a_hint_about_its_unit() -> None:
         encode_content("transfer", '{"to": "beta", "asset": "EUR", "amount": 12.5}')
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [2**63, -(2**63) - 1, float("inf")])
 def test_submit_refuses_an_offer_outside_int64_in_one_line(number: float) -> None:
     for wrong in ({"fixed_w": number}, {"steps": [[number, 1]]}, {"steps": [[1, number]]}):

@@ -12,8 +12,6 @@ from gridaccord.cli.proofs.trace import offer_text
 from tests.gridaccord.runs.results.run_folders import LOAD, METER
 from tests.gridaccord.support import gridaccord
 
-pytestmark = pytest.mark.slow
-
 TIME = "2020-01-27T07:00Z"
 STEPS = ["reading", "bill", "instruction", "certificate", "schedule", "clearing", "offer"]
 
@@ -40,6 +38,7 @@ def test_a_trace_of_a_resource_in_words(small_run: Path) -> None:
     assert [line.split()[0] for line in lines[1::2]] == STEPS
 
 
+@pytest.mark.slow
 def test_a_trace_needs_a_scheduled_device_and_a_time(small_run: Path) -> None:
     for device, time, problem in (
         ("load-999", TIME, "load-999 has no schedule"),

@@ -8,8 +8,6 @@ import gridaccord as ga
 from tests.gridaccord.runs.runner.support import PATIENT, scenario_file
 from tests.gridaccord.support import gridaccord
 
-pytestmark = pytest.mark.slow
-
 
 def with_areas(folder, north, south="south"):
     devices = {"meters": 4, "flexible_share": 0}
@@ -19,6 +17,7 @@ def with_areas(folder, north, south="south"):
     return scenario
 
 
+@pytest.mark.slow
 @pytest.mark.real_time
 def test_a_run_in_a_notebook_keeps_the_names_of_its_regions(tmp_path):
     names = ("North East [#1?] <b>", "Köln Süd")

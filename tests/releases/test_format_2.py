@@ -33,7 +33,6 @@ def test_the_audit_says_what_it_checked(format_2):
     assert "does not execute" in report["scope"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "statement"),
     [

@@ -3,12 +3,15 @@
 import re
 import shutil
 
+import pytest
+
 from gridaccord_base import release as module
 from gridaccord_base.release import VERSION, release
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.releases.stored import read_json
 
 
+@pytest.mark.slow
 def test_the_command_and_a_study_name_the_release(tmp_path):
     assert re.fullmatch(rf"{re.escape(VERSION)}\+[0-9a-f]{{12}}", release())
     assert gridaccord("--version").out == f"gridaccord {release()}\n"

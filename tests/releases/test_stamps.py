@@ -77,7 +77,6 @@ def test_a_released_sweep_keeps_its_results(each_release):
     assert read_json("sweep/manifest.json")["state"] == "running"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "kind", "command"),
     [

@@ -61,7 +61,7 @@ def test_ieee_14_has_its_published_solution(tmp_path):
     assert sum(map(sum, flow.entering_mva.values())).real == pytest.approx(232.4 - 219, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ["case89_pegase", "case118_ieee"])
 def test_taps_shifts_shunts_and_charging_agree_with_pypsa(name):
     import pypsa

@@ -84,7 +84,7 @@ def test_cases_of_all_examples_and_foreign_formats_come_back(tmp_path):
         assert exactly(restored(case, tmp_path)) == exactly(case), path
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["reservoir"])
 @WITHOUT_ADVICE
 @pytest.mark.sample(3, of="name")
 @pytest.mark.parametrize("name", NETWORKS)

@@ -218,7 +218,6 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
     assert "absent: is not a folder" in error_of(tmp_path / "absent")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "old", "new", "part"),
     [
@@ -272,7 +271,7 @@ def test_a_mistake_is_named_with_file_line_and_remedy(tmp_path: Path, name: str,
     assert part in message
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(
     name=st.sampled_from(list(FILES)),
     start=st.integers(0, 200),
@@ -379,7 +378,7 @@ def cases(draw: st.DrawFn) -> Case:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(case=cases())
 @settings(max_examples=100, deadline=None)
 def test_a_written_case_reads_back_exactly(case: Case) -> None:

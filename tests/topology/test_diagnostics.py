@@ -271,6 +271,7 @@ def test_only_kinds_without_fuel_need_no_cost(read):
     assert raised("unit-without-cost", case.diagnostics).subjects == with_fuel
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 def test_the_ac_verdict_claims_only_what_was_checked(read):
     complete = HELD | {

@@ -42,6 +42,7 @@ def test_a_tap_changer_stops_in_its_band_or_at_its_end(tmp_path, start, highest,
     assert voltage_pu == pytest.approx(untapped_pu / (1 + position / 100), abs=1e-3)
 
 
+@pytest.mark.slow
 def test_a_hunting_tap_changer_is_named(tmp_path):
     with pytest.raises(NoSolutionError, match="line_0 never comes to rest"):
         ac_voltages_pu(case_with(tmp_path, taps=TAPS + "line_0,0.999,1.001,0.05,-2,2"))

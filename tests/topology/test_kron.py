@@ -56,7 +56,7 @@ def test_the_reduced_laplacian_is_the_schur_complement(recipe: Recipe) -> None:
         assert reduced.sum(axis=1) == pytest.approx(np.zeros(len(reduced)), abs=10.0)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=60)
 def test_regions_and_boundary_together_give_the_angles_of_the_whole_network(recipe: Recipe) -> None:
@@ -89,7 +89,7 @@ def test_regions_and_boundary_together_give_the_angles_of_the_whole_network(reci
     assert flow == pytest.approx(network.susceptance_w_per_rad * (network.incidence @ expected), abs=1.0)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=60)
 def test_published_rows_and_private_parts_give_the_factors_of_the_whole_network(recipe: Recipe) -> None:
@@ -116,7 +116,7 @@ def test_published_rows_and_private_parts_give_the_factors_of_the_whole_network(
             assert found[line][~inside] == pytest.approx(np.zeros(int((~inside).sum())), abs=1e-9)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=40)
 def test_the_public_components_are_those_of_the_whole_network(recipe: Recipe) -> None:
@@ -168,6 +168,7 @@ def test_a_region_whose_reactances_cancel_is_named() -> None:
         KronReduction(cut.regions[0])
 
 
+@pytest.mark.slow
 def test_a_large_region_with_a_small_boundary_needs_no_dense_matrix() -> None:
     cut = cut_network(chain(5_000), ("A",) * 2_500 + ("B",) * 2_500)
     tracemalloc.start()

@@ -58,7 +58,7 @@ def test_converters_read_back_exactly() -> None:
         assert same(decode_region(encode_region(region), "region"), region)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=60)
 def test_any_cut_reads_back_exactly(recipe: Recipe) -> None:
@@ -212,7 +212,7 @@ def test_bytes_that_are_not_a_document(data: bytes) -> None:
     error_of(data, decode_region)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.integers(0, 2**32), st.booleans())
 @settings(max_examples=200)
 def test_random_damage_is_a_grid_error_or_harmless(seed: int, public: bool) -> None:

@@ -39,7 +39,7 @@ with patch("ray.init", lambda **_: print(AuthenticationTokenLoader.instance().ha
 """
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_token_of_a_local_cluster_is_forgotten_before_joining_another(tmp_path):
     """A process that kept it would refuse the results of workers that have none."""
     environment = {name: value for name, value in os.environ.items() if name not in ("RAY_AUTH_MODE", "RAY_ADDRESS")}
@@ -75,7 +75,7 @@ with patch("ray.init", start_processes):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_processes_of_ray_start_in_a_program_that_uses_grpc(tmp_path):
     environment = os.environ | {"HOME": str(tmp_path)}
     command = [sys.executable, "-c", BESIDE_AN_OPEN_CHANNEL]

@@ -142,7 +142,7 @@ def metered_wh(columns: list[SignedColumn], previous: dict[str, int]) -> dict[st
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_hours_of_fleets_are_optimal_and_their_meters_show_the_schedule() -> None:
     consortium = Consortium(24)
     previous: dict[str, int] = {}

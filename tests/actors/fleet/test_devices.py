@@ -81,7 +81,7 @@ def columns(batches: Iterable[MeterBatch | None]) -> list[SignedColumn]:
     return sorted(found, key=lambda signed: (signed.column.device, signed.column.start_s))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.integers(1, 200), st.sampled_from((300, 900, 1000, 3600)), st.lists(st.integers(0, 10**12), min_size=HOURS))
 @settings(max_examples=30, deadline=None)
 def test_households_share_a_bus_s_demand_to_the_watt_hour(
@@ -122,7 +122,7 @@ def test_validators_accept_registers_and_columns() -> None:
     assert max(ratios) > 2 * min(ratios), "households have profiles of their own"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.integers(1, 9), st.integers(0, 10**6), st.integers(0, 10**6), st.sampled_from((900, 3600)))
 @settings(max_examples=20, deadline=None)
 def test_nothing_depends_on_the_number_of_shards(count: int, lying: int, late: int, duration_s: int) -> None:
@@ -151,7 +151,7 @@ def test_another_seed_has_other_keys_and_registers() -> None:
     assert columns(run(made)) != columns(run(other))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("lie", LIES)
 def test_a_wrong_reading_is_refused_and_the_others_count(lie: Lie) -> None:
     made = plan(lying=(Lying(200_000, (lie,), from_s=3 * 3600),))

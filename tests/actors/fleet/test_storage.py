@@ -90,7 +90,7 @@ def best_by_program(store: PlannedStore, forecast: list[int], stored_mwh: float,
     return None if found.fun is None else -float(found.fun)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(stores(), prices)
 @settings(max_examples=40, deadline=None)
 def test_the_value_of_stored_energy_equals_a_linear_program(store: PlannedStore, forecast: list[int]) -> None:

@@ -39,7 +39,7 @@ def lumpy(tmp_path_factory):
     return path, central.solve(instance, 8, None, 1e-7, 10_000, tight=False).cost
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["keys0-False"])
 @pytest.mark.parametrize("is_large", [False, True])
 @pytest.mark.parametrize(
     "keys",
@@ -61,7 +61,7 @@ def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, 
         assert not day.missed_gap
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["day_ahead"])
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
 def test_a_plan_that_misses_its_gap_says_so(lumpy, stage):
     warning = "misses that of 0.1%; raise `plan_nodes`"

@@ -78,7 +78,6 @@ def test_wind_is_sold_by_its_forecast(tmp_path):
     assert bill + paid(day, "bought_back", lambda site, number: real[site][number])["unit-wind"] == -7770
 
 
-@pytest.mark.slow
 def test_energy_prices_include_the_cost_of_reserve(reserve):
     assert prices(reserve) == {"north": [50, 50, 90, 90, 60], "south": [50, 50, 90, 90, 90], "all": [0, 30, 70, 40, 40]}
     power, up, units = table(reserve), table(reserve, "up_w"), ("unit-coal", "unit-gas", "unit-oil")

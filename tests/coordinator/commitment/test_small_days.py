@@ -42,6 +42,7 @@ def assert_no_gap(result):
     assert "plan-gap" not in [diagnostic.code for diagnostic in result.diagnostics]
 
 
+@pytest.mark.heavy(keep=["56"])
 @pytest.mark.parametrize("demand_mw", range(55, 71))
 def test_scarfs_example_has_its_optimum(demand_mw):
     result = scarf(demand_mw)

@@ -92,7 +92,6 @@ def test_rounding_adds_up_neither_over_equal_cars_nor_over_a_long_day(cut, cars,
     assert dict(planned.priced.prices)["north"] == (20 * M,) * count
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("water_value", "price"), [(0, 10), (5, 10), (60, 60), (9999, 10)])
 def test_a_marginal_store_sets_the_price_at_its_water_value(cut, water_value, price):
     lake = Store("lake", 0, TWH, TWH, 0, (0,) * 3, (90 * M,) * 3, (0,) * 3)

@@ -99,6 +99,7 @@ def records(draw: st.DrawFn) -> journal.Record:
     return draw(st.sampled_from(one_of_each))
 
 
+@pytest.mark.slow
 @given(MESSAGES)
 def test_messages_round_trip(message: messages.Message) -> None:
     assert messages.decode(messages.encode(message)) == message
@@ -121,11 +122,13 @@ def test_every_314_bytes_are_one_header(data: bytes) -> None:
     assert decode_header(data).encode() == data
 
 
+@pytest.mark.slow
 @given(certificates())
 def test_certificates_round_trip(certificate: Certificate) -> None:
     assert decode_certificate(certificate.encode()) == certificate
 
 
+@pytest.mark.slow
 @given(evidence())
 def test_evidence_round_trips(item: Evidence) -> None:
     assert decode_evidence(item.encode()) == item
@@ -173,6 +176,7 @@ def mutated(draw: st.DrawFn, data: bytes) -> bytes:
     return data[:position] if how == "cut" else data + data[position:]
 
 
+@pytest.mark.slow
 @given(st.data(), MESSAGES)
 def test_damaged_messages(data: st.DataObject, message: messages.Message) -> None:
     check_canonical(0, data.draw(mutated(messages.encode(message))))

@@ -14,17 +14,17 @@ from coordinator.consensus.effects import Broadcast, Deliver, Effect
 from coordinator.consensus.messages import Message, Proposal
 from tests.coordinator.consensus.support import SECOND, Faults, Network, Node, run_swarm, swarm
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[3]
 
 
+@pytest.mark.heavy(keep=["21"])
 @pytest.mark.sample(4)
 @pytest.mark.parametrize("seed", range(24))
 def test_agreement_under_faults_then_progress(seed: int) -> None:
     run_swarm(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [26, 91, 118, 1191, 271])
 def test_seeds_that_found_a_fault_once(seed: int) -> None:
     """Regression seeds.
@@ -34,6 +34,7 @@ def test_seeds_that_found_a_fault_once(seed: int) -> None:
     run_swarm(seed)
 
 
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("size", [4, 7, 16, 40, 100])
 def test_finality_takes_three_delays_and_a_block_two(size: int) -> None:
     delay_ns = SECOND // 2
@@ -56,6 +57,7 @@ def test_finality_takes_three_delays_and_a_block_two(size: int) -> None:
         assert max(final[height].values()) == proposed[height] + 3 * delay_ns
 
 
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("size", [4, 7])
 def test_the_network_works_with_f_silent_validators(size: int) -> None:
     faults = Faults(liars=(size - 1) // 3, style="silent", stable_at=0)
@@ -81,6 +83,7 @@ def test_epochs_follow_one_another_with_rotated_validators() -> None:
                 assert header.height in node.disk.finalizations, "a boundary is finalized directly"
 
 
+@pytest.mark.heavy
 def test_memory_stays_bounded_over_many_views() -> None:
     network = Network(2, 4, fixed_delay_ns=SECOND // 10).start()
     network.run(150)
@@ -93,6 +96,7 @@ def test_memory_stays_bounded_over_many_views() -> None:
     assert len(state.direct) <= 2
 
 
+@pytest.mark.heavy
 def test_a_node_far_behind_catches_up_by_ranges() -> None:
     network = Network(3, 4, fixed_delay_ns=SECOND // 10)
     late = network.nodes[3]
@@ -108,6 +112,7 @@ def test_a_node_far_behind_catches_up_by_ranges() -> None:
     assert late.core.status.delivered.height > height
 
 
+@pytest.mark.slow
 def test_certificates_are_sent_only_on_demand() -> None:
     network = Network(4, 7, fixed_delay_ns=SECOND // 4)
     sent: list[Message] = []
@@ -116,6 +121,7 @@ def test_certificates_are_sent_only_on_demand() -> None:
     assert not [message for message in sent if isinstance(message, Certificate)]
 
 
+@pytest.mark.slow
 def test_a_lost_journal_rejoins_and_never_votes_twice() -> None:
     """The oracle checks votes across restarts. The node votes again after a view above those of its peers is final."""
     network = Network(7, 4, fixed_delay_ns=SECOND // 4).start()
@@ -132,6 +138,7 @@ def test_a_lost_journal_rejoins_and_never_votes_twice() -> None:
     assert min(network.oracle.heights.values()) > 150
 
 
+@pytest.mark.slow
 def test_a_lost_disk_catches_up_from_genesis() -> None:
     network = Network(8, 4, fixed_delay_ns=SECOND // 4).start()
     network.run(30)
@@ -157,6 +164,7 @@ def crash_points(node: int) -> int:
     return count[0]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("victim", range(4))
 def test_a_crash_before_any_effect_of_three_views(victim: int) -> None:
     """Crash a node before each of its effects, with and without losing what was not synced.
@@ -203,6 +211,7 @@ def fingerprint(hash_seed: int) -> str:
     return done.stdout
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_run_under_another_hash_seed() -> None:
     first, second = fingerprint(0), fingerprint(12345)
     assert first == second

@@ -13,7 +13,6 @@ FILES = sorted((Path(__file__).parent / "rules").glob("*.txt"))
 CASES = [(path, case) for path in FILES for case in golden.parse(path.read_text(encoding="utf-8"))]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("path", "case"), CASES, ids=[f"{path.stem}: {case.title}" for path, case in CASES])
 def test_rule(path: Path, case: golden.Case, request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):

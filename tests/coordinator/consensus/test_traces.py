@@ -12,7 +12,6 @@ from tests.coordinator.consensus.trace import TraceScript
 FILES = sorted((Path(__file__).parent / "traces").glob("*.txt"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
 def test_trace(path: Path, request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):

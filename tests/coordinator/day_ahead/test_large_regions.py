@@ -43,7 +43,7 @@ def units(count: int) -> Assets:
     return Assets(HOURS, 3600, tuple(replace(STEAM, name=f"unit-{number}") for number in range(count)))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_2000_units_are_planned_and_all_their_offers_are_fitted():
     assets = units(2000)
     resources = [{"name": unit.name, "bus": "1", "owner": "alice", "kind": "unit"} for unit in assets.units]
@@ -91,7 +91,6 @@ def test_version_3_neither_builds_nor_accepts_a_long_block(lengths, reason):
         chain.machine.apply(chain.state, Block(replace(block.header, payload_digest=payload_digest(payload)), payload))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "limit", "reason"),
     [("ROWS_MAX", 2, "region east has 3 resources"), ("TIES_MAX", 2, "the regions have 3 tie-lines")],
@@ -104,7 +103,7 @@ def test_a_case_beyond_a_limit_gets_no_nodes(name, limit, reason, monkeypatch, t
     assert not folder.consortium.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["limit1-bytes, and a chain carries 100;"])
 @pytest.mark.parametrize(
     ("limit", "reason"),
     [

@@ -68,7 +68,6 @@ def submitted(chain, planned, priced=None):
     return chain.block((PLAN, given.encode()), signer="carol")[0]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [

@@ -115,6 +115,7 @@ def one_more_micro(day: PlannedDay) -> PlannedDay:
     return replace(day, lines=[replace(consumer, amount=consumer.amount - 1), replace(unit, amount=unit.amount + 1)])
 
 
+@pytest.mark.heavy(keep=["<lambda>-commitments1"])
 @pytest.mark.parametrize(
     ("change", "check"),
     [
@@ -137,6 +138,7 @@ def test_the_verification_refuses_a_changed_day(
     assert check in failed(record, on_last_day(change))
 
 
+@pytest.mark.heavy(keep=["unit-gas-30000000"])
 @pytest.mark.parametrize(("resource", "lowest_w"), [("unit-gas", 30 * 10**6), ("storage-dam", -5 * 10**6)])
 def test_the_verification_refuses_a_schedule_a_kilowatt_below_the_band(
     record: RunRecord, resource: str, lowest_w: int

@@ -101,6 +101,7 @@ def talked(
     raise AssertionError("the rounds do not end")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"security": "n-1", "losses": True}])
 def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str, object]) -> None:
     given = market(tmp_path, **keys)
@@ -113,6 +114,7 @@ def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str,
         assert found.planned.turn.cost_micro == pytest.approx(expected.turn.cost_micro, rel=1e-3)
 
 
+@pytest.mark.heavy(keep=["silent leader"])
 @pytest.mark.parametrize(
     ("culprit", "message"),
     [("west", None), ("north", None), ("west", GARBAGE), ("north", GARBAGE), ("east", b"?")],
@@ -194,7 +196,7 @@ def test_all_regions_find_the_same_flows_between_them():
     assert worth == pytest.approx({"x": 90 * 10 + 1800, "y": 0, "z": -90 * 50 + 1800}, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["x-borders"])
 @pytest.mark.parametrize(("culprit", "magic"), [("z", b"injections"), ("x", b"borders")])
 def test_a_region_that_misstates_flows_or_their_worth_is_left_out(culprit, magic):
     def spoil(number, region, said):

@@ -133,6 +133,7 @@ def test_money_without_a_destination_or_collateral_comes_back(terms: Terms) -> N
     assert (net.balances("carol"), net.balances("neutral")) == ([int(terms.formula), 0, 0], [0, 0, 0])
 
 
+@pytest.mark.slow
 def test_claims_across_regions_stay_within_the_import_and_the_use() -> None:
     net = Economy()
     assert net.claim("B", 5, BATCH_MAX + 2) == net.claim("C", 101) == net.claim("X", 199) == {""}

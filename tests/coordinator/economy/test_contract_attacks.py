@@ -216,7 +216,7 @@ _ACTIONS = st.one_of(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @settings(max_examples=25, deadline=None, phases=[Phase.generate])
 @given(
     st.lists(st.sampled_from(_FORMULAS), min_size=2, max_size=2),

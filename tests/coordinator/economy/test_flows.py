@@ -71,6 +71,7 @@ def supplied(tmp_path, monkeypatch, request):
     return make
 
 
+@pytest.mark.heavy(keep=["hours2-3-2500000"])
 @pytest.mark.parametrize(
     ("hours", "version", "cost"),
     [((0, 99), 3, 3_300_000), ((0, 99), 2, 3_900_000), ((2, 99), 3, 2_500_000), ((0, 2), 3, 1_300_000)],

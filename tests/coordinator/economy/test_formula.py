@@ -104,7 +104,7 @@ def test_a_formula_can_fail_only_by_name() -> None:
     assert evaluate("price * price * price / price / price", VALUES) == VALUES["price"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.text(max_size=60))
 def test_no_text_breaks_the_reader(text: str) -> None:
     try:

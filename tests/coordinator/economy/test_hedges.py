@@ -83,7 +83,7 @@ _FORWARD = replace(_MARGIN, until_s=26 * HOUR_S)
 _KINDS = (SALE, replace(SALE, bus="2"), HEDGE, replace(HEDGE, bus="2", from_bus="1"), _FORWARD)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @settings(max_examples=25)
 @given(
     kinds=st.lists(st.sampled_from(_KINDS), min_size=1, max_size=5),

@@ -77,6 +77,7 @@ def test_nobody_claims_more_than_its_meter_withdrew() -> None:
     assert claim(region, "bob", 1) == "claimed"
 
 
+@pytest.mark.slow
 @settings(max_examples=20, deadline=None)
 @given(st.lists(st.integers(0, 10 * MILLION), min_size=1, max_size=4), st.integers(1, 7 * MILLION))
 def test_corrections_keep_all_certificates_accounted_for(energies_wh: list[int], sold_wh: int) -> None:

@@ -92,7 +92,7 @@ def outcome(seed):
     return failure or "equal"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_seeded_formulas_are_exact_from_watts_to_gigawatts():
     outcomes = Counter(map(outcome, range(600)))
     assert outcomes["equal"] > 450

@@ -46,7 +46,7 @@ def test_a_month_begins_at_local_midnight() -> None:
     assert [paid(region, hour(number), used) for number in hours] == [0, 8, 16, 0, 1, 3]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @settings(max_examples=8, deadline=None)
 @given(
     wrong=st.lists(st.integers(0, 8 * MILLION), min_size=HOURS, max_size=HOURS),

@@ -70,6 +70,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(OPENS)
 def test_an_open_comes_back_with_its_exact_bytes(value: Open) -> None:
     opening = seal(value)
@@ -78,6 +79,7 @@ def test_an_open_comes_back_with_its_exact_bytes(value: Open) -> None:
     assert again.digest == hashlib.sha256(opening.encoded).digest()
 
 
+@pytest.mark.slow
 @given(EVENTS)
 def test_an_event_survives_encoding(event: Event) -> None:
     assert decode_event(event.encode()) == event
@@ -91,6 +93,7 @@ def test_random_bytes_raise_nothing_but_decode_error(data: bytes) -> None:
                 decode(prefix + data + b"\x00" * 3)
 
 
+@pytest.mark.slow
 @given(EVENTS, st.data())
 def test_a_changed_byte_gives_another_event_or_a_decode_error(event: Event, data: st.DataObject) -> None:
     encoded = bytearray(event.encode())
@@ -104,6 +107,7 @@ def test_a_changed_byte_gives_another_event_or_a_decode_error(event: Event, data
     assert other.encode() == bytes(encoded)
 
 
+@pytest.mark.slow
 @given(EVENTS, st.data())
 def test_truncated_and_extended_bytes_are_refused(event: Event, data: st.DataObject) -> None:
     encoded = event.encode()

@@ -385,7 +385,7 @@ def test_suspense_is_paid_as_far_as_there_is_room() -> None:
     check_books(books.context.view.tree)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.lists(st.tuples(st.sampled_from(RegionState), st.integers(-9, 9)), max_size=8))
 def test_the_stored_sum_of_pending_amounts_matches_the_records(written: list[tuple[RegionState, int]]) -> None:
     books = Ledgers().region_books("A")
@@ -528,6 +528,7 @@ REGION_RECORDS = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.tuples(VOTES, VOTES, VOTES), st.tuples(*[st.booleans()] * 3), st.none() | st.sampled_from(Outcome), HEIGHTS)
 def test_hub_records_survive_encoding(
     votes: tuple[Vote | None, ...], applied: tuple[bool, ...], outcome: Outcome | None, height: int
@@ -537,11 +538,13 @@ def test_hub_records_survive_encoding(
     assert HubRecord.decode(record.encode()) == record
 
 
+@pytest.mark.slow
 @given(REGION_RECORDS)
 def test_region_records_survive_encoding(record: RegionRecord) -> None:
     assert RegionRecord.decode(record.encode()) == record
 
 
+@pytest.mark.slow
 @given(REGION_RECORDS, st.data())
 def test_stored_records_are_strict(record: RegionRecord, data: st.DataObject) -> None:
     hub = HubRecord(FIRST, payment(), (None,) * 3, (False,) * 3)

@@ -19,12 +19,11 @@ from coordinator.simulation.escrow.world import World
 from tests.coordinator.escrow import test_escrow_hub as hub_rules
 from tests.coordinator.escrow import test_escrow_pitfalls as pitfalls
 
-pytestmark = pytest.mark.slow
-
 SCENARIO = {scenario.name: scenario for scenario in SCENARIOS}
 FOUND = (AssertionError, RegionHalted, InvalidSettlement, pytest.fail.Exception)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
 def test_no_order_loss_duplicate_or_crash_breaks_the_protocol(scenario: Scenario) -> None:
     graph = model.explore(scenario, in_flight=1)
@@ -34,6 +33,7 @@ def test_no_order_loss_duplicate_or_crash_breaks_the_protocol(scenario: Scenario
     assert outcomes == {Outcome.COMMIT, Outcome.ABORT}
 
 
+@pytest.mark.slow
 def test_more_messages_in_flight_reach_the_same_worlds() -> None:
     small = replace(SCENARIO["payment"], amounts=(-10, 10), window_blocks=1)
     one, three = model.explore(small, 1), model.explore(small, 3)
@@ -68,6 +68,7 @@ MODEL_MUTANTS: dict[str, tuple[str, str, Callable[..., bool]]] = {
 }
 
 
+@pytest.mark.heavy(keep=["funds are ignored", "credits need no vote", "a region applies a decision about others"])
 @pytest.mark.parametrize("name", MODEL_MUTANTS)
 def test_the_search_kills_the_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     scenario, guard, mutant = MODEL_MUTANTS[name]
@@ -85,6 +86,7 @@ def _local_timeout(world: World) -> Iterator[World]:
             yield world.with_region(0, region.after(apply_decision(region.books, decided, region.moment)))
 
 
+@pytest.mark.heavy
 def test_the_search_kills_a_local_timeout() -> None:
     with pytest.raises((InvariantViolated, RegionHalted)):
         model.explore(SCENARIO["two payers"], in_flight=1, extra=_local_timeout)
@@ -194,6 +196,7 @@ def test_a_named_test_kills_the_mutant(name: str, monkeypatch: pytest.MonkeyPatc
         killer(*arguments)
 
 
+@pytest.mark.heavy
 def test_the_command_prints_states_and_transitions(capsys: pytest.CaptureFixture[str]) -> None:
     assert model.main(["--scenario", "two payers"]) == 0
     printed = capsys.readouterr().out

@@ -106,6 +106,7 @@ def test_a_false_reading_cannot_reverse_the_flow() -> None:
     assert metered_watt_seconds(reading(100, 100, -99), MeterRules(0, MeterRule.SMALLER)) == 0
 
 
+@pytest.mark.slow
 @given(st.integers(-(10**12), 10**12), st.lists(st.integers(0, 10**9), min_size=1, max_size=40).filter(any))
 def test_a_residue_is_recovered_to_the_micro_unit(residue: int, weights: list[int]) -> None:
     shares, remainder = recovery_shares(residue, weights)

@@ -26,8 +26,6 @@ from coordinator.escrow.protocol.types import (
 from coordinator.simulation.escrow.invariants import CountedVerdict, Decision, EnteredState, check, check_settled
 from tests.coordinator.escrow.escrow_support import EUR, FIRST, Chains, hub_books, payment
 
-pytestmark = pytest.mark.slow
-
 REGIONS = "ABC"
 ACCOUNTS = (b"anna", b"bert")
 FUNDS = 15

@@ -215,6 +215,7 @@ def content(maker: Maker, net: Net, chain: IntervalChain, kind: str) -> bytes:
     return maker.record(RECORDS[kind]).encode() if kind in RECORDS else others[kind]()
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("seed", range(3))
 def test_no_content_stops_a_chain(seed: int) -> None:
     net, sealing = Net(ties={"t": ("A", "B")}), sealing_region()

@@ -17,8 +17,6 @@ from tests.coordinator.ledger.support import codes
 from tests.coordinator.node.small_market import OPENS_S, cut_grid, small_hours, write_grid
 from tests.gridaccord.billing.readings.utility import Utility
 
-pytestmark = pytest.mark.slow
-
 WINDOW, PERIOD = 3, 4
 """The correction window, and the intervals after which offers and sessions repeat."""
 
@@ -27,6 +25,7 @@ def entries(chain) -> Counter[bytes]:
     return Counter(re.match(rb"[a-z_]+(/[a-z_]+)?", key)[0] for key, _ in chain.state.tree.items())
 
 
+@pytest.mark.heavy
 def test_the_states_of_hub_and_regions_stop_growing(tmp_path):
     write_grid(tmp_path)
     _, hours = small_hours(tmp_path, 1, PERIOD)
@@ -56,6 +55,7 @@ def test_the_states_of_hub_and_regions_stop_growing(tmp_path):
         assert counts[-1][kind] <= max(earlier[kind] for earlier in counts[PERIOD:-PERIOD]), kind
 
 
+@pytest.mark.slow
 def test_billing_forgets_settled_intervals_even_with_held_readings(tmp_path, monkeypatch):
     with closing(Utility(tmp_path, monkeypatch, parameters={"late_limit_s": str(WINDOW * 900)})) as site:
         site.start_gateway(["load.withdrawn"])

@@ -79,6 +79,7 @@ def assert_reaches(net: IntervalNet, grid: Grid, hour: Hour, changed: Grid, valu
     assert {duty.fault for duties in net.region_duties for duty in duties.values()} == {""}
 
 
+@pytest.mark.heavy
 def test_outages_and_ratings_come_and_go_while_validators_restart(grid: Grid) -> None:
     net, day = net_of(3)
     announce(net, 0, during(day[1], out("25"), rated("11", 20)))
@@ -97,6 +98,7 @@ def test_outages_and_ratings_come_and_go_while_validators_restart(grid: Grid) ->
     assert {topic.attempt for topic, _ in net.hub_messages()} == {0}, "changes that come early cost no attempt"
 
 
+@pytest.mark.heavy
 def test_an_outage_that_splits_a_region_makes_an_island_with_its_own_price(grid: Grid) -> None:
     net, day = net_of(2)
     net = replace(net, fallback="held")
@@ -117,6 +119,7 @@ def test_an_outage_that_splits_a_region_makes_an_island_with_its_own_price(grid:
     assert net_export_w(net, 1, day[1]) == pytest.approx(net_export_w(net, 1, day[0]), abs=100 * RULES.tolerance_w)
 
 
+@pytest.mark.heavy
 def test_a_plant_at_a_new_bus_sells_once_its_line_is_there(grid: Grid) -> None:
     net, day = net_of(2, ghost="quarry")
     plant = {"ghost": ("quarry", Curve(0, (OfferStep(300 * MW, -5 * 10**6),)))}
@@ -134,6 +137,7 @@ def test_a_plant_at_a_new_bus_sells_once_its_line_is_there(grid: Grid) -> None:
     assert not any(b"quarry" in one.block.payload for one in net.hub.blocks), "the hub learns nothing of the new bus"
 
 
+@pytest.mark.heavy
 def test_changes_that_reach_the_hub_after_the_interval_began_exclude_nobody(grid: Grid) -> None:
     net, day = net_of(1)
     offer_all(net, day[0])
@@ -162,6 +166,7 @@ def test_a_region_that_cannot_reach_the_hub_clears_on_its_changed_grid() -> None
     assert abs(sum(island)) <= RULES.tolerance_w < max(island)
 
 
+@pytest.mark.heavy
 def test_a_change_after_gate_closure_waits_and_one_that_does_not_fit_is_skipped(grid: Grid) -> None:
     net, day = net_of(2)
     offer_all(net, day[0])

@@ -18,8 +18,6 @@ from tests.support.coupling import MW, Coupled, couple, generator, open_session,
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 from topology.arrays import IntArray
 
-pytestmark = pytest.mark.slow
-
 HOUR_S = 3600
 EURO = 1_000_000
 
@@ -105,6 +103,7 @@ def check_identity(market: Market, duration_s: int = HOUR_S) -> None:
     assert abs(settlement.rounding) <= bounds + len(settlement.tie_rent)
 
 
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=80)
 def test_the_identity_holds_on_any_market(recipe: Recipe) -> None:
@@ -113,6 +112,7 @@ def test_the_identity_holds_on_any_market(recipe: Recipe) -> None:
     check_identity(market)
 
 
+@pytest.mark.heavy
 @given(recipes(gentle=True))
 @settings(max_examples=40)
 def test_rents_are_not_negative_where_zero_flow_is_within_limits(recipe: Recipe) -> None:

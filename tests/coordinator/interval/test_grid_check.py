@@ -49,6 +49,7 @@ def found(region: int, lies: Mapping[tuple[int, str], float]) -> dict[str, Blame
     return {place: one.blame for place, one in next(islice(misfits(truth(), shown, region), WEEK_H, None)).items()}
 
 
+@pytest.mark.heavy(keep=["lies2-north2-south2"])
 @pytest.mark.parametrize(
     ("lies", "north", "south"),
     [
@@ -76,12 +77,14 @@ def test_a_neighbour_notices_a_region_whose_meters_all_lie_but_cannot_prove_it()
     assert found(SOUTH, lies) == found(NORTH, lies) == {"tie-1": Blame.OTHER_END}
 
 
+@pytest.mark.heavy
 def test_single_slow_households_are_located_and_named() -> None:
     sums = slow_households(truth(), Theft(share=0.04))
     assert sums["located"] >= 0.85 * sums["stolen"] > 0, "these households differ more than those of a run"
     assert (sums["named"], sums["accused"]) == (sums["slow"], 0)
 
 
+@pytest.mark.heavy
 def test_absurd_readings_do_not_stop_a_validator() -> None:
     chance, shown = np.random.default_rng(1), honest_readings(truth(), 0.1)
     for wh in (wh for series in shown for wh in series.values()):
@@ -101,6 +104,7 @@ def test_the_closed_form_equals_the_textbook_estimate() -> None:
     assert _normalized_residuals(shown, weights, balance).ravel() == pytest.approx(expected[:-1])
 
 
+@pytest.mark.heavy
 def test_a_theft_from_the_first_hour_is_located_until_it_ends() -> None:
     shown = honest_readings(truth(), 0.4)
     shown[SOUTH]["b.withdrawn.1"][:100] *= 0.5

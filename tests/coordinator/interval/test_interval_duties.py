@@ -18,8 +18,6 @@ from tests.coordinator.interval.interval_support import RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import net_of, objective, offer_all
 from tests.coordinator.ledger.support import VALIDATORS
 
-pytestmark = pytest.mark.slow
-
 
 def step_until(net: IntervalNet, step: Step, attempt: int, number: int) -> Running:
     """Add blocks until the hub waits for this step, attempt and round."""
@@ -31,6 +29,7 @@ def step_until(net: IntervalNet, step: Step, attempt: int, number: int) -> Runni
     raise AssertionError(f"the hub never waits for {step.name} {attempt}.{number}")
 
 
+@pytest.mark.slow
 def test_validators_do_not_sign_the_result_of_an_earlier_round() -> None:
     net, day = net_of(1)
     offer_all(net, day[0])
@@ -43,6 +42,7 @@ def test_validators_do_not_sign_the_result_of_an_earlier_round() -> None:
     assert all(not duty.fault for duty in net.hub_duties.values())
 
 
+@pytest.mark.heavy
 def test_an_attempt_can_outlast_the_stored_block_digests() -> None:
     net, day = net_of(2, step_s=60)
     offer_all(net, day[0])
@@ -61,6 +61,7 @@ def test_an_attempt_can_outlast_the_stored_block_digests() -> None:
     assert HubIntervals.of(net.hub.state.view).absent == ()
 
 
+@pytest.mark.slow
 def test_validators_report_no_fault_of_their_own_if_the_regions_stop_within_an_attempt() -> None:
     net, day = net_of(1)
     offer_all(net, day[0])
@@ -76,6 +77,7 @@ def test_validators_report_no_fault_of_their_own_if_the_regions_stop_within_an_a
     assert {duty.fault for duty in net.hub_duties.values()} == {""}
 
 
+@pytest.mark.heavy
 def test_a_transcript_drops_the_digests_of_earlier_intervals_but_not_that_of_the_gate() -> None:
     net, day = net_of(3)
     for hour in day:
@@ -107,6 +109,7 @@ def test_after_an_unusable_commitment_validators_sign_only_the_blame() -> None:
     assert party.agrees(result, blame)
 
 
+@pytest.mark.slow
 def test_an_offer_at_a_bus_that_the_region_lacks_stops_no_other_offer() -> None:
     net, day = net_of(1, ghost="nowhere")
     offer_all(net, day[0])

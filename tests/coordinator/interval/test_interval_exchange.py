@@ -112,7 +112,6 @@ def test_the_difference_between_metered_and_scheduled_exchange_is_paid() -> None
     check_all_books(net)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("disagreement", "moved"),
     [("mean", 15), ("smaller", 10), ("larger", 20), ("from_end", 10), ("to_end", 20), ("schedule", 0)],
@@ -306,6 +305,7 @@ def test_genesis_errors_name_the_invalid_rule(ties: dict[str, tuple[str, str]], 
 ENERGIES = st.none() | st.integers(-2 * TIE_LIMIT_W, 2 * TIE_LIMIT_W)
 
 
+@pytest.mark.slow
 @given(
     rule=st.sampled_from(MeterRule),
     flows=st.lists(st.integers(-TIE_LIMIT_W, TIE_LIMIT_W), min_size=3, max_size=3),

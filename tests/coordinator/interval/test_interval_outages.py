@@ -47,6 +47,7 @@ def ties_out(net: IntervalNet, interval: Interval) -> tuple[str, ...]:
     return HubIntervals.of(net.hub.state.view).ties_out(interval)
 
 
+@pytest.mark.heavy
 def test_a_tie_line_outage_while_validators_restart() -> None:
     net, day = net_of(3)
     couple(net, day[0])
@@ -66,6 +67,7 @@ def test_a_tie_line_outage_while_validators_restart() -> None:
     assert HubIntervals.of(net.hub.state.view).absent == ()
 
 
+@pytest.mark.heavy
 def test_a_region_is_an_island_for_two_hours() -> None:
     net, day = net_of(4)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, tie_meters=TIE_METERS)
@@ -89,6 +91,7 @@ def test_a_region_is_an_island_for_two_hours() -> None:
         check_books(chain.state.tree)
 
 
+@pytest.mark.heavy
 def test_a_late_outage_applies_from_the_next_hour() -> None:
     net, day = net_of(2)
     offer_all(net, day[0])
@@ -118,6 +121,7 @@ def test_an_outage_after_a_commitment_restarts_the_interval_with_all_regions() -
     assert HubIntervals.of(net.hub.state.view).absent == ()
 
 
+@pytest.mark.heavy
 def test_an_excluded_region_exchanges_nothing_as_an_island() -> None:
     net, day = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, fallback="held")

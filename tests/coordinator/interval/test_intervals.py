@@ -93,6 +93,7 @@ def objective(net: IntervalNet) -> list[int]:
     return [agreement.objective_micro_per_h for agreement in net.agreements()]
 
 
+@pytest.mark.heavy
 def test_several_hours_reach_the_central_optimum_and_balance_all_payments() -> None:
     net, day = net_of(3)
     for hour in day:
@@ -124,6 +125,7 @@ def test_the_schedules_of_all_regions_balance() -> None:
     assert abs(total) <= RULES.tolerance_w * 73
 
 
+@pytest.mark.heavy
 def test_a_silent_region_is_excluded_and_returns() -> None:
     net, day = net_of(3)
     offer_all(net, day[0])
@@ -141,6 +143,7 @@ def test_a_silent_region_is_excluded_and_returns() -> None:
     assert abs(reached[2] - day[2][2]) <= 1e-6 * day[2][2]
 
 
+@pytest.mark.heavy
 def test_one_validator_of_each_chain_can_be_down() -> None:
     net, day = net_of(2)
     net.idle_validators = {(-1, "v0"), (0, "v1"), (1, "v2"), (2, "v3")}
@@ -151,6 +154,7 @@ def test_one_validator_of_each_chain_can_be_down() -> None:
         assert abs(reached - optimum) <= 1e-6 * abs(optimum)
 
 
+@pytest.mark.heavy
 def test_an_excluded_region_clears_its_own_market() -> None:
     net, day = net_of(2)
     net.silent = {1}
@@ -187,6 +191,7 @@ def test_a_region_can_commit_again_after_an_interval_that_never_began() -> None:
     assert HubIntervals.of(net.hub.state.view).absent == (2,)
 
 
+@pytest.mark.heavy
 def test_an_excluded_region_exchanges_nothing_if_its_collateral_is_too_small() -> None:
     net, day = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, fallback="held")
@@ -203,6 +208,7 @@ def test_an_excluded_region_exchanges_nothing_if_its_collateral_is_too_small() -
     assert abs(net_export_w(net, 0, day[1]) + net_export_w(net, 2, day[1])) <= RULES.tolerance_w * 73
 
 
+@pytest.mark.heavy
 def test_metered_exchange_is_settled_while_the_next_interval_is_coupled() -> None:
     net, day = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, tie_meters=TIE_METERS)
@@ -260,6 +266,7 @@ def net_export_w(net: IntervalNet, number: int, hour: Hour) -> int:
     return sum(position.power_w for position in positions.values())
 
 
+@pytest.mark.heavy
 def test_with_the_rule_held_an_excluded_region_keeps_its_last_exchange() -> None:
     net, day = net_of(3)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, fallback="held")

@@ -41,6 +41,7 @@ def test_only_the_owner_of_a_resource_can_register_its_meters(registered_by: str
     assert meters(view) == ({"unit-A": [(Register("unit-A.injected", 1),), h1]} if counts else {})
 
 
+@pytest.mark.slow
 @given(resource=NAMES, direction=st.sampled_from([("injected", 1), ("withdrawn", -1)]), point=POINTS)
 def test_the_name_of_a_register_has_one_meaning(resource: str, direction: tuple[str, int], point: str) -> None:
     word, sign = direction
@@ -55,6 +56,7 @@ def test_devices_with_other_names_are_not_registers(name: str) -> None:
     assert parse_register_name(name) is None
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 10**9), st.integers(0, 10**9)), min_size=1, max_size=20))
 def test_energy_is_the_sum_over_all_points(energies: list[tuple[int, int]]) -> None:
     increase_wh = {f"in{n}": injected for n, (injected, _) in enumerate(energies)}

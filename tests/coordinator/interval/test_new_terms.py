@@ -37,7 +37,7 @@ def test_a_region_joins_and_the_market_loses_no_interval(tmp_path):
         check_books(chain.state.tree)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_region_that_leaves_is_not_awaited_and_still_pays_its_debt(tmp_path):
     valley = Valley(tmp_path, has_village=True)
     valley.trade(0)
@@ -136,6 +136,7 @@ def test_the_hub_refuses_terms_under_which_it_could_not_go_on(prepared, changed,
         check_terms(valley.hub, replace(terms, **changed))
 
 
+@pytest.mark.slow
 def test_only_a_quorum_sets_new_terms_and_these_move_no_money(tmp_path):
     valley = Valley(tmp_path)
     valley.trade(0)

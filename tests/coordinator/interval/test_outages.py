@@ -153,6 +153,7 @@ def test_a_change_of_topology_ends_the_session() -> None:
 CHANGES = st.lists(st.tuples(st.integers(0, 20), st.booleans()), max_size=30)
 
 
+@pytest.mark.slow
 @given(changes=CHANGES, now=st.lists(st.integers(0, 20), max_size=30))
 def test_the_last_change_determines_the_state_of_a_breaker(changes: list[tuple[int, bool]], now: list[int]) -> None:
     """Compare with a list of hours, in which each change overwrites all later hours."""

@@ -78,7 +78,7 @@ def audited(ledger: Path, site: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_module_from_another_package_collects_a_levy(package: Path, tmp_path: Path) -> None:
     (levy,) = installed_modules()
     modules = (CORE, ESCROW_REGION, INTERVAL_REGION, levy)

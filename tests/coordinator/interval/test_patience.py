@@ -41,6 +41,7 @@ def step_until_delivery(net, step=None):
     return RegionIntervals.of(net.regions[0].state.view).scheduled_topic
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("silent_from", [None, Step.INJECT])
 def test_the_schedule_comes_in_time_and_neighbours_that_return_do_not_count_on_the_region(net, silent_from):
     if silent_from:

@@ -38,6 +38,7 @@ def test_at_positive_prices_a_stated_deficit_takes_only_the_others_surplus():
     assert received(Pool.LOSSES, a=honest, b=PoolPart.of_losses(-(10**9), 0, 0)) == {"a": -30, "b": 30}
 
 
+@pytest.mark.slow
 @given(st.sampled_from(Pool), st.lists(st.builds(PoolPart, st.just("heat"), *[_NUMBERS] * 4), max_size=4))
 def test_any_sums_give_transfers_that_balance_and_keep_each_limit(pool, stated):
     parts = dict(zip("abcd", stated, strict=False))
@@ -69,7 +70,7 @@ class LossyValley(Valley):
         return pytest.approx([100 * self._lines_eur(name, Reason.LOSS_REFUND) for name in ("town", "village")], 0.02)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_pool_waits_for_a_region_only_until_its_deadline(tmp_path, monkeypatch):
     monkeypatch.setattr(hub_pools, "PATIENCE_S", 1800)
     valley = LossyValley(tmp_path, has_village=True)

@@ -14,7 +14,7 @@ from coordinator.ledger.storage.reading_store import StoredReadings
 from tests.coordinator.ledger.test_reading_sheets import DEVICES, STEPS, batches
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["2-5"])
 @pytest.mark.parametrize(("seed", "restart"), [(0, 0), (1, 0), (2, 5)])
 def test_they_equal_the_ledger_after_gaps_corrections_and_a_restart(tmp_path, seed, restart):
     stored = StoredReadings(create_database(tmp_path / "ledger.sqlite"))

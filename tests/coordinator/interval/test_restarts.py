@@ -55,6 +55,7 @@ def restart(net: IntervalNet, *names: str) -> None:
             net.region_duties[number][name] = net.new_region_duty(number, name)
 
 
+@pytest.mark.heavy
 def test_all_validators_can_restart_at_any_moment_of_an_interval(tmp_path: Path, hours: list[Hour]) -> None:
     undisturbed = second_hour(tmp_path, hours)
     first = len(undisturbed.hub.blocks)
@@ -98,6 +99,7 @@ def test_one_validator_restarts_while_another_one_is_down(tmp_path: Path, hours:
     assert result(net, hours[1])[0][-1].objective_micro_per_h == pytest.approx(hours[1][2], rel=1e-6)
 
 
+@pytest.mark.heavy
 def test_a_region_confirms_its_schedule_even_if_its_next_gate_is_closed(tmp_path: Path, hours: list[Hour]) -> None:
     """The confirmation is late if the validator whose turn it is has stopped."""
     net, hour = second_hour(tmp_path, hours), hours[1][0]

@@ -18,8 +18,6 @@ from tests.coordinator.interval.test_intervals import net_of, objective, offer_a
 from topology.arrays import FloatArray, IntArray
 from topology.kron import KronReduction
 
-pytestmark = pytest.mark.slow
-
 NOISE = 1e-14
 """Relative noise: a hundred times the effect of another order of summation."""
 
@@ -31,6 +29,7 @@ def last_message(net: IntervalNet, step: Step) -> bytes:
     return [one.message for one in statements if one.topic.step is step][-1]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("secure", [False, True])
 def test_an_interval_with_machines_that_round_differently(monkeypatch: pytest.MonkeyPatch, secure: bool) -> None:
     chance, before = np.random.default_rng(7), RegionAgent._put_in_force
@@ -64,6 +63,7 @@ def test_an_interval_with_machines_that_round_differently(monkeypatch: pytest.Mo
         assert abs(objective(net)[-1] - hour[2]) <= (0.02 if secure else 1e-6) * hour[2]
 
 
+@pytest.mark.slow
 def test_numbers_can_differ_in_their_last_digits_but_choices_must_be_equal() -> None:
     net, day = net_of(1)
     offer_all(net, day[0])

@@ -127,7 +127,7 @@ def mutations(value: object, chosen: random.Random) -> list[object]:
     return [f"{value}x", *(map(json.dumps, [*lists, numbers[1:], [*numbers, 0], 7]) if numbers else ())]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["meta-name", "certificates-height"])
 @pytest.mark.parametrize(("table", "column"), COLUMNS, ids=lambda part: part)
 def test_a_change_in_any_column_is_found(good: Chain, tmp_path: Path, table: str, column: str) -> None:
     chosen = random.Random(f"{SEED} {table} {column}")
@@ -157,7 +157,6 @@ def test_a_change_in_any_column_is_found(good: Chain, tmp_path: Path, table: str
 
 
 # Some certificates may be missing: a later one in the same epoch finalizes the same blocks.
-@pytest.mark.slow
 @pytest.mark.parametrize("table", TABLES)
 def test_a_missing_row_is_found(good: Chain, tmp_path: Path, table: str) -> None:
     for part in range(3):
@@ -354,7 +353,7 @@ def dump(path: Path) -> dict[str, list[object]]:
     return rows
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_flipped_bit_of_the_file_is_found_or_has_no_effect(good: Chain, tmp_path: Path) -> None:
     chosen = random.Random(SEED)
     path = copied(good, tmp_path)

@@ -74,7 +74,7 @@ def stored(tmp_path: Path) -> StoredReadings:
     return StoredReadings(connection)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_batch_gets_the_verdict_of_its_columns_one_by_one(stored: StoredReadings) -> None:
     draw, waiting, verdicts = random.Random(1), list[MeterBatch](), Counter[bool]()
     for step in range(20, 2500):
@@ -106,6 +106,7 @@ def test_a_column_has_the_encoding_and_the_errors_of_any_record() -> None:
     assert "does not fit" in str(outcome(replace(column, version=-1).encode))
 
 
+@pytest.mark.slow
 def test_columns_as_arrays_have_the_encodings_and_the_errors_of_single_columns() -> None:
     draw = random.Random(3)
     for step in range(20, 400):

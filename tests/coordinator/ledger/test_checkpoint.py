@@ -76,6 +76,7 @@ def test_a_checkpoint_is_signed_and_verified() -> None:
             verify_checkpoint(note, key, chain_id, SCHEME)
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_a_changed_note_is_refused(data: st.DataObject) -> None:
     note = bytearray(sign_note(CHECKPOINT.text, KEY.name, SIGNER))

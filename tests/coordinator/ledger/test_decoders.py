@@ -74,7 +74,6 @@ DECODERS: dict[str, tuple[Callable[[bytes], object], bytes]] = {
 names = pytest.mark.parametrize("name", DECODERS)
 
 
-@pytest.mark.slow
 @names
 @settings(max_examples=60)
 @given(data=st.binary(max_size=300))

@@ -55,6 +55,7 @@ def test_a_frontier_is_logarithmic_and_can_be_rebuilt_from_the_nodes() -> None:
     assert Frontier().root == EMPTY_ROOT
 
 
+@pytest.mark.slow
 @given(st.integers(1, 70), st.data())
 def test_inclusion_proofs_hold_for_every_past_size_and_no_other_leaf(size: int, data: st.DataObject) -> None:
     tree = grown(70).tree
@@ -88,6 +89,7 @@ def test_consistency_proofs_hold_and_nothing_else_does(second: int, data: st.Dat
             verify_consistency(first, second, root_of(first), root_of(second), proof[:-1])
 
 
+@pytest.mark.slow
 @given(st.integers(1, 40), st.data())
 def test_leaves_of_a_block_are_proved_by_place(size: int, data: st.DataObject) -> None:
     place = data.draw(st.integers(0, size - 1))

@@ -191,7 +191,7 @@ def append_for_ever(path: Path, report: int) -> None:
         os._exit(1)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_nothing_accepted_is_lost_when_the_process_is_killed(path: Path) -> None:
     created(path).close()
     count = 0
@@ -268,12 +268,13 @@ class Model(RuleBasedStateMachine):
         self.journal.close()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_it_behaves_like_a_list_and_a_dictionary(tmp_path: Path) -> None:
     Model.folder = tmp_path
     run_state_machine_as_test(Model)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300))
 def test_arbitrary_bytes_are_dropped_or_refused(data: bytes) -> None:
     with tempfile.TemporaryDirectory() as folder:

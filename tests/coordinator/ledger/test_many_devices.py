@@ -39,7 +39,7 @@ def content(chain):
     return chain.content() | {"devices": [{"name": n, **owned, "public_key": public_key(n).hex()} for n in NAMES]}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["2"])
 @pytest.mark.parametrize("seed", range(5))
 def test_a_packed_tree_answers_like_a_plain_one(seed):
     rng = random.Random(seed)
@@ -77,6 +77,7 @@ def test_a_prefix_within_a_packed_subtree_is_known_to_be_unchanged():
     assert tree.set(b"account", b"1").part(Device.key(NAMES[7])) is part
 
 
+@pytest.mark.slow
 def test_devices_are_packed_at_genesis_and_when_a_ledger_opens(chain, content, tmp_path):
     genesis = decode_genesis(encode_genesis(content))
     Store.create(tmp_path / "ledger.sqlite", genesis, chain.machine).close()

@@ -81,6 +81,7 @@ def opened(leaves: list[bytes], chosen: list[int]) -> tuple[bytes, dict[int, byt
     return tree.root, {place: leaf_hash(leaves[place]) for place in chosen}, tree.open(chosen)
 
 
+@pytest.mark.slow
 @given(openings())
 def test_any_set_of_leaves_opens(opening: tuple[list[bytes], list[int]]) -> None:
     leaves, chosen = opening
@@ -90,6 +91,7 @@ def test_any_set_of_leaves_opens(opening: tuple[list[bytes], list[int]]) -> None
     verify_opening(root, len(leaves), backwards, proof)
 
 
+@pytest.mark.slow
 @given(openings(), st.data())
 def test_a_changed_leaf_is_refused(opening: tuple[list[bytes], list[int]], data: st.DataObject) -> None:
     leaves, chosen = opening
@@ -181,6 +183,7 @@ def test_a_range_opens_with_two_hashes_a_level(size: int, data: st.DataObject) -
     assert len(tree.open(range(first, last + 1))) <= 2 * max(1, (size - 1).bit_length())
 
 
+@pytest.mark.slow
 @given(st.integers(0, 70), st.data())
 def test_salts_are_revealed_for_the_chosen_leaves_and_no_others(size: int, data: st.DataObject) -> None:
     tree = SaltTree(b"secret".ljust(16, b"."), size)
@@ -202,6 +205,7 @@ def descendants(seeds: list[bytes], depth: int) -> set[bytes]:
     return reached
 
 
+@pytest.mark.slow
 @given(SIZES, st.data())
 def test_a_wrong_number_of_seeds_is_refused(size: int, data: st.DataObject) -> None:
     chosen = data.draw(st.sets(st.integers(0, size - 1), min_size=1, max_size=size))

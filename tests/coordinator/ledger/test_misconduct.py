@@ -209,6 +209,7 @@ def test_evidence_with_a_flipped_bit_is_refused(bit: int) -> None:
 LEGAL = st.tuples(st.sampled_from(VALIDATORS), st.integers(1, 9), st.sampled_from((A, B)), st.booleans(), st.booleans())
 
 
+@pytest.mark.slow
 @given(
     signed=st.lists(LEGAL, min_size=1, max_size=6),
     claimed=st.tuples(st.integers(0, 2), st.integers(0, 10), st.integers(0, 5)),
@@ -236,6 +237,7 @@ def test_votes_of_honest_validators_never_convict_them(
     _refused(Evidence(CHAIN.chain_id, epoch, view, signer, first, second).encode())
 
 
+@pytest.mark.slow
 @given(st.sampled_from(VALIDATORS), st.integers(1, 2**63), st.sampled_from((VoteKind.NOTARIZE, VoteKind.FINALIZE)))
 def test_real_evidence_convicts_whatever_the_view(name: str, view: int, kind: VoteKind) -> None:
     """Without this test, the fuzz tests above would also pass if no evidence ever convicted."""

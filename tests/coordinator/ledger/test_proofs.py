@@ -125,6 +125,7 @@ def test_boundaries_are_verified_in_order(chain: Chain) -> None:
             decode_boundary(Boundary(boundaries[0].header, boundaries[0].certificate, keys).encode())
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_a_changed_proof_is_refused_or_shows_the_same_receipt(chain: Chain, data: st.DataObject) -> None:
     proof = good(chain)

@@ -112,7 +112,6 @@ BAD = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reason", BAD)
 def test_wrong_readings_are_refused_with_a_reason(chain: Chain, reason: str) -> None:
     commit(chain, at(chain, 7, [500]), at(chain, 4, [501]), at(chain, 3, [800]))
@@ -215,7 +214,7 @@ def test_readings_are_checked_against_uncommitted_ones(chain: Chain) -> None:
         )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(1, 4), st.integers(0, 2), st.integers(0, 30)), max_size=12))
 def test_accepted_readings_are_always_in_order(steps: list[tuple[int, int, int, int]]) -> None:
     chain = Chain(real=False)
@@ -253,6 +252,7 @@ class _WithReadings:
 STEP = st.tuples(st.integers(0, 20), st.integers(1, 5))
 
 
+@pytest.mark.slow
 @given(st.lists(STEP, max_size=12), st.integers(-1, 26), st.integers(0, 8))
 def test_pending_readings_are_found_like_in_a_linear_search(
     steps: list[tuple[int, int]], start: int, length: int

@@ -54,7 +54,6 @@ def good(tmp_path_factory):
     return chain, folder / "snapshot.sqlite"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("quarters", "first"), [(1, 1), (6, 2), (9, 8), (10, 10)])
 def test_a_snapshot_continues_like_the_whole_ledger(tmp_path, quarters, first):
     chain, path = chain_in(tmp_path), tmp_path / "snapshot.sqlite"
@@ -99,6 +98,7 @@ def test_the_audit_refuses_a_changed_value_or_a_missing_row_in_any_table(good, t
                     (f"UPDATE OR REPLACE {table} SET {n} = ?", (changed(v),)) for n, v in zip(names, row, strict=True)
                 ]
                 for statement, values in [*edits, (f"DELETE FROM {table}", ())]:
+                    path.unlink(missing_ok=True)  # A failed audit may hold its lock until garbage is collected.
                     shutil.copy(intact, path)
                     with closing(sqlite3.connect(path)) as connection, connection:
                         connection.execute("PRAGMA synchronous = OFF")

@@ -219,6 +219,7 @@ def test_a_validator_votes_with_its_rotated_key_two_epochs_later() -> None:
     assert keys == [chain.key("v0")] * 5 + [chain.key("v0b")]
 
 
+@pytest.mark.slow
 def test_a_quorum_schedules_a_version_that_older_software_refuses() -> None:
     chain = Chain(epoch_length=3)
     content = change("version", pb.Version(version=NEWEST_VERSION + 1))

@@ -42,12 +42,14 @@ def test_it_is_a_map_whose_root_depends_only_on_its_entries(steps: list[tuple[by
     assert model or tree.root == EMPTY_ROOT
 
 
+@pytest.mark.slow
 @given(ENTRIES, st.binary(max_size=2))
 def test_items_of_a_prefix_are_complete_and_in_order(entries: dict[bytes, bytes], prefix: bytes) -> None:
     tree = tree_of(entries.items())
     assert list(tree.items(prefix)) == sorted(item for item in entries.items() if item[0].startswith(prefix))
 
 
+@pytest.mark.slow
 @given(ENTRIES, st.binary(max_size=2), KEYS)
 def test_items_begin_behind_a_key(entries: dict[bytes, bytes], prefix: bytes, end: bytes) -> None:
     expected = sorted(item for item in entries.items() if item[0].startswith(prefix) and item[0] > prefix + end)
@@ -127,6 +129,7 @@ def test_an_empty_tree_has_one_proof() -> None:
         verify_state(tree_of([(b"a", b"b")]).root, b"k", None, proof)
 
 
+@pytest.mark.slow
 @given(ENTRIES, KEYS, st.binary(max_size=2))
 def test_trees_share_a_prefix_until_an_entry_under_it_changes(
     entries: dict[bytes, bytes], key: bytes, prefix: bytes

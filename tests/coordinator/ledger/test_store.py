@@ -177,7 +177,7 @@ def test_a_full_disk_leaves_no_half_commit_and_the_store_continues_with_free_spa
     assert audit(store.path, chain.modules, chain.scheme).finding is None
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_nothing_accepted_is_lost_when_the_process_is_killed_anywhere(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.coordinator.ledger.crash_child", str(tmp_path)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=300, check=False)
@@ -194,7 +194,7 @@ def test_nothing_accepted_is_lost_when_the_process_is_killed_anywhere(tmp_path: 
         assert audit(Path(run["path"]), chain.modules, chain.scheme).finding is None
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_torn_write_ahead_log_loses_only_commits_at_its_end(chain: Chain, tmp_path: Path) -> None:
     store = stored(chain)
     heights = {}

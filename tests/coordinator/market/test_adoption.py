@@ -17,8 +17,6 @@ from tests.support.coupling import MW, STANDARD_WINDOW, MessageByMessage, couple
 from tests.support.families import in_batches
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 
-pytestmark = pytest.mark.slow
-
 ERRORS = (ProtocolError, CertificateError)
 
 
@@ -78,6 +76,7 @@ def couple_twice(wanted: Market, intervals: int) -> None:
             return
 
 
+@pytest.mark.heavy
 @in_batches(6)
 @given(recipes())
 @settings(max_examples=60)
@@ -85,6 +84,7 @@ def test_an_adopting_hub_decides_like_the_announcing_one(recipe: Recipe) -> None
     couple_twice(make_market(recipe), 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wanted", [market, two_islands])
 def test_small_markets_with_objections_links_and_islands(wanted: Callable[[], Market]) -> None:
     couple_twice(wanted(), 2)
@@ -182,6 +182,7 @@ def violated_market() -> Market:
     return small_market(lines, "ABB", offers, {1: 10 * MW}, shifts_deg={0: 10.0}, limits_mw=limits)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wanted", [market, two_islands, violated_market])
 def test_a_result_with_any_changed_field_is_rejected_and_the_true_one_is_adopted(
     wanted: Callable[[], Market],

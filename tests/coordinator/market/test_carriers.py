@@ -56,7 +56,7 @@ def changed(values: IntArray, place: int, change: int) -> IntArray:
     return result
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 200, 50))
 def test_the_cost_equals_that_of_a_plain_linear_program(first: int) -> None:
@@ -172,7 +172,7 @@ def test_the_value_of_a_converter_at_its_limit_counts_in_the_gap() -> None:
     assert found > 5
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 30, 3))
 def test_coupled_regions_reach_the_central_optimum(first: int) -> None:

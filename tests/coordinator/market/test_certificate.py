@@ -166,7 +166,7 @@ def mutated(problem: Problem, clearing: Clearing, change: Change) -> tuple[Probl
             return replace(problem, steps=replace(steps, price_micro_per_mwh=price)), clearing
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(mutants)
 @settings(max_examples=400)
 def test_a_mutant_fails_the_right_check_or_passes_an_exact_one(mutant: Mutant) -> None:
@@ -367,7 +367,7 @@ def watts_of(power_mw: float) -> int:
     return round(power_mw * MW)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.sampled_from(SEEDS), st.randoms(use_true_random=False))
 @settings(max_examples=60)
 def test_the_gap_bounds_the_additional_cost_of_a_feasible_clearing(seed: int, random: Random) -> None:

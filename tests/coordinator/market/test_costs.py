@@ -176,6 +176,7 @@ def hull_value(corners: list[tuple[float, float]], x: int) -> Fraction:
     return Fraction(int(corners[0][1]))
 
 
+@pytest.mark.slow
 @given(st.lists(coordinates, min_size=1, max_size=12))
 def test_the_envelope_is_the_largest_convex_curve_below_the_points(cloud: list[tuple[float, float]]) -> None:
     corners = lower_convex_envelope(cloud)

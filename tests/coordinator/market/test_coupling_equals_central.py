@@ -31,8 +31,6 @@ from tests.support.families import in_batches
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 from topology.dc import UNLIMITED_W
 
-pytestmark = pytest.mark.slow
-
 SOLVER_W = 0.5
 """HiGHS may miss a row by 1e-9 of its unit, which is 0.1 W, and the errors of a few rows may add up."""
 TRIANGLE = [(0, 1, 0.1), (1, 2, 0.1), (0, 2, 0.1)]
@@ -86,6 +84,7 @@ def assert_coupling_is_exact(market: Market) -> Coupled:
     return coupled
 
 
+@pytest.mark.heavy
 @in_batches(8)
 @given(recipes())
 @settings(max_examples=160, phases=(Phase.explicit, Phase.generate))
@@ -98,6 +97,7 @@ def test_random_markets_on_random_grids_and_regions(recipe: Recipe) -> None:
         reject()  # A known limit. `test_regressions.py` checks its error.
 
 
+@pytest.mark.heavy
 @in_batches(4)
 @given(recipes(gentle=True, most_buses=16))
 @settings(max_examples=40)
@@ -111,6 +111,7 @@ def test_later_intervals_are_exact_with_any_window(recipe: Recipe) -> None:
         check_against_central(later, couple(session, later, number, window))
 
 
+@pytest.mark.heavy
 @in_batches(4)
 @given(recipes(gentle=True, most_buses=12))
 @settings(max_examples=40)
@@ -145,6 +146,7 @@ def test_load_at_the_boundary_of_two_steps(regions: str, number: int) -> None:
     assert coupled.objective == 1000 * MICRO
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("short_w", [-100, -63, -10, -1, 0, 1, 10, 63, 100])
 def test_supply_within_a_few_watts_of_demand(short_w: int) -> None:
     market = small_market([(0, 1, 0.1)], "AB", [generator("g", 0, (50 * MW, 20))], {1: 50 * MW + short_w})
@@ -153,6 +155,7 @@ def test_supply_within_a_few_watts_of_demand(short_w: int) -> None:
         check_against_central(market, couple(session, market, number))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("demand_w", [1, 10, 100, 3_000])
 def test_a_market_of_a_few_watts(demand_w: int) -> None:
     market = small_market([(0, 1, 0.1)], "AB", [generator("g", 0, (2 * demand_w, 20))], {1: demand_w})
@@ -185,6 +188,7 @@ def test_an_empty_island() -> None:
     assert int(np.abs(coupled.clearing.price).max()) <= lost, "no price exceeds the value of lost load"
 
 
+@pytest.mark.slow
 def test_an_island_without_supply_is_not_served() -> None:
     market = small_market([(0, 1, 0.1)], "ABC", [generator("g", 0, (50 * MW, 20))], {1: 40 * MW, 2: 5 * MW})
     session = open_session(market)
@@ -208,6 +212,7 @@ def test_a_line_of_zero_capacity(regions: str) -> None:
     assert coupled.objective == 40 * 30 * MICRO
 
 
+@pytest.mark.slow
 def test_prices_behind_a_line_of_zero_capacity_stay_within_the_value_of_lost_load() -> None:
     offers = [generator("cheap", 0, (50 * MW, 20)), generator("dear", 1, (50 * MW, 30))]
     market = small_market([(0, 1, 0.1)], "AB", offers, {1: 40 * MW}, limits_mw={0: 0.0})
@@ -354,6 +359,7 @@ def test_steps_of_a_few_watts() -> None:
     assert_coupling_is_exact(market)
 
 
+@pytest.mark.slow
 def test_every_bus_a_region_and_one_region_for_all_give_the_same_optimum() -> None:
     recipe = Recipe(seed=5, buses=14, extra_lines=8, parallel=1, shifters=1, links=1, fixed_injections=1)
     objectives = []
@@ -378,6 +384,7 @@ def test_a_session_continues_after_the_error_of_the_round_limit() -> None:
     check_against_central(market, couple(session, market, 1))
 
 
+@pytest.mark.slow
 def test_the_tables_of_all_regions_form_the_whole_problem() -> None:
     market = make_market(Recipe(seed=3))
     coupled = assert_coupling_is_exact(market)

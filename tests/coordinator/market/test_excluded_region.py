@@ -164,7 +164,7 @@ def check_money(consortium: Consortium) -> None:
     assert abs(settlement.rounding) <= MICRO // 10
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["2-ring of 3"])
 @pytest.mark.parametrize("name", MARKETS)
 @pytest.mark.parametrize("silent", [0, 2])
 def test_the_others_couple_with_a_silent_region_at_zero_exchange(name: str, silent: int) -> None:
@@ -189,7 +189,7 @@ def test_the_others_couple_with_a_silent_region_at_zero_exchange(name: str, sile
     assert_optimal_with_all_regions(consortium, later, 2)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["ring of 3"])
 @pytest.mark.parametrize("name", MARKETS)
 def test_the_others_couple_with_a_silent_region_at_its_last_exchange(name: str) -> None:
     market, silent = MARKETS[name](), 1
@@ -224,6 +224,7 @@ def assert_optimal_with_all_regions(consortium: Consortium, market: Market, numb
     assert abs(objective - central) <= 1e-6 * abs(central) + MICRO
 
 
+@pytest.mark.slow
 def test_the_others_couple_without_two_silent_regions() -> None:
     market = ring(4)
     consortium = Consortium(market)

@@ -85,7 +85,6 @@ def test_in_a_tree_a_feeder_claims_only_the_power_that_its_own_limits_let_out():
     assert free_w[1:].tolist() == [18 * KW, 36 * KW, 4 * KW, 5 * KW]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", ["flat", "tree", "alone"])
 def test_rounding_the_shares_of_many_roofs_overloads_no_lane(way):
     """The roofs of two lanes alternate, and each share ends in half a watt."""
@@ -144,7 +143,7 @@ def check_ties(seed):
         assert other == pytest.approx(first, abs=8), seed
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_random_markets_have_one_fair_dispatch():
     for seed in range(8):
         check_ties(seed)

@@ -134,6 +134,7 @@ def test_empty_arrays_are_valid() -> None:
     assert exact_sum(integers([])) == 0
 
 
+@pytest.mark.slow
 @given(st.lists(ANY | EDGES, max_size=20))
 def test_exact_sum_equals_that_of_python_integers(numbers: list[int]) -> None:
     assert exact_sum(integers(numbers)) == sum(numbers)
@@ -156,6 +157,7 @@ def test_halves_go_to_even(numerator: int, expected: int) -> None:
     assert divide_half_even(numerator, 2) == expected
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(-(2.0**20), 2.0**20), min_size=1, max_size=5), st.integers(0, 40))
 def test_floats_become_the_nearest_integers_and_come_back(numbers: list[float], bits: int) -> None:
     fixed = to_fixed(np.array(numbers), bits)

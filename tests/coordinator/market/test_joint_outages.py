@@ -84,7 +84,7 @@ def test_named_outages_give_the_optimum_of_the_grids_without_their_branches():
     assert check_named_outages(0)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(1, 13, 2))
 def test_many_named_outages(first):
@@ -134,8 +134,8 @@ def test_the_hub_checks_the_factors_of_tie_lines_that_fail_together(monkeypatch)
         flat(transformers("ABCAA"))
 
 
+@pytest.mark.heavy(keep=["AABAA"])
 @pytest.mark.parametrize("regions", ["ABCAA", "AABAA"])
-@pytest.mark.slow
 def test_chains_and_their_files_keep_joint_outages(regions):
     market = transformers(regions)
     cut, net = market.cut(), flat_net(market)

@@ -62,12 +62,12 @@ def check_sums(seed):
     return one.public.sum_price.any()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_random_sums_give_the_central_optimum_and_its_payments():
     assert [check_sums(seed) for seed in range(2)] == [True, True]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(2, 22, 2))
 def test_many_random_sums(first):
@@ -111,7 +111,7 @@ def ring_with_a_sum(**operation):
     return with_sums(operated(ring(), **operation), (weights, -UNLIMITED_W, 70 * MW))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["ways0-operation0"])
 @pytest.mark.parametrize(("ways", "operation"), [((flat, tree), {"losses": True}), ((flat,), {"security": "n-1"})])
 def test_sums_combine_with_losses_and_outages(ways, operation):
     market = ring_with_a_sum(**operation)
@@ -145,7 +145,7 @@ def test_grid_files_keep_the_sums():
     assert decode_region(encode_region(cut.regions[0]), "").network.sums == cut.network.sums
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_chains_keep_a_sum_with_one_hub_and_in_a_tree():
     market = ring_with_a_sum()
     cost, _, watts = reference(market)

@@ -186,6 +186,7 @@ def test_refined_offers_do_not_depend_on_earlier_intervals():
         assert refiner.refined(offers, demand_w) == refined(network, offers, demand_w, RULES)
 
 
+@pytest.mark.slow
 def test_ignoring_an_outage_costs_as_much_as_a_market_without_it(monkeypatch):
     count_as_large(monkeypatch)
     case = random_case(2, size=20)

@@ -174,13 +174,13 @@ def check_market(seed, market=None, ways=WAYS):
         assert excess_w.max() <= 3, (seed, way.__name__)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["2"])
 @pytest.mark.parametrize("seed", range(6))
 def test_a_sample_of_random_markets(seed):
     check_market(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 2_000, 20))
 def test_two_thousand_random_markets(first):
@@ -203,7 +203,6 @@ def lanes(count, surplus_w, rules=None):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(("count", "surplus_w"), [(1, 1), (1, 30), (3, 70), (400, 1)])
 def test_a_roof_is_curtailed_by_the_watts_that_its_cable_lacks(way, count, surplus_w):

@@ -86,7 +86,7 @@ def test_a_private_outage_limits_a_private_line_of_another_region():
     assert {gate.branch for gate in coupled.outcome.public.flowgates} == {"L0", "L5"}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @settings(max_examples=15)
 @given(recipes(most_buses=16))
 def test_secure_coupling_equals_an_independent_program(recipe):

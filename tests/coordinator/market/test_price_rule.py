@@ -51,7 +51,7 @@ def prices(market: Market, number: int, seed: int = 0) -> list[int]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["1-tied"])
 @pytest.mark.parametrize("offers", [EQUAL[:5], TIED], ids=["equal", "tied"])
 @pytest.mark.parametrize("number", range(3))
 def test_prices_do_not_depend_on_the_order_of_offers(offers: tuple[Offer, ...], number: int) -> None:
@@ -81,6 +81,7 @@ def test_the_old_rule_selects_both_ends_over_many_intervals() -> None:
     assert {prices(drawing(boundary_market()), number)[0] // ONE // MICRO for number in range(16)} == {20, 30}
 
 
+@pytest.mark.slow
 def test_prices_do_not_depend_on_what_was_published() -> None:
     """A warm interval publishes fewer steps. It must still select the same optimal price as a cold interval."""
     session, market = open_session(boundary_market()), boundary_market()
@@ -297,7 +298,7 @@ def test_another_displacement_of_a_binding_row_is_rejected() -> None:
             check_price_rule(replace(announced.problem, displacement_w=displaced), announced.result)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes(gentle=True, most_buses=10), st.integers(1, 2**20))
 @settings(max_examples=25)
 def test_a_unique_energy_price_is_the_only_one_accepted(recipe: Recipe, size: int) -> None:

@@ -117,7 +117,6 @@ def assert_names(error: Exception, sender: int) -> None:
     assert error.region == sender
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize(
     "data", [b"\xff", b"\x08", b"\xff" * 40, bytes(range(256))], ids=["byte", "tag", "ones", "all"]
@@ -177,7 +176,6 @@ def test_the_message_of_another_region(kind: str) -> None:
     assert_names(error_of(Tamper(kind, REGION, lambda _: foreign)), REGION)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", ["Submission", "CouplingResult", "BoundaryInjection", "BoundaryState", "Vote", "RoundOpening"]
 )
@@ -283,7 +281,6 @@ SUBMISSION = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SUBMISSION)
 def test_tampered_submissions(name: str) -> None:
     assert_names(error_of(Tamper("Submission", REGION, edited("Submission", SUBMISSION[name]))), REGION)
@@ -382,7 +379,6 @@ RESULT = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", RESULT)
 def test_tampered_results(name: str) -> None:
     """Tamper in the last round, because a later result would correct the error."""
@@ -488,7 +484,6 @@ ACCEPTANCE = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ACCEPTANCE)
 def test_tampered_acceptances(name: str) -> None:
     """Regression: the error for a huge gap named no region, and a huge objective stopped the hub nodes."""
@@ -522,7 +517,6 @@ OPENING = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", OPENING)
 def test_tampered_openings(name: str) -> None:
     error_of(Tamper("RoundOpening", HUB, edited("RoundOpening", OPENING[name])))
@@ -555,7 +549,6 @@ def test_a_boundary_state_before_a_result() -> None:
         region.vote(played.sent["BoundaryState", HUB, 1])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [0, 1, 3])
 @pytest.mark.parametrize("kind", ["OfferCommitment", "Submission", "BoundaryInjection", "Vote"])
 def test_the_hub_needs_one_message_from_each_region(kind: str, count: int) -> None:
@@ -629,7 +622,7 @@ def test_a_run_of_a_million_leaves_needs_no_memory() -> None:
     assert peak < 16 * 1024 * 1024
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @in_batches(3)
 @given(st.sampled_from(sorted(KINDS)), st.integers(1, 3), st.integers(0, 2**32))
 @settings(max_examples=150)

@@ -86,7 +86,7 @@ STACKED = Recipe(
 """Twelve lines in series violate their limits. Negative reactances amplify this to LMPs of 36 line violation prices."""
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0.2-a component of which nothing is published"])
 @pytest.mark.parametrize("name", FOUND)
 @pytest.mark.parametrize("share", [1.0, 0.2])
 def test_four_intervals_in_a_row_are_exact(name: str, share: float) -> None:
@@ -115,6 +115,7 @@ def check_four_intervals(market: Market, share: float) -> None:
         check_against_central(later, couple(session, later, number, window))
 
 
+@pytest.mark.slow
 def test_two_islands_without_supply_that_a_link_joins() -> None:
     market = small_market([], "AB", [], {0: 20 * MW, 1: 50 * MW}, links=[(0, 1, -30.0, 30.0)])
     session = open_session(market)

@@ -153,7 +153,7 @@ def test_only_loads_take_reactive_power():
     assert far_pu("battery-1") - far_pu("load-far") == pytest.approx(0.02 * 0.45, rel=0.1)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("day", "meshed", "expected_kwh"),
     [("sunny", False, (12_722.8, 0)), ("peak", False, (0, 2_717.8)), ("sunny", True, (3_811.7, 0))],
@@ -220,12 +220,12 @@ def check_random_feeder(seed):
     return bool(limits_of(market.network, clearing))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_random_feeders_keep_their_limits():
     assert sum(map(check_random_feeder, range(4))) >= 2
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(4, 36, 4))
 def test_many_random_feeders(first):

@@ -32,8 +32,6 @@ from tests.coordinator.node.test_different_seats import succeed
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import simulated
 
-pytestmark = pytest.mark.slow
-
 PACE = {"delay_ms": 100, "heartbeat_ms": 200}
 MONEY = 10**12
 OTHERS = ORGANIZATIONS[1:]
@@ -77,6 +75,7 @@ def check_audits(cluster: Cluster) -> None:
         assert report.height > 0
 
 
+@pytest.mark.slow
 def test_one_call_submits_many_transactions_and_names_a_wrong_one(running: Cluster) -> None:
     def request(*sequences_and_amounts: tuple[int, int]) -> pb.SubmitManyRequest:
         signed = [running.transfer("alpha", sequence, "beta", amount) for sequence, amount in sequences_and_amounts]
@@ -114,6 +113,7 @@ def test_a_transaction_that_no_block_can_include_is_refused_with_a_reason(runnin
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_waiting_caller_gets_an_error_if_no_block_can_include_its_transaction(running: Cluster) -> None:
     """Regression: a gateway waited a minute for offers whose sequence number had been used before a restart."""
 
@@ -150,6 +150,7 @@ def test_final_blocks_are_streamed(running: Cluster) -> None:
     assert asyncio.run(scenario()) == [1, 2, 3, 4, 5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lost", "options"), [(("ledger",), ()), (("ledger", "sign"), ("--rejoin",))])
 def test_a_node_with_a_wiped_disk_rejoins_without_voting_twice(
     running: Cluster, lost: tuple[str, ...], options: tuple[str, ...]
@@ -171,6 +172,7 @@ def test_a_node_with_a_wiped_disk_rejoins_without_voting_twice(
     check_audits(running)
 
 
+@pytest.mark.slow
 def test_commands_against_a_running_node(running: Cluster) -> None:
     home = running.home("alpha")
     submitted = json.loads(
@@ -194,6 +196,7 @@ def test_commands_against_a_running_node(running: Cluster) -> None:
     assert "unknown_participant" in failed.err
 
 
+@pytest.mark.slow
 def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> None:
     home = running.home("gamma")
 
@@ -215,6 +218,7 @@ def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> 
     assert balance() == before + 3 * 7
 
 
+@pytest.mark.slow
 def test_a_signal_says_whether_a_quorum_agrees(running: Cluster) -> None:
     change = ("limit", '{"name": "late_limit_s", "value": 3000000}')
     answers = [succeed("signal", running.home(name), *change).err for name in ("alpha", "beta", "gamma", "delta")]
@@ -222,6 +226,7 @@ def test_a_signal_says_whether_a_quorum_agrees(running: Cluster) -> None:
     assert ["a quorum agrees" in answer for answer in answers] == [False, False, True, True]
 
 
+@pytest.mark.slow
 def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
     running: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -250,6 +255,7 @@ def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
     assert accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR") == before + 77
 
 
+@pytest.mark.slow
 def test_a_refused_payment_can_be_repeated_with_the_same_key(running: Cluster) -> None:
     content = json.dumps({"to": "alpha", "asset": "EUR", "amount": 10**12 + 10**9})
     payment = ("submit", running.home("gamma"), "transfer", content, "--key", "invoice-13")
@@ -259,6 +265,7 @@ def test_a_refused_payment_can_be_repeated_with_the_same_key(running: Cluster) -
     assert first.out == again.out
 
 
+@pytest.mark.slow
 def test_status_warns_before_a_certificate_ends(running: Cluster) -> None:
     home = running.home("delta")
 
@@ -289,6 +296,7 @@ def test_init_never_overwrites_keys(running: Cluster, tmp_path: Path) -> None:
     assert all(path.stat().st_mode & 0o077 == 0 for path in private)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("mishap", "signed"), [("number taken", 2), ("reply lost", 1)])
 def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(running, monkeypatch, mishap, signed):
     call, mishaps, takers = Client.call, [mishap], []

@@ -125,6 +125,7 @@ def test_a_version_is_signalled_on_all_own_chains(running: Consortium) -> None:
             assert registry.protocol(running.state("gamma", chain).view).pending_version == NEWEST_VERSION + 1
 
 
+@pytest.mark.heavy
 def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_path: Path) -> None:
     home, seats = running.home("epsilon"), ("north", "south")
     (running.ports["epsilon"],) = free_ports(1)

@@ -87,7 +87,7 @@ def nodes(tmp_path):
         yield Nodes(tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_market_grows_shrinks_and_loses_two_disks_but_no_interval(nodes, tmp_path):
     first = Founding(tmp_path).prepare_all()
     for name in MEMBERS:

@@ -182,6 +182,7 @@ def market(tmp_path: Path) -> Iterator[Market]:
         yield running
 
 
+@pytest.mark.heavy
 def test_intervals_with_a_late_meter_and_killed_nodes(market: Market) -> None:
     """Run all stages on one consortium, because each continues where the previous one ended."""
     an_hour_from_offers_to_money(market)

@@ -47,6 +47,7 @@ def wait_for_seat(home, key, slot=CURRENT):
         time.sleep(1)
 
 
+@pytest.mark.heavy
 def test_the_only_validator_of_a_region_rotates_while_it_trades(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with simulated():
@@ -102,6 +103,7 @@ def check_payment(pair):
     assert not asyncio.run(pay(pair, "alpha", "beta", 1)).code
 
 
+@pytest.mark.heavy
 def test_a_rotation_survives_a_crash_after_each_step_and_another_follows(pair):
     alpha, beta = map(pair.home, ("alpha", "beta"))
 

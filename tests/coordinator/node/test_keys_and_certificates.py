@@ -109,6 +109,7 @@ def test_trade_goes_on_when_the_first_certificates_of_all_members_end(market):
     assert {row["paid"] for row in bills} == {16.0, -35.2}
 
 
+@pytest.mark.heavy
 def test_a_gateway_and_a_program_s_stream_outlive_a_leaked_key(market):
     home = Home(Path("beta"))
 
@@ -150,6 +151,7 @@ def test_no_command_shuts_out_the_only_validator_of_a_chain(market):
     check_trade(2)
 
 
+@pytest.mark.heavy
 def test_the_only_validators_of_a_region_and_of_the_hub_rotate_their_keys(market):
     for name in ("beta", "gamma"):
         succeeds("member", "rotate", name, "--validator")
@@ -160,6 +162,7 @@ def test_the_only_validators_of_a_region_and_of_the_hub_rotate_their_keys(market
         assert committee(read_ledger(Path("beta/chains", chain, "ledger.sqlite")), CURRENT).public_keys == (new_key,)
 
 
+@pytest.mark.heavy
 def test_a_member_with_its_own_authority_is_told_to_renew_after_a_rotation(market):
     assert "run `gridaccord tls renew gamma`" in succeeds("member", "rotate", "gamma")
     succeeds("tls", "renew", "gamma")

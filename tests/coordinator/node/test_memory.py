@@ -89,7 +89,7 @@ class Sizes(RunListener):
                 self.bytes_by_interval[self.ended] = held_bytes(node)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_node_stops_growing_after_the_correction_window(tmp_path, monkeypatch, nodes):
     for name, size in SHORTER_CYCLES.items():
         monkeypatch.setattr(name, size)

@@ -27,7 +27,7 @@ PACE = {"delay_ms": 500, "idle_ms": 60_000}
 SET_UP_S, DURATION_S, CLOSURE_S = 60, 900, 900
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @simulated()
 def test_a_gate_closes_on_time_after_a_rest_and_the_regions_couple(tmp_path: Path) -> None:
     gate_s = int(time.time()) + SET_UP_S

@@ -105,7 +105,7 @@ def test_a_member_gains_and_loses_seats_while_its_node_runs(tmp_path: Path) -> N
     consortium.audit_all()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @simulated()
 def test_a_node_learns_of_the_seats_that_it_lost_and_gained_while_it_was_away(tmp_path: Path) -> None:
     others = ("alpha", "beta", "gamma")

@@ -36,6 +36,7 @@ def age_s(market, chain="city"):
     return time.time() - market.state(chain).header.time_ms / 1000
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("is_start", "hub_seats"), [(True, ["gamma"]), (False, ["beta", "gamma"])])
 @simulated()
 def test_trade_goes_on_after_a_clock_was_two_hours_ahead(tmp_path, ahead_s, is_start, hub_seats):

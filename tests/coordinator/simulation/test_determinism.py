@@ -34,12 +34,14 @@ def hashes(hash_seed: int) -> str:
     return done.stdout
 
 
+@pytest.mark.heavy
 def test_two_hash_seeds_give_the_same_traces() -> None:
     first = hashes(1)
     assert len(first.splitlines()) == 6
     assert hashes(4242) == first
 
 
+@pytest.mark.heavy
 def test_a_trace_is_replayed_line_by_line() -> None:
     first: list[str] = []
     again: list[str] = []

@@ -22,6 +22,7 @@ def test_a_rejoin_continues_after_a_crash_and_into_the_next_epoch(seed: int) -> 
     assert outcome.failure is None, outcome.line()
 
 
+@pytest.mark.slow
 def test_a_node_that_passes_its_floor_as_leader_still_gives_up_the_view() -> None:
     """Its timeouts fired while it was below its floor. It then led the view, and no timer was left to end the view."""
     outcome = run_seed(9180, ALL_FAULTS)

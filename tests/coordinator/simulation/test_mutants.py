@@ -11,8 +11,6 @@ from tests.coordinator.simulation import escrow_mutants
 from tests.coordinator.simulation.directed import DIRECTED
 from tests.coordinator.simulation.mutants import MUTANTS, judge
 
-pytestmark = pytest.mark.slow
-
 IN_CI = {
     "quorum": 0,
     "finalize-after-nullify": 0,
@@ -26,6 +24,7 @@ ESCROW_IN_CI = {"applied twice": 0, "collateral not checked": 3}
 """Two mutants of the escrow protocol, each with the first seed that detects it."""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", sorted(IN_CI))
 def test_a_mutant_is_detected(name: str) -> None:
     mutant = next(mutant for mutant in MUTANTS if mutant.name == name)
@@ -43,6 +42,7 @@ def test_the_directed_runs_pass_with_all_guards(run: Callable[[], None]) -> None
     run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ESCROW_IN_CI)
 def test_an_escrow_mutant_is_detected(name: str) -> None:
     assert escrow_mutants.judge(name, ESCROW_IN_CI[name]) is not None

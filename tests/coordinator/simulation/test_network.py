@@ -16,8 +16,6 @@ from coordinator.simulation.trace import Trace
 from coordinator.simulation.world import World
 from tests.coordinator.simulation.directed import FilteredChain, make, until
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_healed_network_delivers_once_and_within_delta() -> None:
     network = Network(Options(4, loss=0.9, duplication=0.9, partition=1.0, clog=1.0), 4, random.Random(1))
@@ -70,6 +68,7 @@ def test_exactly_f_nodes_are_frozen_byzantine_ones_first() -> None:
     assert all(node.frozen for node in chain.nodes if not node.is_honest)
 
 
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("size", [4, 7, 16, 40, 100])
 def test_block_time_is_two_delays_and_finality_three(size: int) -> None:
     delay_ns = DELTA_NS // 5

@@ -281,7 +281,6 @@ def too_many_blocks(chain: Chain) -> None:
     chain.oracle.after_step(node, *node.position)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("violation", "words"),
     [

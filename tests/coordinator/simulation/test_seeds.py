@@ -23,6 +23,7 @@ def test_one_chain(first: int) -> None:
         assert outcome.finalized > 0
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, MANY, MANY_CHUNK))
 def test_a_hub_and_its_regions(first: int) -> None:
@@ -41,6 +42,7 @@ def test_a_seed_is_long_enough() -> None:
     assert outcome.events >= RUN_EVENTS or last_deltas >= RUN_DELTAS - 40
 
 
+@pytest.mark.heavy(keep=["crash"])
 @pytest.mark.parametrize("faults", ["none", *(fault.value for fault in Fault)])
 def test_each_family_of_faults_alone(faults: str) -> None:
     outcome = run_seed(7, parse_faults(faults))

@@ -180,7 +180,7 @@ def test_owners_settle_with_the_issuer(issuer: str, signers: tuple[str, ...], tm
     assert not read_statement(stored(chain, tmp_path), None, day).to_pay
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_statements_of_a_tree_clear_every_level(tmp_path: Path) -> None:
     tree = TreeNet(ring(), TREE)
     tree.run()

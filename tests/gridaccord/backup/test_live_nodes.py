@@ -15,6 +15,7 @@ from tests.support.simulation import simulated
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy(keep=["disk"])
 @pytest.mark.parametrize("loss", ["disk", "disk, with a backup from before the first start", "ledger"])
 @simulated()
 def test_a_restored_validator_never_votes_twice(tmp_path, loss):

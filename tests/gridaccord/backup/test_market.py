@@ -40,6 +40,7 @@ def sleep_until(opens_s, intervals, more_s):
     time.sleep(opens_s + intervals * DURATION_S + more_s - time.time())
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(len(LOSSES)))
 @simulated()
@@ -98,6 +99,7 @@ def test_recover_names_the_payments_of_a_contract_across_regions(tmp_path):
     assert "the congestion rent of that time does not reach the surplus" in warned
 
 
+@pytest.mark.heavy
 @simulated()
 def test_an_exporter_alerts_while_its_neighbour_is_away_and_is_paid_on_its_return(tmp_path):
     """The west exports for 30 EUR in each interval, although the east's node and gateway have stopped."""

@@ -84,6 +84,7 @@ def test_an_abandoned_recovery_raises_an_alert_and_does_not_hinder_the_next(tmp_
     assert four.alerts("ann") == []
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("order", [ALL, ALL[::-1]])
 @simulated()
 def test_the_reports_of_an_earlier_recovery_give_no_agreement(tmp_path, order):

@@ -112,6 +112,7 @@ class Pair(Members):
         return [(one["kind"], one["amount_micro"], one["parties"]) for one in entries if "amount_micro" in one]
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_restored_region_pays_again_what_the_hub_has_settled(tmp_path):
     pair = Pair(tmp_path)

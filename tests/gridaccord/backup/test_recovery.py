@@ -208,6 +208,7 @@ def test_mistakes_and_unused_files_are_named(tmp_path, monkeypatch):
     assert "x.b.json: is over 3 days old" in gridaccord("recover", home, members.shared).err
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_chain_survives_two_disasters_with_old_backups(tmp_path):
     cluster = Cluster(tmp_path, pace=PACE, epoch_length=12)

@@ -19,7 +19,6 @@ from tests.gridaccord.billing.sending.support import IBAN, TARIFFS, pay
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import codes_of, raised
 
-pytestmark = pytest.mark.slow
 JANUARY = "2025-01"
 FEBRUARY = "2025-02"
 
@@ -57,6 +56,7 @@ def folder(tmp_path):
     return tmp_path
 
 
+@pytest.mark.heavy(keep=["correct", "erase"])
 @pytest.mark.parametrize("ending", ["correct", "accept", "erase"])
 def test_a_misplaced_payment_is_shown_until_somebody_answers(folder, ending):
     invoice(folder, JANUARY)
@@ -85,6 +85,7 @@ def test_a_misplaced_payment_is_shown_until_somebody_answers(folder, ending):
     assert invoice(folder, FEBRUARY).json["diagnostics"] == []
 
 
+@pytest.mark.slow
 def test_a_change_that_a_failed_try_has_recorded_is_in_the_later_results(folder):
     pay(folder, "A,2025-02-10,10,first", "A,2025-02-11,20,second")
     invoice(folder, JANUARY)
@@ -97,6 +98,7 @@ def test_a_change_that_a_failed_try_has_recorded_is_in_the_later_results(folder)
     assert first == second
 
 
+@pytest.mark.slow
 def test_strict_invoices_stay_drafts_until_the_price_is_corrected(folder):
     edit(folder / "tariffs.yaml", "0.10}", "0.10, per_day: 45}\nstrict: true")
     before = kept_files(folder)
@@ -114,6 +116,7 @@ def test_strict_invoices_stay_drafts_until_the_price_is_corrected(folder):
     assert not (folder / "drafts").exists()
 
 
+@pytest.mark.slow
 def test_send_knows_the_doubts_of_its_invoices_and_what_was_accepted(folder):
     edit(folder / "tariffs.yaml", "0.10}", "0.10, per_day: 45}")
     invoice(folder, JANUARY)
@@ -131,6 +134,7 @@ def test_send_knows_the_doubts_of_its_invoices_and_what_was_accepted(folder):
     assert (sent.code, sent.out.startswith("CAUTION"), "1,495.00 EUR" in sent.out) == (0, True, True)
 
 
+@pytest.mark.slow
 def test_kept_prices_keep_their_doubt_until_they_are_replaced(folder):
     edit(folder / "tariffs.yaml", "0.25", "[{days: [holiday], price: 0.1}, {price: 0.25}]")
     add(folder / "tariffs.yaml", "holidays: [2024-01-06]")
@@ -140,6 +144,7 @@ def test_kept_prices_keep_their_doubt_until_they_are_replaced(folder):
     assert "year-without-holidays" not in codes_of(invoice(folder, JANUARY, "--reprice").json["diagnostics"])
 
 
+@pytest.mark.heavy
 def test_the_doubts_of_imported_files_last_until_the_exchanges_are_recorded(folder):
     write_registers(folder, "MA", 1000, 1400)
     columns = "meter,serial number,import register kWh"
@@ -157,6 +162,7 @@ def test_the_doubts_of_imported_files_last_until_the_exchanges_are_recorded(fold
     assert totals(invoice(folder, FEBRUARY, "--strict")) == {"A": 50, "B": 50}
 
 
+@pytest.mark.slow
 def test_each_doubt_about_terms_has_its_code(folder):
     (folder / "low.csv").write_text(table("price incl. VAT", lambda at: 0.0001))
     (folder / "shares.csv").write_text("time,MB\n" + "".join(f"{hour:02}:00,1\n" for hour in range(24)))
@@ -199,6 +205,7 @@ D,MD,home,,,2025-01-01,2025-01-01,
     assert raised("preview-would-stop", diagnostics)
 
 
+@pytest.mark.slow
 def test_each_doubt_about_meters_has_its_code(folder, monkeypatch):
     monkeypatch.setattr("gridaccord.billing.documents.writing.find_spec", lambda name: None)
     edit(folder / "tariffs.yaml", "pdf: false", "pdf: true")
@@ -239,10 +246,12 @@ def test_each_doubt_about_meters_has_its_code(folder, monkeypatch):
     assert raised("pdf-packages-missing", diagnostics)
 
 
+@pytest.mark.slow
 def test_a_period_that_is_not_over_is_in_doubt(folder):
     assert raised("period-not-over", refused(ga.invoice, folder, f"{date.today().year + 1}-06", estimate=True))
 
 
+@pytest.mark.slow
 def test_a_replacement_is_not_ordered_in_full_without_a_word(folder):
     invoice(folder, JANUARY)
     write_registers(folder, "MA", 1000, 1440)
@@ -256,6 +265,7 @@ def test_a_replacement_is_not_ordered_in_full_without_a_word(folder):
     assert ga.send(folder)["diagnostics"] == [], "a transfer after a returned debit is no second booking"
 
 
+@pytest.mark.slow
 def test_events_do_not_stop_a_strict_folder(folder):
     edit(folder / "tariffs.yaml", "EUR", "CHF\nstrict: true")
     (folder / "meters/MB.csv").write_text("start,end,import kWh,quality\n2025-01-01,2025-02-01,10,guess")
@@ -268,6 +278,7 @@ def test_events_do_not_stop_a_strict_folder(folder):
     assert raised("meter-files-not-imported", ran.err)
 
 
+@pytest.mark.slow
 def test_values_beyond_the_period_are_a_doubt_if_they_contradict_its_registers(folder):
     write_registers(folder, "MA", 1000, 14000, 1800)
     write_registers(folder, "MB_2", 900, 1200)
@@ -298,6 +309,7 @@ def test_a_column_that_stands_for_a_missing_one_is_a_doubt(folder, columns, cell
         assert raised("misnamed-billing-column", warnings).subjects == ("move_out",)
 
 
+@pytest.mark.slow
 def test_an_interpolated_reading_is_named_and_stops_nothing(folder):
     edit(folder / "meters/MA.csv", "2025-02-01", "2025-02-03")
     edit(folder / "customers.csv", "2025-03-01", "2025-01-16")
@@ -306,6 +318,7 @@ def test_an_interpolated_reading_is_named_and_stops_nothing(folder):
     assert raised("reading-interpolated", result["diagnostics"]).subjects == ("MA", "MB")
 
 
+@pytest.mark.heavy
 def test_send_stops_only_for_the_edits_that_change_its_invoices(folder):
     invoice(folder, JANUARY)
     for file, old, new, change in (
@@ -331,6 +344,7 @@ def test_send_stops_only_for_the_edits_that_change_its_invoices(folder):
     assert ga.send(folder, strict=True)["diagnostics"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accept", [[], ["invoices-unchecked"]])
 def test_send_stops_only_for_faults_in_the_input_of_its_invoices(folder, accept):
     invoice(folder, JANUARY)
@@ -356,6 +370,7 @@ def test_send_stops_only_for_faults_in_the_input_of_its_invoices(folder, accept)
     assert {*codes_of(result["diagnostics"])} == {"invoices-unchecked"}
 
 
+@pytest.mark.slow
 def test_a_price_for_the_next_month_stops_nothing_once_an_invoice_has_seen_it(folder):
     invoice(folder, JANUARY)
     edit(folder / "tariffs.yaml", "0.25", "0.30")
@@ -363,6 +378,7 @@ def test_a_price_for_the_next_month_stops_nothing_once_an_invoice_has_seen_it(fo
     assert [order["amount"] for order in ga.send(folder)["orders"]] == [100]
 
 
+@pytest.mark.slow
 def test_doubts_about_others_do_not_reach_a_chosen_customer(folder):
     edit(folder / "tariffs.yaml", "  home:", "  dear: {per_kwh: 0.3, per_day: 45}\n  home:")
     edit(folder / "customers.csv", "MA,home,2025-01-01,", "MA,dear,2025-01-01,2025-01-16")
@@ -374,6 +390,7 @@ def test_doubts_about_others_do_not_reach_a_chosen_customer(folder):
     assert {*codes_of(doubts)} == {"high-daily-price", "vacant-meter", "serial-number-changes", "falling-register"}
 
 
+@pytest.mark.slow
 def test_the_advised_options_work_in_a_strict_folder(folder):
     write_registers(folder, "MA", 1000, 400)
     options = re.search("Or give (.*) to invoice", invoice(folder, JANUARY, "--strict").err)[1]

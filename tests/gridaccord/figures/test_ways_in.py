@@ -60,6 +60,7 @@ def swept(study):
     return run_combination(combination, combination.scenario.read_case())
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize(("tables", "wanted"), CASES.values(), ids=CASES)
 def test_studies_sweeps_and_couple_agree(tmp_path, tables, wanted):
@@ -144,7 +145,7 @@ def test_a_new_figure_needs_one_function(tmp_path):
     assert gridaccord("couple", tmp_path / "grid", "--json").json["scenarios"][0]["totals"]["injected_mwh"] == 220
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.usefixtures("with_injected_mwh")
 @pytest.mark.parametrize(
     ("tables", "keys"),

@@ -359,7 +359,6 @@ def test_an_earlier_consortium_gets_strict_certificates_while_the_server_runs(ho
         assert "tokenURL" in ask_strictly(address, node)
 
 
-@pytest.mark.slow
 def test_tokens_survive_a_restart_unless_the_client_has_changed(home, tmp_path):
     with serving(home, write_clients(tmp_path / "clients.yaml")) as address:
         tokens = [token_of(address, name) for name in ("heat-pumps", "school", "mill")]
@@ -420,7 +419,6 @@ def test_a_flag_is_understood_in_any_spelling_or_refused(address):
     assert found["on"][0] == 400
 
 
-@pytest.mark.slow
 def test_behind_a_proxy_the_token_address_has_tls(home, tmp_path):
     def advertised(path="/auth/server", **headers):
         return call(address, "GET", path, **headers)[1]["tokenURL"]

@@ -59,6 +59,7 @@ def test_init_warns_of_chains_that_tolerate_no_fault(pilot):
     assert warned == ["east", "west"]
 
 
+@pytest.mark.heavy(keep=["cottage"])
 @pytest.mark.parametrize("party", ["rival", "cottage"])
 def test_a_party_without_a_seat_reads_accepts_and_ends_its_contract(pilot, party):
     terms = {"name": "fee", "payer": party, "payee": "works", "resources": [f"load-{party}"]}
@@ -92,6 +93,7 @@ def test_the_port_for_parties_serves_nothing_else(pilot):
         asyncio.run(replace(region, nodes=[(pilot.spare_address, bytes(32))]).read())
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("party", ["rival", "cottage"])
 def test_a_party_without_a_seat_reads_and_proves_its_bills(pilot, party):
     pilot.until(lambda: any(one.power_w for one in pilot.bills(f"load-{party}").values()))
@@ -119,6 +121,7 @@ def test_a_park_is_paid_for_no_more_than_its_connection(pilot):
     assert {amount for _, amount in paid} == {30_000_000 * (80 - 50) * DURATION_S // 3600}
 
 
+@pytest.mark.heavy
 def test_with_the_other_region_silent_the_schedule_comes_before_delivery(pilot):
     pilot.until(lambda: pilot.bills("unit-chp"))
     pilot.stop("west")

@@ -43,7 +43,7 @@ def times(values, count):
     return [value for value in values for _ in range(count)]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["keys1-used_mwh1"])
 @pytest.mark.parametrize(("keys", "used_mwh"), [({}, [80, 80, 240]), (THIRD_DAY, [240]), (QUARTERS, [80, 80, 240])])
 def test_a_heat_pump_gets_the_weather_of_its_day(keys, used_mwh):
     """The cold day needs 30 K x 1 MW/K x 24 h / 3."""
@@ -53,7 +53,6 @@ def test_a_heat_pump_gets_the_weather_of_its_day(keys, used_mwh):
     assert list(-24 * power_mw.resample("D").mean()) == pytest.approx(used_mwh, abs=0.01)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "keys", "expected"),
     [
@@ -126,7 +125,7 @@ def test_the_sun_of_households_peaks_at_local_noon(zone):
     assert solar_w.index(max(solar_w)) == 12
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["200-48"])
 @pytest.mark.parametrize(("count", "hours"), [(200, 48), (1, 9600)])
 def test_households_have_their_mean_demand(count, hours):
     """The mean of 9,600 random demands has a standard error of 0.8 %."""

@@ -23,7 +23,7 @@ from topology.regions import cut_network, regions_by_area
 from topology.varying import varied_grid
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("seed", range(4))
 def test_announced_changes_give_the_network_of_the_series(seed: int) -> None:
     """Emergency ratings, resistances, phase shifts and the limits of ties and links must all arrive."""

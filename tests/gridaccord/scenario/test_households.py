@@ -62,7 +62,6 @@ def test_each_household_has_its_contracts(scenario: Scenario, market: ScenarioMa
     assert (event.from_s, event.noticed_s) == (start_s, market.intervals[EVENING - 1].start_s)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "problem"),
     [

@@ -45,7 +45,7 @@ def cost_of_week(careless=""):
     return totals["net_cost"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("device", EXAMPLE.stores.values(), ids=lambda device: device.resource)
 def test_planning_saves_in_a_week_what_the_guide_says(device: Store) -> None:
     saving = cost_of_week(device.resource) - cost_of_week()

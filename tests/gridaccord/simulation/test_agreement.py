@@ -59,6 +59,7 @@ def test_offers_and_forecasts_are_those_of_a_run(name):
         assert dict(zip(tables.names, found, strict=False)) == wanted
 
 
+@pytest.mark.heavy(keep=["carriers"])
 @pytest.mark.parametrize("name", STUDIES)
 def test_prices_are_those_of_the_coupling_and_totals_those_of_a_sweep(name):
     study = STUDIES[name]()
@@ -72,6 +73,7 @@ def test_prices_are_those_of_the_coupling_and_totals_those_of_a_sweep(name):
         assert totals == pytest.approx(wanted, rel=1e-5, abs=0.01)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("has_store", [False, True])
 def test_committed_units_have_the_costs_and_side_payments_of_a_sweep(has_store, tmp_path):
     store = {"stores.csv": "id,bus,max_mwh,charge_mw,discharge_mw\nlake,east-bus,20,10,10\n"}
@@ -83,6 +85,7 @@ def test_committed_units_have_the_costs_and_side_payments_of_a_sweep(has_store, 
     assert study.simulate(pricing="pay-as-bid").profits["gas"].sum() == pytest.approx(0, abs=0.01)
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("seed", range(4))
 def test_the_price_rule_of_chains_decides_between_equally_good_prices(seed):
     study = ga.Study(frames((50.0, 150.0)), seed=seed)
@@ -96,6 +99,7 @@ def test_prices_stay_right_while_the_solver_drops_and_adds_limits():
     assert np.allclose(ga.Study(tables).simulate().prices["b"], np.where(demand_mw > 50, 40, 10))
 
 
+@pytest.mark.heavy
 def test_a_pypsa_network_has_the_prices_and_flows_of_pypsa():
     network = pypsa_library("test").Network()
     network.set_snapshots(pd.date_range("2030-01-01", periods=3, freq="h"))

@@ -44,6 +44,7 @@ def test_marginal_losses_collect_twice_the_cost_of_the_losses():
     assert [totals["operator_surplus"], totals["loss_refund"]] == pytest.approx([0, 750], rel=0.05, abs=0.01)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", [None, *range(4)])
 def test_ramps_stores_and_quadratic_costs_leave_a_surplus(seed):
     frames = curved(5) if seed is None else random_days(seed, hours=8)
@@ -51,6 +52,7 @@ def test_ramps_stores_and_quadratic_costs_leave_a_surplus(seed):
     assert lossy(frames).simulate().totals[["operator_surplus", "loss_refund"]].sum() > 0
 
 
+@pytest.mark.heavy
 def test_no_neutral_account_bears_the_losses(tmp_path):
 
     run = far_coal().run(output=tmp_path / "run", in_process=True)

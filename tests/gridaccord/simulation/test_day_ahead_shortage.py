@@ -50,6 +50,7 @@ def test_a_store_serves_the_day_before_its_look_ahead():
     assert [*result.positions["storage-lake"][:2]] == pytest.approx([10, 10], abs=0.01)
 
 
+@pytest.mark.heavy
 def test_chains_pay_the_same_positions(tmp_path):
     frames = cut_off_over_midnight()
     study = ga.Study(frames, day_ahead=True, organizations=1, devices={"meters": 10})

@@ -100,6 +100,7 @@ def test_a_plan_without_enough_power_names_its_day():
     assert raised("plan-shortfall", result.diagnostics).subjects == (FIRST,)
 
 
+@pytest.mark.slow
 def test_a_series_that_stops_a_unit_at_midnight_breaks_its_minimum_time():
     values = series({"demand:south": [60] * 3, "available:coal": [100, 100, 0]}, 720, "2025-04-07T00:00Z")
     units = {"coal": ("north", 10, 100, 20), "gas": ("south", 0, 100, 50)}
@@ -137,7 +138,7 @@ def test_a_result_has_the_assumptions_of_its_ac_check():
     assert [*result.diagnostics] == result.ac.assumptions
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["119-2-119-0"])
 @pytest.mark.parametrize(
     ("limit_t", "intervals", "co2_t", "count"), [(121, 2, 120, 0), (119, 2, 119, 0), (119, 1, 50, 1)]
 )

@@ -10,7 +10,7 @@ from tests.gridaccord.simulation.support import Markup, frames
 STUDY = ga.Study(frames(), stores=[ga.Battery(name="hill", bus="b", power_mw=5, energy_mwh=10)])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["pay-as-bid-None"])
 @pytest.mark.parametrize("agents", [None, ["north", "oil"]])
 @pytest.mark.parametrize("pricing", ["nodal", "zonal", "pay-as-bid"])
 @pytest.mark.filterwarnings("error")

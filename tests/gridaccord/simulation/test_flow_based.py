@@ -84,7 +84,7 @@ def test_without_the_minimum_margin_less_is_traded():
     same([row["redispatch_cost"] for row in rows(study, min_margin=[0, 0.7])], [4400, 14_500])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_stores_and_plans_see_the_margins_of_each_hour():
     store = ga.Battery(name="b", bus="bay", power_mw=0.001, energy_mwh=0.001)
     setting = ga.Study(ring(), stores=[store], pricing="flow-based").environment().setting
@@ -96,6 +96,7 @@ def test_stores_and_plans_see_the_margins_of_each_hour():
         same((result.dispatch - result.redispatch)["turbine"], sold_mw)
 
 
+@pytest.mark.slow
 def test_a_quadratic_cost_is_refined_within_the_margins():
     """The steam unit sells 100 MW at 08:00, where it costs 40 + 2 * 0.05 * 100."""
     costs = ring()["cost_polynomials"].assign(c1=[10, 40, 40, 70, 95, 15], c2=[0, 0, 0.05, 0, 0, 0])
@@ -184,7 +185,7 @@ def borders(*given):
     return pd.DataFrame(given, columns=["from_zone", "to_zone", "max_mw"])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("commitment", [False, True])
 def test_a_border_has_a_capacity_in_each_direction(commitment):
     """The east imports 150 MW from the north, and 50 from the south. The third border keeps its rating."""
@@ -224,7 +225,6 @@ def test_other_ways_report_the_files_as_unused(tmp_path):
         ga.Study(folder).run(pricing="flow-based", output=tmp_path / "run")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tables", "rule", "message"),
     [

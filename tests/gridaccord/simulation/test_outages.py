@@ -33,7 +33,7 @@ def test_a_unit_stays_on_if_another_fails_at_its_planned_stop():
     assert_columns(result.dispatch, gas=[60] * 3 + [80] * 5)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_long_outage_sheds_nothing_and_the_second_day_is_sold_without_the_unit():
     actual = {"unit_in_service:coal": [1] * 4 + [0] * 44}
     frames = two_areas(PLANTS, {"demand:south": [80] * 48}, actual, rules=GAS_IS_OFF, starts={"gas": 500})
@@ -42,7 +42,7 @@ def test_a_long_outage_sheds_nothing_and_the_second_day_is_sold_without_the_unit
     assert result.totals[["shed_mwh", "production_cost"]].tolist() == [0, 80 * (4 * 20 + 44 * 40) + 500]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["actual0-0"])
 @pytest.mark.parametrize(
     ("actual", "coal_mw"),
     [
@@ -58,7 +58,7 @@ def test_a_slow_unit_replaces_what_is_out_and_the_next_plan_knows(actual, coal_m
     assert_columns(result.positions, coal=[80, 80, *[coal_mw] * 3])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_plan_foresees_neither_an_outage_nor_a_return():
     result = simulated(over_midnight({"unit_in_service:coal": [1, 1, 0, 0, 0]}))
     assert_columns(result.positions, coal=[80] * 5)
@@ -67,7 +67,7 @@ def test_a_plan_foresees_neither_an_outage_nor_a_return():
     assert_columns(result.dispatch, coal=[0, 0, 0, 0, 80], gas=[80, 80, 80, 80, 0])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.parametrize("hour", [8, 22])
 def test_a_unit_does_not_stop_if_an_outage_needs_it_within_its_minimum_down_time(hour):
     units = PLANTS | {"hydro": ("south", 0, 60, 30)}
@@ -111,6 +111,7 @@ class Withholding(ga.Strategy):
         return unit.cost if unit.stage == "day_ahead" else []
 
 
+@pytest.mark.slow
 def test_a_slow_unit_starts_if_a_strategy_withholds_power():
     frames = two_areas(PLANTS, {"demand:south": [90] * 2}, rules=GAS_IS_OFF)
     assert_columns(simulated(frames, {"coal": Withholding}).dispatch, coal=[40, 40], gas=[50, 50])
@@ -137,7 +138,7 @@ def test_quarter_hours_make_no_scarcity_where_ramps_can_follow_the_hours(before)
     assert result.forecasts.equals(result.actuals)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["60"])
 @pytest.mark.parametrize("minutes", [60, 15])
 def test_a_ramp_that_the_plan_uses_up_does_not_set_the_price_of_lost_load(minutes):
     units = WIND | {"coal": ("north", 0, 200, 20)}

@@ -16,7 +16,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from tests.gridaccord.markets.support.markets import market_of
 from topology.csv_folder import write_csv_folder
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")]
+pytestmark = pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
 DAY = [60] * 6 + [110] * 11 + [190] * 4 + [110] * 3
 THREE = {"base": (0, 100, 20), "mid": (0, 60, 45), "peak": (0, 100, 90)}
 
@@ -62,6 +62,7 @@ EVENING = tables(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 def test_a_rival_starts_if_a_unit_asks_too_much_or_withholds(key):
     """Four hours have 110 MW at 20, and four have 190 MW at 90. Consumers also pay the rival's start of 200."""
@@ -74,6 +75,7 @@ def test_a_rival_starts_if_a_unit_asks_too_much_or_withholds(key):
     assert withheld.dispatch[["mid", "peak"]].iloc[3].tolist() == pytest.approx([60, 10], abs=1e-4)
 
 
+@pytest.mark.heavy(keep=["5-1000-commitment"])
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 @pytest.mark.parametrize(("mark_up", "profit"), [(5, 1000), (20, 5100), (40, 10_700), (-5, -1400)])
 def test_an_agent_acts_in_the_plans_and_uplift_covers_no_mark_up_of_the_minimum(key, mark_up, profit):
@@ -89,6 +91,7 @@ def test_an_agent_acts_in_the_plans_and_uplift_covers_no_mark_up_of_the_minimum(
     assert [reward, result.profits["mid"].sum()] == pytest.approx([profit] * 2, abs=0.1)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 def test_chains_pay_no_uplift_for_the_mark_up_of_a_minimum(key, tmp_path):
     """For one hour, the mark-up on the minimum of 20 MW pays 400 of the start."""
@@ -100,6 +103,7 @@ def test_chains_pay_no_uplift_for_the_mark_up_of_a_minimum(key, tmp_path):
     assert run.totals["side_payments_eur"] == pytest.approx(100, abs=0.01)
 
 
+@pytest.mark.slow
 def test_a_battery_trades_between_the_offered_prices():
     """It replaces the 20 MW of the peak unit for four hours on each of three days."""
     case = tables({"base": (0, 170, 40), "peak": (0, 100, 42)}, DAY * 3)
@@ -108,6 +112,7 @@ def test_a_battery_trades_between_the_offered_prices():
     assert result.totals["consumer_payments"] == pytest.approx(329_333, abs=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commitment", [False, True])
 def test_under_pay_as_bid_a_battery_asks_the_price_that_it_expects(commitment):
     """It buys while only the base unit runs, and sells at the LMP. So it earns what it would at nodal prices."""
@@ -118,6 +123,7 @@ def test_under_pay_as_bid_a_battery_asks_the_price_that_it_expects(commitment):
     assert result.totals["store_profits"] == pytest.approx(2 * 80 * (90 * 0.9**0.5 - 20 / 0.9**0.5), rel=1e-3)
 
 
+@pytest.mark.slow
 def test_under_pay_as_bid_a_battery_bids_its_lmp_where_other_buyers_pay_more():
     """Behind a full line, it buys 47.4 MWh of wind at 2, and sells 42.7 MWh at 30. Buyers share a price of over 50."""
     sizes = {"wind": ("n", 200, 2), "local": ("n", 100, 30), "gas": ("s", 300, 80)}
@@ -129,6 +135,7 @@ def test_under_pay_as_bid_a_battery_bids_its_lmp_where_other_buyers_pay_more():
     assert profit == pytest.approx(45 * (30 * 0.9**0.5 - 2 / 0.9**0.5), abs=0.5)
 
 
+@pytest.mark.slow
 def test_under_pay_as_bid_a_battery_does_not_pay_for_a_dear_minimum():
     """The LMP is 10 and then 40, but the unit that must run at 70 raises the price that buyers share."""
     case = tables({"must": (150, 150, 70), "cheap": (0, 45, 10), "mid": (0, 65, 40)}, [170] * 4 + [250] * 4)
@@ -137,6 +144,7 @@ def test_under_pay_as_bid_a_battery_does_not_pay_for_a_dear_minimum():
     assert result.totals["store_profits"] == pytest.approx(45 * (40 * 0.9**0.5 - 10 / 0.9**0.5), abs=0.5)
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("commitment", [False, True])
 def test_a_battery_plans_for_a_tariff(commitment):
     """Twice, it buys 84.3 MWh at 100, and sells 75.9 MWh at 400."""
@@ -145,6 +153,7 @@ def test_a_battery_plans_for_a_tariff(commitment):
     assert result.totals["store_profits"] == pytest.approx(2 * 80 * (400 * 0.9**0.5 - 100 / 0.9**0.5), rel=1e-3)
 
 
+@pytest.mark.slow
 def test_a_battery_rests_under_a_flat_tariff_and_follows_a_rule_that_pays_lmps():
     study = ga.Study(tables(THREE, DAY), stores=battery(initial=0))
     assert study.simulate(pricing=lambda _: ga.Settlement(50)).dispatch["battery-b"].abs().max() < 1e-4
@@ -162,6 +171,7 @@ def test_a_battery_counts_its_own_effect_on_the_price_of_a_rule():
     assert study.simulate(pricing=steep).totals["store_profits"] >= -0.01
 
 
+@pytest.mark.slow
 def test_a_strategy_changes_the_offer_of_a_battery_and_not_its_planner():
     study = ga.Study(tables(THREE, DAY[6:] + DAY[:6]), stores=battery())
     with pytest.warns(UserWarning, match="stored-value-estimate"):
@@ -180,6 +190,7 @@ def test_a_strategy_changes_the_offer_of_a_battery_and_not_its_planner():
     assert profits == pytest.approx([3306] * 2, abs=0.5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}])
 def test_the_strategy_of_a_battery_is_told_the_profit_that_the_study_shows(keys):
     """It buys 15 MW at 45 for an hour, and sells 13.5 MW at 90."""
@@ -197,6 +208,7 @@ def test_the_strategy_of_a_battery_is_told_the_profit_that_the_study_shows(keys)
     assert result.profits["battery-b"].tolist() == pytest.approx([-15 * 45, 13.5 * 90], abs=0.05)
 
 
+@pytest.mark.slow
 def test_the_commitment_does_not_count_on_a_store_that_withholds():
     case = tables({"base": (0, 170, 20), "peak": (10, 100, 90)}, DAY[14:22], {"peak": 200})
     study = ga.Study(case, stores=battery(25, 100, initial=1), commitment=True)
@@ -208,6 +220,7 @@ def test_the_commitment_does_not_count_on_a_store_that_withholds():
 RIVALS = tables({"base": (0, 170, 40), "mid": (10, 100, 42), "peak": (10, 100, 90)}, DAY * 3, {"mid": 10, "peak": 10})
 
 
+@pytest.mark.heavy(keep=["commitment"])
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 def test_each_day_is_planned_with_what_a_strategy_has_learned_and_previews_teach_it_nothing(key):
     result = ga.Study(RIVALS, **{key: True}).simulate({"mid": Later()})
@@ -218,6 +231,7 @@ def test_each_day_is_planned_with_what_a_strategy_has_learned_and_previews_teach
     assert result.strategies["mid"].asked == [hour for day in days for hour in day * (1 + (key == "day_ahead"))]
 
 
+@pytest.mark.slow
 def test_previews_come_in_the_order_of_time():
     """The strategy counts its calls, and asks 200 more on the first day only. The plan looks into the second day."""
 
@@ -238,6 +252,7 @@ def test_previews_come_in_the_order_of_time():
 LEARNING = tables({"base": (0, 170, 40), "peak": (0, 100, 42)}, DAY * 3)
 
 
+@pytest.mark.slow
 def test_stores_plan_anew_after_a_strategy_has_learned():
     result = ga.Study(LEARNING, stores=battery(25, 100, initial=0)).simulate({"peak": Later()})
     assert result.dispatch["battery-b"].clip(lower=0).resample("D").sum().tolist() == pytest.approx(
@@ -245,6 +260,7 @@ def test_stores_plan_anew_after_a_strategy_has_learned():
     )
 
 
+@pytest.mark.heavy
 def test_the_seams_of_parts_expect_the_offers():
     """Only the first evening is cheap, and the peak follows after midnight. So the battery must be full at the seam."""
     case = tables({"base": (0, 170, 40), "peak": (0, 100, 42)}, [170] * 20 + [100] * 4 + [195] * 4 + [170] * 20)
@@ -253,6 +269,7 @@ def test_the_seams_of_parts_expect_the_offers():
     assert result.stored["battery-b"].iloc[23] == pytest.approx(80 * 0.9**0.5, abs=0.05)
 
 
+@pytest.mark.heavy
 def test_a_run_has_the_plans_and_the_forecast_of_a_strategy_that_learns(tmp_path):
     class Informed(Later):
         def offer(self, unit):
@@ -269,6 +286,7 @@ def test_a_run_has_the_plans_and_the_forecast_of_a_strategy_that_learns(tmp_path
     assert run.totals["production_cost_eur"] == pytest.approx(result.totals["production_cost"])
 
 
+@pytest.mark.slow
 def test_a_copied_environment_plans_with_its_own_actions():
     environment = ga.Study(RIVALS, commitment=True, stores=battery(5, 5)).environment(["mid"])
     assert environment.reset()[0]["mid"][2:4].tolist() == [100, 42]
@@ -281,6 +299,7 @@ def test_a_copied_environment_plans_with_its_own_actions():
         )
 
 
+@pytest.mark.slow
 def test_inc_dec_gaming_pays_with_commitment():
     """The northern unit costs 30, and sells 100 MW at the price of 50. It buys them back at its offer of 15."""
     units = {
@@ -308,6 +327,7 @@ class Cheapest:
         self.profit[result.name] = result.profit
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}])
 def test_one_strategy_offers_for_a_firm(keys):
     result = ga.Study(tables(THREE, [130]), **keys).simulate({("base", "mid"): Cheapest})
@@ -334,6 +354,7 @@ def test_an_agent_may_be_a_firm_and_a_consumer_may_bid():
     assert served_mw == pytest.approx([117, 130])
 
 
+@pytest.mark.slow
 def test_a_strategy_reads_the_prices_of_the_forecast_and_not_those_of_real_time():
     class Reader(Bid):
         def offer(self, unit):
@@ -347,6 +368,7 @@ def test_a_strategy_reads_the_prices_of_the_forecast_and_not_those_of_real_time(
     assert seen["real_time", 2] == [90]
 
 
+@pytest.mark.slow
 def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
     class Generating(Bid):
         def __init__(self):
@@ -364,6 +386,7 @@ def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
 FLAT = tables({"base": (0, 100, 20), "mid": (10, 100, 45), "peak": (0, 100, 90)}, [150] * 3)
 
 
+@pytest.mark.slow
 def test_plans_expect_the_mark_up_of_a_strategy_with_a_lock_and_leave_its_log_alone(tmp_path):
     """Mid asks 45 + 50, so the plan leaves it off for peak at 90. At cost, mid would run."""
 
@@ -396,6 +419,7 @@ class Undercutting(Bid):
         self.mark_up = 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", ["nodal", "pay-as-bid", "zonal"])
 def test_uplift_covers_no_preview_above_the_final_offer(rule):
     """The unit sets the price with 50 MW in each hour. It never sells at the 75 that the plan has expected."""
@@ -410,6 +434,7 @@ def test_uplift_covers_no_preview_above_the_final_offer(rule):
     )
 
 
+@pytest.mark.heavy
 def test_chains_pay_no_uplift_for_a_preview_above_the_final_offer(tmp_path):
     keys = {"commitment": True, "organizations": ["alpha"], "devices": {"meters": 8}}
     run = ga.Study(FLAT, **keys).run({"mid": Undercutting()}, output=tmp_path / "run", in_process=True)
@@ -419,6 +444,7 @@ def test_chains_pay_no_uplift_for_a_preview_above_the_final_offer(tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", [0, 2])
 def test_an_episode_that_begins_inside_a_planned_day_has_its_starts_and_uplift(start):
     """In the last hour, mid starts for 500, and gives its minimum at a cost of 45 and a price of 20."""

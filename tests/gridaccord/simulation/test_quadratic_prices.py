@@ -18,7 +18,7 @@ from topology.grid import UnitRules
 INFLEXIBLE = {"devices": {"flexible_share": 0}}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["day_ahead-2"])
 @pytest.mark.parametrize(("key", "seed"), [*(("day_ahead", seed) for seed in range(4)), ("commitment", 1)])
 def test_congested_grids_have_the_prices_of_another_solver(seed, key):
     case = random_case(seed, quadratic=True)
@@ -49,6 +49,7 @@ def test_a_negligible_error_of_steps_casts_no_doubt():
     assert not raised("fine-cost-steps", result.diagnostics).kind.casts_doubt
 
 
+@pytest.mark.slow
 def test_segments_keep_equal_steps():
     with pytest.warns(StudyWarning, match="limited number of steps"):
         result = ga.Study(curved(), day_ahead=True, segments=1, **INFLEXIBLE).simulate()

@@ -60,6 +60,7 @@ def assert_close(values, expected):
     assert list(values) == pytest.approx(list(expected), abs=0.01)
 
 
+@pytest.mark.heavy(keep=["others0-keys2"])
 @pytest.mark.parametrize("keys", [{"commitment": True}, {"day_ahead": True}, {"commitment": True, "pricing": "zonal"}])
 @pytest.mark.parametrize("others", [{}, {"rival": Learned(0)}])
 def test_a_fast_start_rival_answers_a_climbing_price(keys, others):
@@ -111,6 +112,7 @@ class Checking(Learned):
         super().operate(result)
 
 
+@pytest.mark.heavy
 @both_keys
 def test_chains_follow_a_start_over_midnight_and_tell_its_settled_profit(key, tmp_path):
     """At 23:00, the rival asks 1 more for 100 MW. Uplift pays its start of 500, less the mark-up on 20 MW of minimum.
@@ -169,6 +171,7 @@ class AfterMidnight:
         return [(power_mw, price + self.mark_up * (unit.start.hour > 0)) for power_mw, price in unit.cost]
 
 
+@pytest.mark.heavy(keep=["40-4800-commitment"])
 @both_keys
 @pytest.mark.parametrize(("mark_up", "profit_per_h"), [(40, 40 * 120), (100, 0)])
 def test_an_agent_makes_the_offers_of_a_strategy_for_a_day(key, mark_up, profit_per_h):
@@ -216,6 +219,7 @@ def test_a_store_is_told_the_price_of_its_position():
 PLANTS = {"big": (80, 200, 20), "block": (50, 50, 30), "rival": (0, 300, 90)}
 
 
+@pytest.mark.heavy
 @both_keys
 def test_a_withheld_unit_and_a_dear_block_stay_off_also_on_chains(key, tmp_path):
     study = ga.Study(tables(PLANTS, [280] * 2), **{key: True}, **SMALL_RUN)
@@ -226,6 +230,7 @@ def test_a_withheld_unit_and_a_dear_block_stay_off_also_on_chains(key, tmp_path)
     assert run.totals["production_cost_eur"] == pytest.approx(560 * 90, abs=0.01)
 
 
+@pytest.mark.heavy(keep=["rules1-big_mw1-commitment"])
 @both_keys
 @pytest.mark.parametrize(
     ("rules", "big_mw"),

@@ -10,7 +10,7 @@ import gridaccord as ga
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["five_buses-keys3"])
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize(
     ("example", "keys"),

@@ -158,6 +158,7 @@ def test_an_emergency_rating_below_the_normal_one_is_passed_over(ratings, limit_
     assert grid.emergency_limit_mw(Ratings(*ratings)) == limit_mw
 
 
+@pytest.mark.slow
 def test_only_a_run_of_release_0_6_keeps_its_low_rating(tmp_path):
     case = ga.read_case(written(tmp_path, branches=PLANT_ON_A_SPUR["branches"].replace("220", "1")))
     result = study(case).simulate()
@@ -181,7 +182,6 @@ def double_line(folder, second, town_mw=45, **changed):
     return written(folder, TWO_TRANSFORMERS | tables, **changed)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ratings", "keys", "unchecked"),
     [("50,50", {}, [0, 0]), (",", {}, [1, 0]), ("30,30", {"monitored": ["t1"]}, [0, 1])],
@@ -193,7 +193,6 @@ def test_a_verdict_claims_nothing_for_branches_without_a_limit(tmp_path, ratings
     assert result.ac.verdict.startswith("within all stated limits" if any(unchecked) else "within all limits")
 
 
-@pytest.mark.slow
 def test_an_outage_that_breaks_only_a_limit_of_voltage_is_found(tmp_path, monkeypatch):
     """Without t1, 50 MW flow through 0.8 pu, so v**2 * (1 - v**2) = 0.4**2, and v**2 = 0.8."""
     monkeypatch.setattr(check, "_MOST_STRAINING", 1)
@@ -202,7 +201,6 @@ def test_an_outage_that_breaks_only_a_limit_of_voltage_is_found(tmp_path, monkey
     assert result.ac.outages["lowest_voltage_pu"].tolist() == pytest.approx([0.8**0.5], abs=1e-4)
 
 
-@pytest.mark.slow
 def test_a_joint_outage_that_lowers_a_voltage_is_found(tmp_path):
     """Only t2 remains, as above."""
     lines = "t2,hv,town,0,0.8,200,200\nt3,hv,town,0,0.4,200,200"
@@ -211,7 +209,6 @@ def test_a_joint_outage_that_lowers_a_voltage_is_found(tmp_path):
     assert result.ac.outages["lowest_voltage_pu"].tolist() == pytest.approx([0.8**0.5], abs=1e-4)
 
 
-@pytest.mark.slow
 def test_the_loss_of_a_unit_that_holds_a_voltage_is_found(tmp_path):
     """Without the engine, 200 MW flow through 0.2 pu, which gives the same voltage."""
     units = "id,bus,min_mw,max_mw\ngrid,hv,1,300\nengine,town,100,200"

@@ -108,6 +108,7 @@ def test_auto_starts_a_cluster_if_none_is_running(monkeypatch):
     assert study.run({}).strategies == ()
 
 
+@pytest.mark.slow
 def test_the_scenario_of_a_run_carries_the_objects_through_its_file(monkeypatch, tmp_path):
     monkeypatch.setattr(studies, "run", lambda scenario, *_, **__: scenario)
     study = ga.example("five_buses", hours=2, stores=[Boiler(name="hot", bus="mill")])
@@ -116,6 +117,7 @@ def test_the_scenario_of_a_run_carries_the_objects_through_its_file(monkeypatch,
     assert ga.Study(tmp_path / "run.yaml").simulate().payments.equals(result.payments)
 
 
+@pytest.mark.slow
 def test_a_sweep_takes_numpy_values_and_classes():
     scenario = ga.read_scenario(FIVE_BUSES / "day.yaml")
     values = {
@@ -131,7 +133,7 @@ def test_a_sweep_takes_numpy_values_and_classes():
     assert table["profit_unit-steam"][0] > table["profit_unit-steam"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_class_of_a_script_gets_the_same_code_in_each_process():
     script = """
 from gridaccord.scenario.packing import packed

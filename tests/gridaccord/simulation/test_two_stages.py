@@ -107,7 +107,7 @@ def test_a_quick_unit_starts_runs_its_minimum_time_and_is_kept_from_a_loss():
     assert result.payments.to_numpy().sum() == pytest.approx(0)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["rules0-50"])
 @pytest.mark.parametrize(
     ("rules", "oil_mwh"),
     [
@@ -135,7 +135,7 @@ def test_a_quick_unit_starts_only_if_that_saves_money(start_cost, starts):
     assert calm({}, start_cost, oil_cost=90).totals["quick_starts"] == starts
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_next_day_is_planned_from_the_real_output():
     units = WIND | {"coal": ("north", 0, 200, 20), "gas": ("south", 0, 200, 50)}
     rules = {"coal": {"ramp_up_mw_per_h": 40, "ramp_down_mw_per_h": 10, "must_run": True}}
@@ -197,7 +197,7 @@ def test_a_mark_up_of_a_planned_unit_moves_prices_but_not_costs():
     assert result.totals[["planned_cost", "production_cost"]].tolist() == pytest.approx([31970] * 2, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_errors_follow_the_seed_and_have_the_stated_size():
     frames = two_areas(WIND, {"demand:south": 10, "available:wind": [50] * 4000})
 
@@ -226,7 +226,6 @@ def test_real_time_has_the_steps_of_the_actual_values_or_their_means(minutes, wi
     assert result.totals["production_cost"] == pytest.approx(50 * (200 - 200 / 3))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("actual", "keys", "message"),
     [
@@ -292,7 +291,7 @@ def assert_money_sums_to_zero(result, per_h):
     assert (result.profits.filter(regex=r"^g\d").sum() > -0.01).all()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(2))

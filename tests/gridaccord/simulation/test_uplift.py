@@ -128,7 +128,7 @@ def study_of(name):
     return study, study.simulate({"it": strategy} if strategy else {}), uplift, profit
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["raises its offer"])
 @pytest.mark.parametrize("name", CASES)
 def test_consumers_pay_a_unit_for_following_the_market(name):
     _, result, uplift, profit = study_of(name)
@@ -137,7 +137,7 @@ def test_consumers_pay_a_unit_for_following_the_market(name):
     assert result.totals["operator_surplus"] == pytest.approx(0, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(3, of="name")
 @pytest.mark.parametrize("name", CASES)
 def test_chains_pay_the_same(name, tmp_path):
@@ -146,7 +146,7 @@ def test_chains_pay_the_same(name, tmp_path):
     assert not of_kind(events(tmp_path / "run"), "bills_open"), "nobody waits for a region without resources"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_refund_of_an_outage_is_verified_only_under_the_earlier_rule(tmp_path):
     study_of("fails")[0].run(output=tmp_path / "run", in_process=True)
     record = read_run(tmp_path / "run")
@@ -179,7 +179,7 @@ def test_the_importer_pays_for_the_plan_of_a_region_without_consumers():
     assert result.side_payments.sum()[["it", "load-south"]].tolist() == pytest.approx([4000, -4000])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore")
 def test_a_start_outside_the_plan_stays_with_its_region_even_without_consumers(tmp_path):
     units = {"coal": ("s", "coal", 0, 100, 0, 20), "turbine": ("n", "gas", 10, 100, 0, 60)}
@@ -204,7 +204,7 @@ def after_an_outage(seed, minutes, hours=12):
     )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("minutes", [60, 15])
 @pytest.mark.parametrize("seed", range(8))
@@ -213,7 +213,7 @@ def test_no_healthy_unit_loses_through_the_outage_of_another(seed, minutes):
     assert profits[["g1", "g2", "g3", "g4", "g5"]].min() > -0.5
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_chains_pay_for_the_setpoints_of_a_new_commitment(tmp_path):
     study = after_an_outage(1, 30, hours=5)
     uplift = study.simulate(coupled=True).totals["extra_payments"]

@@ -46,6 +46,7 @@ def kept(result, *names):
     return pytest.approx([result.totals[name] for name in names], rel=1e-5)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("plan", [False, True])
 def test_a_line_is_worth_only_the_coal_that_the_cap_allows(plan, tmp_path):
     two_buses(4608).export_to_csv_folder(tmp_path)
@@ -81,6 +82,7 @@ def test_a_limit_on_energy_holds_and_a_copy_gets_its_own():
     assert kept(ga.Study(case, changes=[SECOND_TIE, copy]).simulate(), "total_cost") == [432_000 - 3600 * 40]
 
 
+@pytest.mark.heavy(keep=["keys2"])
 @pytest.mark.parametrize("keys", [{}, {"security": "n-1"}, {"part_days": 1}, {"commitment": True}, {"co2_price": 10}])
 def test_prices_have_the_shadow_price_and_costs_do_not(capped, keys):
     result = ga.Study(capped, changes=[SECOND_TIE, SECOND_TIE | {"id": "third"}], **keys).simulate(
@@ -98,6 +100,7 @@ def test_a_new_unit_counts_with_its_emissions(capped):
     assert kept(ga.Study(capped, changes=[peat]).simulate(), "total_cost", "co2_shadow_price") == [518_400, 100]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 1])
 def test_a_committed_unit_stops_to_keep_the_cap(part_days):
     """Coal may make 5,760 MWh at 150 to 200 MW, so it runs in five of eight steps. Each hour of these costs 100."""
@@ -106,6 +109,7 @@ def test_a_committed_unit_stops_to_keep_the_cap(part_days):
     assert kept(result, "total_cost", "co2_t") == [2 * 316_800 + 3000, 9216]
 
 
+@pytest.mark.heavy
 def test_a_commitment_states_the_gap_that_the_cap_leaves():
     """Coal runs in blocks of 600 MWh, and the cap allows 800 MWh. The bound counts the other 200 MWh too."""
     network = two_buses(2880 + 0.6 * 800, committable=True, p_min_pu=0.2)
@@ -126,6 +130,7 @@ def test_each_investment_period_has_its_cap():
     assert kept(result, "co2_t", "demand_mwh") == [10 * 4320 + 10 * 3600, 20 * 7200]
 
 
+@pytest.mark.heavy(keep=["2000"])
 @pytest.mark.parametrize("size_t", [np.inf, 2000])
 def test_a_store_of_co2_counts_in_the_cap(size_t):
     """The plant saves 50 per MWh for 0.1 t more than gas. So it gets the 300 t that gas leaves, and coal gets none."""
@@ -164,6 +169,7 @@ def test_a_market_without_an_allotment_says_so(capped):
     assert "uses 11,520" in raised("budget-not-kept", committed.simulate().diagnostics)
 
 
+@pytest.mark.heavy(keep=["None"])
 @pytest.mark.parametrize("part_days", [None, 1])
 def test_both_stages_keep_a_cap_at_the_same_price(capped, part_days):
     study = ga.Study(capped, changes=[SECOND_TIE], day_ahead=True, real_time_minutes=180, part_days=part_days)
@@ -173,6 +179,7 @@ def test_both_stages_keep_a_cap_at_the_same_price(capped, part_days):
         assert prices.to_numpy() == pytest.approx(20 + 40 / 0.6, abs=0.002)
 
 
+@pytest.mark.heavy
 def test_a_store_pays_for_discharging_in_studies_and_runs(tmp_path):
     network = two_buses(demand_mw=[50, 50, 150, 150])
     network.add("StorageUnit", "old", bus="south", p_nom=20, max_hours=4, marginal_cost=25)

@@ -63,6 +63,7 @@ def command(*arguments):
     return result.stdout
 
 
+@pytest.mark.heavy(keep=["{}"])
 @pytest.mark.parametrize(
     "keys", [{}, {"commitment": True}, {"day_ahead": True}, {"pricing": "zonal"}, {"security": "n-1,units"}], ids=str
 )
@@ -113,6 +114,7 @@ def test_linear_losses_do_not_turn_a_shifter_to_the_end_of_its_range():
     assert result.dispatch["gas"].tolist() == [0, 0]
 
 
+@pytest.mark.heavy
 def test_chains_keep_the_stated_angle_and_say_so(tmp_path):
     run = corridor([680] * 2).with_keys(intervals=1, devices={"flexible_share": 0}).run(tmp_path)
     assert raised("phase-shifter-fixed", run.diagnostics).subjects == ("shifter",)
@@ -123,6 +125,7 @@ def test_a_reversed_range_is_refused():
         corridor([300] * 2, -20).study()
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("plan", [False, True])
 def test_a_shifter_of_pypsa_is_chosen_with_the_outages(plan):
     network = pypsa_library("test").Network()

@@ -40,6 +40,7 @@ def cost_of(network, **keys):
     return pytest.approx(ga.Study(network, **keys).simulate().totals["total_cost"], abs=0.5)
 
 
+@pytest.mark.heavy(keep=["hours"])
 @pytest.mark.parametrize("labels", LABELS)
 def test_the_labels_of_snapshots_change_nothing(labels):
     network = town(LABELS[labels], [steps * 15 / 7 for steps in (2, 1, 2, 2, 3, 2)])
@@ -78,6 +79,7 @@ def with_small_store(labels, weights_h=1.0):
     return network
 
 
+@pytest.mark.heavy(keep=["3 h-{'commitment': True}"])
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}], ids=str)
 @pytest.mark.parametrize("labels", [THREE_HOURS, LABELS["gap"], LABELS["uneven"]], ids=["3 h", "gap", "uneven"])
 def test_results_and_strategies_get_the_times_of_the_network(labels, keys):
@@ -93,6 +95,7 @@ def test_the_parts_of_a_snapshot_lie_within_its_time():
     assert list(result.prices.index.hour) == [0, 3, 4, 5, 6, 9, 12, 15]
 
 
+@pytest.mark.heavy
 def test_commands_write_the_times_of_the_network(tmp_path):
     with_small_store(THREE_HOURS).export_to_csv_folder(tmp_path / "town")
     (coupled,) = gridaccord("couple", tmp_path / "town", "--json").json["scenarios"]
@@ -120,6 +123,7 @@ def test_commitment_still_counts_in_snapshots():
     assert cost_of(network, commitment=True, changes=[BATTERY]) == without - 100 * 80
 
 
+@pytest.mark.heavy
 def test_clear_finds_an_interval_by_its_time_in_the_network(tmp_path):
     network = town(HOURS, 4.0)
     network.add("StorageUnit", "battery", bus="town", p_nom=10, max_hours=10, state_of_charge_initial=100)
@@ -140,6 +144,7 @@ def test_a_line_without_circuits_carries_only_its_capacity():
     assert cost_of(network) == 20_000 - 2 * 40 * 50
 
 
+@pytest.mark.heavy(keep=["commitment"])
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 def test_a_store_keeps_its_energy_over_a_gap_in_a_planned_market(key):
     """The battery charges 60 MWh before the gap. Gas must still start after the gap."""

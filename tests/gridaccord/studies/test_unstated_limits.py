@@ -16,7 +16,7 @@ from topology.case_archive import case_archive, read_case_archive
 from topology.case_files import read_case
 from topology.csv_folder.writing import write_csv_folder
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+pytestmark = pytest.mark.filterwarnings("ignore")
 
 
 def feeder(folder, demand_mw=9, limits=",", nameplate_mva=""):
@@ -36,6 +36,7 @@ def feeder(folder, demand_mw=9, limits=",", nameplate_mva=""):
     return ga.Study(folder, voltage=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("demand_mw", "limits", "served_mw", "voltage_pu"),
     [(9, ",", 9, 0.9), (9, ",1.1", 9, 0.9), (9, "0.95,", 4.75, 0.95), (40, ",", 18.75, 0.75)],
@@ -67,6 +68,7 @@ def assert_guess_is_kept_without_shedding(result):
     assert "by up to 0.05 pu (bus end)" in raised("low-voltage", result.diagnostics)
 
 
+@pytest.mark.heavy(keep=["{}-False"])
 @pytest.mark.parametrize("coupled", [False, True])
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}, {"groups": 2}], ids=str)
 def test_a_local_unit_keeps_a_guessed_minimum_where_it_can(tmp_path, keys, coupled):
@@ -76,16 +78,19 @@ def test_a_local_unit_keeps_a_guessed_minimum_where_it_can(tmp_path, keys, coupl
     assert "bus end at least 0.95 pu" in result.shadow_prices
 
 
+@pytest.mark.slow
 def test_chains_keep_a_guessed_minimum_where_they_can(tmp_path):
     result = ga.run(with_local_unit(tmp_path).scenario, tmp_path / "run", in_process=True)
     assert result.verified, result.verification.failures
     assert_guess_is_kept_without_shedding(result)
 
 
+@pytest.mark.slow
 def test_a_stated_minimum_near_the_collapse_is_no_guess(tmp_path):
     assert not with_local_unit(tmp_path, "0.75,").simulate().dispatch["chp"].any()
 
 
+@pytest.mark.slow
 def test_the_stored_case_of_release_0_7_has_no_guessed_minimum(tmp_path, monkeypatch):
     case = with_local_unit(tmp_path).case
     with monkeypatch.context() as patch:
@@ -95,6 +100,7 @@ def test_the_stored_case_of_release_0_7_has_no_guessed_minimum(tmp_path, monkeyp
     assert not ga.Study(stored, voltage=True).simulate().dispatch["chp"].any()
 
 
+@pytest.mark.heavy
 def test_a_study_and_a_run_name_a_low_voltage_without_an_ac_check(tmp_path):
     study = ga.Study(feeder(tmp_path).scenario, devices={"meters": 9}, organizations=1)
     for result in (study.simulate(), ga.run(study.scenario, tmp_path / "run", in_process=True)):
@@ -155,6 +161,7 @@ def test_strict_fails_only_for_an_exceeded_nameplate(tmp_path, demand_mw):
     assert ("(trafo_0 up to 150 %)" in ended.err) == (demand_mw > 10)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("demand_mw", "keys", "loadings"),
     [

@@ -37,7 +37,6 @@ ACCEPTED = {
 """Whether a proof passes with a checkpoint."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("proof", "checkpoint"), ACCEPTED)
 def test_a_proof_needs_the_validators_of_the_checkpoint(histories: Path, proof: str, checkpoint: int) -> None:
     file, trusted = histories / f"{proof}.json", histories / f"{checkpoint}.txt"

@@ -127,7 +127,7 @@ def test_no_name_reaches_the_ledger(invoiced: Path) -> None:
     assert (invoiced / "invoices").stat().st_mode & 0o077 == 0
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["utf-8-,-\\n"])
 @pytest.mark.parametrize(("encoding", "separator", "end"), [("utf-8", ",", "\n"), ("utf-16", "\t", "\r\n")])
 def test_erasure_leaves_no_name_and_touches_nobody_else(street: Path, encoding: str, separator: str, end: str) -> None:
     def saved(rows: list[list[str]]) -> bytes:

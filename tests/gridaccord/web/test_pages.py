@@ -78,6 +78,7 @@ def test_the_market_of_a_run(browser: Browser, small_run: Path, width: int) -> N
         check_page(browser, width)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("has_tie_meters", [True, False])
 def test_the_market_agrees_with_the_tables_of_the_report(small_run: Path, tmp_path: Path, has_tie_meters: bool) -> None:
     run = tmp_path / "run"

@@ -123,7 +123,7 @@ REFUSED = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["owners: 1 (owners_0)"])
 @pytest.mark.parametrize("text", REPORTED)
 def test_an_unknown_record_is_reported(tmp_path, text):
     case = read_case(REPORTED[text](tmp_path))
@@ -140,6 +140,7 @@ def test_an_unknown_record_with_power_is_refused_unless_allowed(tmp_path, text):
     assert [warning for warning in read_case(path, allow_unread=True).warnings if text in warning]
 
 
+@pytest.mark.slow
 def test_validate_shows_the_account(tmp_path):
     file = saved(tmp_path / "a.raw", raw({"GNE": "'A','model',1,2,0,0,0", "ZONE": "1,'NORTH'"}))
     shown = gridaccord("validate", file, "--allow-unread")
@@ -188,6 +189,7 @@ def test_faulty_reactive_data_leaves_the_market_alone(tmp_path):
     assert case.commitment.units == (UnitRules("gen1", stop_cost=20, start_costs=((0, 1500),)),)
 
 
+@pytest.mark.slow
 def test_the_circuits_of_a_line_fail_alone(tmp_path):
     saved(tmp_path / "series.csv", "time,element,id,value_mw\n2030-01-01T00:00Z,rating,line_0,100\n")
     single, double = (read_case(pandapower(tmp_path, parallel)) for parallel in (1, 2))
@@ -200,7 +202,7 @@ def test_the_circuits_of_a_line_fail_alone(tmp_path):
     assert len(read_case(tmp_path / "net.json", as_before=True).grid.branches) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_pypsa_network_clears_at_its_optimum(tmp_path):
     """The line carries 100 of the 300 MW from coal at 20, and gas at 70 gives the rest."""
     network = network_at()
@@ -214,7 +216,7 @@ def test_a_pypsa_network_clears_at_its_optimum(tmp_path):
     assert [price["lmp"] for price in cleared["prices"]] == pytest.approx([20, 70])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_pypsa_has_resistances_and_circuits(tmp_path):
     case = read_case(path := pypsa(tmp_path, math.nan, num_parallel=2))
     assert [one.ratings for one in case.grid.branches] == [Ratings(400)] * 2
@@ -227,6 +229,7 @@ def test_pypsa_has_resistances_and_circuits(tmp_path):
     assert read_case(path, as_before=True).grid.branches[0].resistance_pu == 0
 
 
+@pytest.mark.slow
 def test_machines_share_the_limits_of_their_unit(tmp_path):
     def joined(text):
         text = re.sub(r'(?s)<cim:GeneratingUnit rdf:\w+="#?_right_\w+">.*?</cim:GeneratingUnit>', "", text)
@@ -258,6 +261,7 @@ def test_simbench_profiles_become_series(tmp_path):
     }
 
 
+@pytest.mark.slow
 def test_cgmes_has_emergency_ratings_and_boundary_points(tmp_path):
     grid = pypowsybl.network.create_eurostag_tutorial_example1_with_tie_lines_and_areas()
     line = "NHV2_NLOAD"

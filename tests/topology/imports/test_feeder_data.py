@@ -49,6 +49,7 @@ def one_row(**cells):
     return frame(**{name: [cell] for name, cell in cells.items()})
 
 
+@pytest.mark.slow
 def test_controllers_give_the_voltages_of_runpp(tmp_path):
     path = Path(shutil.copy(HERE / "controlled.json", tmp_path))
     (lost,) = read_case(path).reactive.unmodelled
@@ -100,7 +101,7 @@ def test_slacks_have_the_power_of_rundcpp():
     assert saved_mw == pytest.approx(result_of(path, "res_ext_grid", "p_mw"), abs=1e-3)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_empty_battery_gives_no_more_than_it_takes():
     power_mw = ga.Study(SMALL / "endless_battery.json", voltage=True).simulate().dispatch["storage_0"]
     stored_mwh = -power_mw.cumsum()
@@ -157,6 +158,7 @@ def with_fixed_battery(folder):
     return pandapower(folder, storage=storage, profiles=PROFILES, poly_cost=costs)
 
 
+@pytest.mark.slow
 def test_a_fixed_battery_is_apart_from_its_load_only_with_voltage(tmp_path):
     case = converted(read_case(with_fixed_battery(tmp_path)), tmp_path)
     assert {key: values.tolist() for key, values in with_parts_apart(case).table.columns.items()} == {
@@ -279,7 +281,7 @@ def test_a_strategy_finds_a_battery_by_its_id():
         assert result.dispatch["storage_0"].tolist() == pytest.approx([-0.01, -0.01, 0, 0], abs=1e-4)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_has_a_fixed_battery_apart(tmp_path):
     with_fixed_battery(tmp_path)
     scenario = saved(
@@ -348,7 +350,7 @@ def test_a_consortium_splits_loads_only_on_request(tmp_path):
     assert "unit-in-load:storage_0" in registered(path, split_loads=True)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["changes1-keys1"])
 @pytest.mark.parametrize(
     ("changes", "keys"), [({}, {"load_profile": LOAD_PROFILE}), ({"profiles": PROFILES}, {"day_ahead": True})]
 )

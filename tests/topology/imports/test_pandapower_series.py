@@ -78,7 +78,6 @@ def test_other_series_replace_the_controllers(tmp_path):
     assert [row.value_mw for row in read_case(path).series] == [5]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("key", ["load_profile", "series"])
 def test_other_series_replace_the_controllers_of_an_edited_case_in_memory(tmp_path, key):
     """The first sgen has its saved 0 MW again, and the second keeps the 5 MW that a program has given it."""

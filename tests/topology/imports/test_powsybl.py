@@ -87,6 +87,7 @@ def test_cgmes_flows_are_powsybls(tmp_path, sample):
     assert max(ours.values()) > 100
 
 
+@pytest.mark.slow
 def test_three_windings_phase_shifters_and_boundary_points():
     network = pypowsybl.network.create_micro_grid_be_network()
     grid = case_of(network, buses_of(network), Draft(Path("be"))).grid

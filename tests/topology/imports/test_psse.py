@@ -139,7 +139,6 @@ def test_a_dc_line_with_three_terminals(read, tmp_path):
     assert gridaccord("clear", tmp_path / "grid.raw", "--json").json["shed"] == []
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize(
     "records",
@@ -157,7 +156,6 @@ def test_an_island_sheds_no_demand_for_the_guessed_limit_of_a_dc_line(read, reco
     assert read(text, is_before_0_6=True).grid.links[0].max_mw == pytest.approx(120)
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize(
     ("records", "factor", "keys", "subject"),

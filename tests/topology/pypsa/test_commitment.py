@@ -10,6 +10,7 @@ from topology.pypsa.reading import case_of_network, pypsa_library
 pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 
 
+@pytest.mark.heavy(keep=["h"])
 @pytest.mark.parametrize("step", ["h", "30min"])
 def test_a_committed_day_costs_what_pypsa_finds(step):
     import pandas as pd

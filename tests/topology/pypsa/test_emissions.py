@@ -65,6 +65,7 @@ RISING = {"p_nom": 20, "marginal_cost": 10, "efficiency": {0.0: 0.25, 0.4: 0.25,
 """The plant emits 16 t at 8 MW, and 25 t at 20 MW. At 10 MW, it therefore emits 17.5 t."""
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("is_planned", [False, True])
 def test_a_rising_efficiency_pays_for_each_tonne_above_the_minimum(is_planned):
     case = ga.Study(town("Generator", **RISING, p_min_pu=0.4, committable=is_planned), plan="never").case

@@ -15,6 +15,7 @@ def town(min_mw):
     return Case(Grid("town", 100.0, (Bus("town", 100), Bus("head")), (Branch("line", "head", "town", 0, 0.1),), units))
 
 
+@pytest.mark.heavy
 def test_the_slack_supplies_the_demand_that_fixed_units_leave(tmp_path):
     assert write_pypsa(town(30), tmp_path / "town") == ()
     network = pypsa_library("town").Network(tmp_path / "town")

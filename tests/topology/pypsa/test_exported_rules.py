@@ -61,6 +61,7 @@ def test_each_direction_and_each_interface_keeps_its_limit(tmp_path):
             assert list(power_mw[f"{name} n"] - 300) == pytest.approx(transfer_mw, abs=1e-3), name
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore:.*stored-value-estimate")
 def test_a_store_keeps_its_lowest_level_and_its_costs(tmp_path):
     """The lake keeps half of 20 MWh, and gains 2 + 0.8 * 10. Half of 20 MWh is left again, and 2 MWh flow in.

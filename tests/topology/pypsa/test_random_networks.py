@@ -145,6 +145,7 @@ def part(case, number):
     return replace(case, grid=grid, series=Series(case.table.times, columns))
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(2, of="start")
 @pytest.mark.parametrize("start", [*product(BATCHES, range(0, NETWORKS, AT_ONCE))], ids="{0[0]}-{0[1]}".format)
 def test_random_networks_cost_what_pypsa_finds(tmp_path, start):

@@ -33,6 +33,7 @@ def cost_and_doubts(source, **keys):
     return round(result.totals["total_cost"]), codes_of(doubts(result.diagnostics))
 
 
+@pytest.mark.heavy
 def test_maintenance_follows_a_plan_that_may_not_suit_a_variant():
     """The cheapest two hours in a row are the first. A plant of half the size saves half as much in the third."""
     network = plant(maintainable=True, maintenance_duration=2)
@@ -57,6 +58,7 @@ def test_a_start_counts_once_in_weighted_snapshots():
     assert cost_and_doubts(network, commitment=True, plan_gap=0) == (3 * FREE_COST + 100, [])
 
 
+@pytest.mark.heavy(keep=["attributes1-expected1", "attributes2-expected2"])
 @pytest.mark.parametrize(
     ("attributes", "expected"),
     [
@@ -85,6 +87,7 @@ def town(demand_mw, hours=1, **coal):
     return network
 
 
+@pytest.mark.heavy(keep=["50-expected0"])
 @pytest.mark.parametrize(("third_day_mw", "expected"), [(50, []), (60, ["commitment-ignored"])])
 def test_a_ramp_is_judged_across_the_seams_of_parts(third_day_mw, expected):
     network = town([10, 20, 30, 40, third_day_mw, 60], hours=12, ramp_limit_up=0.1, p_init=10)
@@ -92,6 +95,7 @@ def test_a_ramp_is_judged_across_the_seams_of_parts(third_day_mw, expected):
     assert codes_of(doubts(result.diagnostics)) == expected
 
 
+@pytest.mark.heavy
 def test_maintenance_is_planned_again_after_a_cost_is_edited():
     """Coal rests while demand is low. Once it is dearer than gas in the second hour, it rests then."""
     network = town([10, 50], maintainable=True, maintenance_duration=1)
@@ -101,6 +105,7 @@ def test_maintenance_is_planned_again_after_a_cost_is_edited():
     assert cost_and_doubts(network) == (10 * 20 + 50 * 60, [])
 
 
+@pytest.mark.heavy
 def test_a_whole_plan_is_made_again_after_a_budget_is_edited():
     network = town([10, 50])
     network.add("GlobalConstraint", "cap", sense="<=", constant=40)
@@ -112,6 +117,7 @@ def test_a_whole_plan_is_made_again_after_a_budget_is_edited():
     assert cost_and_doubts(network, plan=True) == (30 * 20 + 30 * 60, [])
 
 
+@pytest.mark.heavy
 def test_the_cost_of_a_forced_withdrawal_belongs_to_its_unit(tmp_path):
     """The export earns 5 per MWh, which is less than coal costs. So it takes only the 10 MW that it must."""
     network = town([10, 50])
@@ -134,6 +140,7 @@ def test_commitment_is_a_rare_rule_in_steps_of_a_day():
     assert raised("rare-rule-ignored", ga.Study(network, plan="never").case.diagnostics).subjects == ("0/generators",)
 
 
+@pytest.mark.heavy
 def test_a_unit_whose_daily_rules_never_bind_answers_a_change():
     """Coal has room in its ramp and above its minimum. Cheap peat rises by its whole ramp, from 0 to 5 and 10 MW."""
     network = town([45, 80], hours=24, ramp_limit_up=0.5, committable=True, p_min_pu=0.2)
@@ -163,6 +170,7 @@ def test_plans_that_miss_the_price_of_a_cap_over_midnight_state_the_true_price()
         ramping_under_a_cap(hours=12)
 
 
+@pytest.mark.heavy
 def test_a_whole_plan_is_made_again_after_a_cost_is_edited():
     """The battery turns 20 MWh of coal into 10 MWh. This pays against gas at 60, but not against gas at 30."""
     network = town([10, 150])
@@ -201,6 +209,7 @@ def test_the_saved_objective_or_prices_show_an_edited_cost():
     assert (is_edited("gas", 60), is_edited("gas", 10)) == (False, True)
 
 
+@pytest.mark.heavy
 def test_stores_that_the_market_cannot_hold_follow_the_plan():
     """Without stores, the town takes 110 MWh of coal and 90 MWh of gas."""
     network = town([10, 190])

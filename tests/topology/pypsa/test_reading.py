@@ -28,6 +28,7 @@ def saved(folder, name=None, **files):
     return folder
 
 
+@pytest.mark.heavy(keep=["co2_bus"])
 @pytest.mark.parametrize("name", NETWORKS)
 def test_a_network_costs_what_pypsa_finds(tmp_path, capfd, name):
     found = gridaccord("clear" if "one_snapshot" in name else "couple", saved(tmp_path, name), "--json").json
@@ -35,6 +36,7 @@ def test_a_network_costs_what_pypsa_finds(tmp_path, capfd, name):
     assert not capfd.readouterr().out, "the solver's output would spoil the JSON"
 
 
+@pytest.mark.heavy(keep=["d,south,lv,50,-1,0.75-400"])
 @pytest.mark.parametrize(("link", "saving"), [("d,south,lv,50,-1,1", 0), ("d,south,lv,50,-1,0.75", 2 * 10 * 20)])
 def test_a_sweep_runs_links_backwards(tmp_path, link, saving):
     path = saved(tmp_path, "low_voltage", links=f"name,bus0,bus1,p_nom,p_min_pu,efficiency\n{link}")
@@ -55,6 +57,7 @@ def test_without_a_plan_the_approximation_is_named(tmp_path):
     ]
 
 
+@pytest.mark.heavy
 def test_results_are_used_only_while_they_fit_the_network(tmp_path):
     network = network_at(saved(tmp_path, "reservoir"))
     optimum(network)
@@ -70,6 +73,7 @@ def test_scenarios_count_with_their_probabilities(tmp_path):
     assert cost_of(case_of_network(network, "scenarios")) == pytest.approx(4600 + 0.25 * 20 * 200)
 
 
+@pytest.mark.heavy
 def test_piecewise_costs_and_a_controlled_phase_shifter(tmp_path):
     network = network_at(saved(tmp_path, "trafo_shift"))
     network.transformers[["phase_shift_min", "phase_shift_max"]] = [2.0, 4.0]
@@ -78,6 +82,7 @@ def test_piecewise_costs_and_a_controlled_phase_shifter(tmp_path):
     assert cost_of(case_of_network(network, "steps", plan=True)) == pytest.approx(best)
 
 
+@pytest.mark.heavy(keep=["weightings"])
 @pytest.mark.parametrize("name", ["low_voltage", "varying_link", "weightings"])
 def test_a_network_costs_the_same_as_a_csv_folder(tmp_path, name):
     write_csv_folder(read_case(saved(tmp_path, name), plan=True), tmp_path / "own")
@@ -89,6 +94,13 @@ def test_stored_runs_of_early_releases_keep_their_reading(tmp_path, name, cost):
     assert cost_of(read_as_early_release(saved(tmp_path, name))) == pytest.approx(cost)
 
 
+@pytest.mark.heavy(
+    keep=[
+        "files0-not chosen yet; run `n.optimize()`",
+        "files1-generators g: p_min_pu, p_max_pu and p_set conflict",
+        "files2-unit g: 1,000,000,000 per MWh is more",
+    ]
+)
 @pytest.mark.parametrize(
     ("files", "message"),
     [

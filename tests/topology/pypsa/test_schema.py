@@ -71,6 +71,7 @@ def study_costs(network, **keys):
     return costs.groupby(costs.index.str.extract(r"(\d+)\D", expand=False)).sum()
 
 
+@pytest.mark.heavy(keep=["commitment of generators"])
 @pytest.mark.sample(2, of="program")
 @pytest.mark.parametrize("program", WORDS_OF_PROGRAM)
 def test_each_kept_attribute_binds_and_costs_what_pypsa_finds(program):
@@ -92,6 +93,7 @@ def test_each_kept_attribute_binds_and_costs_what_pypsa_finds(program):
     assert by_island(study_costs(network, **keys)) == pytest.approx(expected, abs=0.5)
 
 
+@pytest.mark.heavy(keep=["links.delay"])
 @pytest.mark.parametrize("attribute", attributes_with(Verdict.REFUSED))
 def test_a_refused_attribute_is_named(attribute):
     kind, name = attribute.replace("rate", "rate1").split(".")

@@ -39,10 +39,12 @@ def confirmed_dispatch(network, folder):
     return result.dispatch
 
 
+@pytest.mark.heavy
 def test_a_tap_position_counts(tmp_path):
     assert confirmed_dispatch(lane(TAPPED), tmp_path)["solar"].iloc[0] == pytest.approx(0.0271, abs=1e-4)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("side", "ratio"), [(0, 0.98), (1, 1.02)])
 def test_a_tap_ratio_counts_on_either_side(tmp_path, side, ratio):
     network = lane({"tap_side": side, "tap_ratio": ratio, "num_parallel": 2, **NAMEPLATE})

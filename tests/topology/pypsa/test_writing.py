@@ -34,6 +34,7 @@ def costs_there_and_back(case, path):
     return [cost_of(case_of_network(network, "back")), optimum(network)]
 
 
+@pytest.mark.heavy
 def test_fixed_costs_are_kept(tmp_path):
     assert costs_there_and_back(Case(GRID, COSTS), tmp_path / "case.nc") == pytest.approx([3900, 3900])
 
@@ -48,6 +49,7 @@ def test_series_and_relaxed_costs_are_kept(tmp_path):
     assert costs_there_and_back(case, tmp_path / "case") == pytest.approx([cost_of(case)] * 2, rel=1e-5)
 
 
+@pytest.mark.heavy
 def test_several_carriers_are_kept(tmp_path):
     case = read_case(ROOT / "examples/carriers/grid")
     assert costs_there_and_back(case, tmp_path / "case") == pytest.approx([cost_of(case)] * 2)
@@ -58,6 +60,7 @@ def test_an_outage_that_pypsa_cannot_hold_is_refused(tmp_path):
         write_pypsa(Case(GRID, COSTS, rows({"branch_in_service ns": [1, 0]})), tmp_path / "case.nc")
 
 
+@pytest.mark.heavy
 def test_stores_come_in_save_what_they_save_in_pypsa_and_go_out_again(tmp_path):
     network, file = network_at(), tmp_path / "network.nc"
     network.set_snapshots(HOURS)

@@ -31,7 +31,7 @@ def neutral_eur(valley):
     return {region: valley.net.neutral(number) / MICRO for number, region in enumerate(valley.names)}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(("flowed_kwh", "paid_eur"), [(600, 30), (100, 5)])
 def test_the_town_pays_for_what_flowed(tmp_path, flowed_kwh, paid_eur):
     valley = Valley(tmp_path)
@@ -43,7 +43,7 @@ def test_the_town_pays_for_what_flowed(tmp_path, flowed_kwh, paid_eur):
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_failed_plant_pays_its_neighbour_and_a_bystander_nothing(tmp_path):
     valley = Valley(tmp_path, has_village=True)
     valley.trade(0, engine=sells(300, 10))
@@ -53,7 +53,7 @@ def test_a_failed_plant_pays_its_neighbour_and_a_bystander_nothing(tmp_path):
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_corrections_follow_and_losses_stay_in_their_region(tmp_path):
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -68,7 +68,7 @@ def test_corrections_follow_and_losses_stay_in_their_region(tmp_path):
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(("flowed_kwh", "paid_eur"), [(2100, 147), (1900, 133)])
 def test_both_ends_of_a_full_line_share_the_rent_of_a_deviation(tmp_path, flowed_kwh, paid_eur):
     """The prices are 50 and 90, so the town pays 70 for all that flowed, and each region keeps 20."""
@@ -80,7 +80,7 @@ def test_both_ends_of_a_full_line_share_the_rent_of_a_deviation(tmp_path, flowed
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_deviation_that_turns_out_to_be_a_gap_is_paid_once(tmp_path):
     valley = Valley(tmp_path)
     valley.trade(0, 1)
@@ -94,7 +94,7 @@ def test_a_deviation_that_turns_out_to_be_a_gap_is_paid_once(tmp_path):
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_report_proves_that_a_region_has_hidden_its_deviation(tmp_path, monkeypatch):
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -105,7 +105,7 @@ def test_the_report_proves_that_a_region_has_hidden_its_deviation(tmp_path, monk
     assert any("town" in one and "stated 0, but its bill gives -10000000" in one for one in valley.failures())
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_no_deviation_is_stated_until_both_chains_have_the_rule(tmp_path):
     old = Valley(tmp_path, version=4)
     new = Valley(tmp_path)
@@ -120,6 +120,7 @@ def test_no_deviation_is_stated_until_both_chains_have_the_rule(tmp_path):
     assert old.failures() == []
 
 
+@pytest.mark.slow
 @given(_DEVIATIONS)
 def test_no_lie_takes_more_than_twice_the_debt_that_another_region_admits(stakes):
     results = matched_deviations(tuple(stakes))
@@ -149,7 +150,6 @@ def test_new_terms_turn_on_the_tie_meters(tmp_path):
     assert valley.settle(2) == {"upland": 65, "town": -65}, "30 by the bills, and then 35 by the meters alone"
 
 
-@pytest.mark.slow
 def test_older_chains_refuse_both_changes(tmp_path):
     valley = Valley(tmp_path, version=4)
     assert "malformed" in signal(

@@ -14,6 +14,7 @@ from tests.coordinator.interval.suspension.valley import Valley, hour, sells
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy
 def test_each_interval_has_its_own_bill(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0, 1, hydro=None, square=None)

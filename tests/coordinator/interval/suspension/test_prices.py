@@ -19,6 +19,7 @@ pytestmark = pytest.mark.slow
 UPLAND = ["upland"]
 
 
+@pytest.mark.heavy
 def test_the_price_is_the_median_without_scarcity_and_lasts_through_restarts(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     for number, price in enumerate((40, 900, 30)):
@@ -83,6 +84,7 @@ def test_real_scarcity_keeps_the_price_of_lost_load(tmp_path: Path) -> None:
     assert valley.failures() == []
 
 
+@pytest.mark.heavy(keep=["held-400"])
 @pytest.mark.parametrize(
     ("fallback", "demand_kw"), [("zero_exchange", 400), ("held", 300), ("held", 400), ("held", 500)]
 )
@@ -103,6 +105,7 @@ def test_a_plant_keeps_its_price_if_its_only_buyer_is_off(tmp_path: Path) -> Non
     assert valley.schedule(1, "hydro") == (0, 50)
 
 
+@pytest.mark.heavy
 def test_a_silent_load_gets_free_energy_only_from_an_offer_at_zero(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -112,6 +115,7 @@ def test_a_silent_load_gets_free_energy_only_from_an_offer_at_zero(tmp_path: Pat
     assert valley.failures() == []
 
 
+@pytest.mark.heavy
 def test_missing_offers_are_no_scarcity_but_a_failed_unit_is(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.offers["mill"] = takes(10)
@@ -163,6 +167,7 @@ def test_the_rule_begins_once_both_chains_have_it(tmp_path: Path) -> None:
     assert valley.open_eur == {}
 
 
+@pytest.mark.heavy(keep=["5-29"])
 @pytest.mark.parametrize(("version", "paid_eur"), [(6, 32), (5, 29)])
 def test_flexible_demand_pays_for_the_dear_plant_that_serves_it(tmp_path: Path, version, paid_eur) -> None:
     """The engine gets 80 for 400 kWh. Before version 6, the flexible 100 kWh pay only the suspension price of 50."""

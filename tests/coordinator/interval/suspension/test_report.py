@@ -33,6 +33,7 @@ _FORGERIES: dict[str, tuple[str, Callable[[Any], Any]]] = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("finding", _FORGERIES)
 def test_a_forgery_is_caught(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, finding: str) -> None:
     """The forged code also runs during the report, so only an independent check can notice it."""
@@ -82,6 +83,7 @@ def test_a_region_cannot_send_another_an_adjustment(tmp_path: Path) -> None:
     assert channel(valley.hub, valley.names.index("town")).waiting == 0
 
 
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("version", [3, 4])
 def test_one_region_may_hold_its_export_while_the_other_holds_no_import(tmp_path: Path, version: int) -> None:
     valley = Valley(tmp_path, fallback="held", version=version)

@@ -27,7 +27,7 @@ _STAKES = st.builds(
 _SPELLS = st.lists(st.tuples(_STAKES, _STAKES, _STAKES), min_size=1, max_size=3)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("fallback", ["zero_exchange", "held"])
 def test_the_town_pays_the_plant_whose_node_was_off(tmp_path: Path, fallback: str) -> None:
     valley = Valley(tmp_path, fallback=fallback)
@@ -45,7 +45,7 @@ def test_the_town_pays_the_plant_whose_node_was_off(tmp_path: Path, fallback: st
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_late_and_corrected_readings_are_settled_once(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -62,7 +62,7 @@ def test_late_and_corrected_readings_are_settled_once(tmp_path: Path) -> None:
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_region_without_collateral_owes_its_imports_until_it_has_some(tmp_path: Path) -> None:
     valley = Valley(tmp_path, fallback="held")
     town = valley.names.index("town")
@@ -78,7 +78,7 @@ def test_a_region_without_collateral_owes_its_imports_until_it_has_some(tmp_path
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("fallback", ["zero_exchange", "held"])
 @pytest.mark.parametrize("has_meters", [False, True])
 def test_regions_that_stay_coupled_are_paid_once_for_the_third(tmp_path: Path, fallback: str, has_meters: bool) -> None:
@@ -98,7 +98,7 @@ def test_regions_that_stay_coupled_are_paid_once_for_the_third(tmp_path: Path, f
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(("price", "paid_eur"), [(80, 32), (100, 40), (300, 40)])
 def test_silence_saves_nothing_until_the_price_has_doubled(tmp_path: Path, price: int, paid_eur: int) -> None:
     valley = Valley(tmp_path, has_village=True)
@@ -112,7 +112,7 @@ def test_silence_saves_nothing_until_the_price_has_doubled(tmp_path: Path, price
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_importer_pays_exactly_for_its_dear_plant_and_its_imports(tmp_path: Path) -> None:
     """The price is 50. The engine is to give 300 kWh at 290, so the load of 400 kWh has a price of 230."""
     valley = Valley(tmp_path, has_village=True)
@@ -144,7 +144,7 @@ def test_a_claim_that_nobody_admits_lapses_with_its_records(tmp_path: Path) -> N
     assert (valley.open_eur, valley.deficit_eur("upland")) == ({}, 20)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_energy_that_is_billed_at_another_time_is_paid_too(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -158,7 +158,7 @@ def test_energy_that_is_billed_at_another_time_is_paid_too(tmp_path: Path) -> No
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("price", [0, 5])
 def test_the_plant_gets_all_that_the_town_pays(tmp_path: Path, price: int) -> None:
     valley = Valley(tmp_path, has_village=True)

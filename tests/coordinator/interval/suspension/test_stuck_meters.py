@@ -36,7 +36,7 @@ def test_verdicts(still_wh, known, balance, doubt_wh, stuck):
     assert stuck_among(still_wh, known, balance and Balance(*balance), doubt_wh) == set(stuck)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("layout", _LAYOUTS, ids=["bills", "tie meters"])
 def test_a_load_is_stuck_then_stops_with_its_plant_and_catches_up(tmp_path, layout):
     valley = MeteredValley(tmp_path, **layout)
@@ -75,7 +75,7 @@ def test_a_register_that_stops_within_an_hour_repays_the_deficit_of_that_hour(tm
     assert (valley.deficit_eur("town"), valley.adjustment_eur("town"), valley.open_eur) == (0, 0, {})
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["counts only a part"])
 @pytest.mark.parametrize("last_kwh", [400, 150], ids=["counts only a part", "really takes less"])
 def test_a_register_that_never_catches_up_leaves_no_deficit_at_either_end(tmp_path, last_kwh):
     valley = MeteredValley(tmp_path)
@@ -104,7 +104,7 @@ def test_an_older_chain_bills_the_register_as_it_reads(tmp_path):
     assert town.block(town.statement(Topic(hour(0), Step.METERED, 0, 2), Bill(1, (row,)).encode())) == ["malformed"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(12))
 def test_after_the_catch_up_all_money_is_as_without_the_stuck_meter(tmp_path, seed):

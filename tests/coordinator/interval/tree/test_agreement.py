@@ -57,6 +57,7 @@ def check_paid(net, agreements):
         check_books(chain.state.tree)
 
 
+@pytest.mark.heavy
 def test_three_levels_reach_the_central_optimum_and_pay_like_one_hub():
     net, later = TreeNet(ring(), TREE), ring().next_interval(1)
     first, second = net.run(), net.run(later)
@@ -71,6 +72,7 @@ def test_three_levels_reach_the_central_optimum_and_pay_like_one_hub():
     assert sum(one.power_w for own in positions for one in own.values()) == 0
 
 
+@pytest.mark.heavy
 def test_flowgates_last_for_a_session_and_save_rounds():
     net, rounds = TreeNet(ring(), TREE, session_intervals=2), []
     for _ in range(3):
@@ -80,6 +82,7 @@ def test_flowgates_last_for_a_session_and_save_rounds():
     assert len([*net.hub().records.items(b"watched/")]) == 1 + len(TREE), "earlier intervals leave nothing"
 
 
+@pytest.mark.heavy
 def test_a_validator_that_restarts_after_every_block_signs_the_same():
     net = TreeNet(ring(), TREE, restarts=True)
     check_optimal(net.run(), ring())
@@ -108,6 +111,7 @@ def test_random_markets_in_random_trees(seed):
     check_paid(net, [whole])
 
 
+@pytest.mark.heavy
 def test_the_audit_refuses_a_group_that_departs_from_the_hub_above():
     net = TreeNet(ring(), TREE)
     net.run(), net.run(ring().next_interval(1))

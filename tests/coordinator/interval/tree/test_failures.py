@@ -47,6 +47,7 @@ def waits_for(net, name, step, number=None):
     return holds
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("region", "hub", "step"), [("D", TOP, None), ("B", "group 1.1", Step.GATE), ("A", "group 1.1", Step.VOTE)]
 )
@@ -68,6 +69,7 @@ def test_a_group_of_two_begins_with_the_hub_above_if_one_member_is_silent():
     check_without(net, net.run(), "B")
 
 
+@pytest.mark.heavy
 def test_the_regions_of_a_stopped_group_clear_alone_and_return():
     net = TreeNet(ring(), TREE)
     net.stopped = {"group 2"}
@@ -95,6 +97,7 @@ def test_a_group_that_stops_after_its_last_vote_still_passes_the_agreement_on():
     check_paid(net, [whole])
 
 
+@pytest.mark.heavy
 def test_groups_stop_waiting_for_a_hub_that_is_down_and_meet_again():
     net = TreeNet(ring(), TREE)
     net.stopped = {TOP}
@@ -143,6 +146,7 @@ LIES = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("lie", LIES)
 def test_a_group_excludes_the_member_that_lies(lie):
     net = TreeNet(ring(), TREE)
@@ -151,6 +155,7 @@ def test_a_group_excludes_the_member_that_lies(lie):
     assert net.alone() == {"B"}
 
 
+@pytest.mark.heavy(keep=["group 2-DEF"])
 @pytest.mark.parametrize(("liar", "regions"), [("G", "G"), ("group 2", "DEF")])
 def test_the_top_hub_excludes_the_member_that_claims_a_huge_gap(liar, regions):
     net, lie = TreeNet(ring(), TREE), with_certificate(gap_exact="9" * 30)

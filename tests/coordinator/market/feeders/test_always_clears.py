@@ -102,6 +102,7 @@ def test_a_sample_of_feeders_with_batteries():
     assert sum(map(check_feeder, range(4))) >= 2
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 500, 10))
 def test_five_hundred_feeders_with_batteries(first):

@@ -83,7 +83,7 @@ def controlled():
     return market, *alone(market)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["tree"])
 @pytest.mark.parametrize("way", [flat, tree])
 def test_regions_find_the_settings_of_one_market(way):
     market, cost, clearing = controlled()
@@ -154,7 +154,7 @@ def test_a_limit_says_so_if_the_passes_have_ended_with_a_reserve():
     }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_steep_curve_just_above_the_limit_does_not_keep_the_passes_from_ending():
     market = lane(curves={"roof-far": ReactiveCurve("voltage", ((1.05003, 0), (1.0501, -0.06)))})
     clearing = flat(market)[1]
@@ -176,7 +176,7 @@ def test_the_certificate_refuses_each_mutated_setting():
             verify(market.problem(), with_feeder(clearing, settings=settings))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["taps-1-changes0-branch 1.* would not stay at position 1"])
 @pytest.mark.parametrize(
     ("kind", "name", "changes", "problem"),
     [

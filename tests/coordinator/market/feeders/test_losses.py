@@ -12,7 +12,6 @@ from tests.coordinator.market.tree.test_feeders import with_voltages
 from tests.support.feeders import case33bw, feeder_market
 from topology.grid import Branch, Bus, BusData, Grid, Ratings, ReactiveData, Resource, UnitData
 
-pytestmark = pytest.mark.slow
 in_every_way = pytest.mark.parametrize("clear", [alone, flat, with_voltages])
 
 
@@ -25,6 +24,7 @@ def substation(supply_mw, demand_mw, resistance_pu=0.01):
     return feeder_market(Grid("substation", 1.0, buses, branches, units, voltage=data, losses=True))
 
 
+@pytest.mark.slow
 @in_every_way
 def test_the_feeder_of_baran_and_wu_buys_its_published_losses(clear):
     grid = replace(case33bw(), losses=True)
@@ -39,6 +39,7 @@ def test_a_core_loses_power_at_any_load(demand_mw, resistance_pu, loss_w):
     assert flat(substation(1, demand_mw, resistance_pu))[1].loss_w.sum() == pytest.approx(loss_w, abs=5)
 
 
+@pytest.mark.slow
 @in_every_way
 def test_a_dark_feeder_loses_nothing_and_has_the_price_of_lost_load(clear):
     clearing = clear(substation(0, 0.1))[1]
@@ -58,6 +59,7 @@ def test_the_certificate_refuses_the_losses_of_the_earlier_rule():
         verify(market.problem(), replace(clearing, others=(disguised,)))
 
 
+@pytest.mark.slow
 def test_a_low_voltage_ring_between_two_regions_clears_although_its_rows_are_rounded():
     """Each way carries a current of 0.02 pu through 2 pu of resistance. The load gets about 0.04 * 0.96 MW."""
     buses = Bus("station", area="town"), Bus("near", area="lane"), Bus("far", 0.045, area="lane")

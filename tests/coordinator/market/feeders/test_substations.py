@@ -24,7 +24,7 @@ def test_a_farm_beside_a_busy_town_is_curtailed_to_its_limit(coupled):
     assert list(result.taps["transformer"]) == [-4, -4, -3]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_chains_clear_a_busy_substation(tmp_path):
     study = ga.Study(BUSY, voltage=True, intervals=2, organizations=["alpha"], devices={"meters": 4})
     result = ga.run(study.scenario, tmp_path / "run", in_process=True)

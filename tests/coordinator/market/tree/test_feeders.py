@@ -55,6 +55,7 @@ def lmp(clearing):
     return clearing.price / (MICRO << PRICE_BITS)
 
 
+@pytest.mark.slow
 def test_the_messages_upward_hold_no_row_and_no_household():
     sent = []
     for roofs_kw in ((30, 30, 20), (9,) * 11):
@@ -104,6 +105,7 @@ def test_a_feeder_makes_its_curve_exact_where_the_price_falls(monkeypatch):
     assert len(session.from_F[-1].steps.width_w) < 15, "the steps far from the price stay merged"
 
 
+@pytest.mark.slow
 def test_a_feeder_whose_line_is_in_a_public_sum_sends_rows():
     on_tie, on_lane = (with_sums(village(), ({line: 1}, -30 * KW, UNLIMITED_W)) for line in ("L3", "L4"))
     for market, feeders in ((on_tie, ["F"]), (on_lane, [])):
@@ -192,12 +194,13 @@ def check_losses(seed):
     return outcome.rounds
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0"])
 @pytest.mark.parametrize("seed", range(2))
 def test_random_feeders_give_the_central_optimum(seed):
     check_feeders(seed)
 
 
+@pytest.mark.slow
 def test_the_losses_of_a_feeder_and_of_its_tie_line_stay_in_its_curve():
     market = operated(village(lane_kw=500), losses=True, resistance_pu=10.0)
     session = Overheard(market.cut(), market.rules, 4)
@@ -208,7 +211,7 @@ def test_the_losses_of_a_feeder_and_of_its_tie_line_stay_in_its_curve():
     assert lmp(clearing)[3] < lmp(clearing)[2] - 1
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(2, 22))
 def test_many_random_feeders(seed):
@@ -239,7 +242,7 @@ def test_voltage_limits_stay_in_the_curve_and_give_the_ac_optimum(losses, cost, 
     assert losses or outcome.rounds == 1, "the feeder has made its passes before it sent the curve"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0.4-0.2-False"])
 @pytest.mark.parametrize(
     ("load", "sun", "meshed"), [(0.4, 1, False), (0.4, 1, True), (1, 0.1, False), (0.4, 0.2, False)]
 )
@@ -268,7 +271,7 @@ def check_voltages(seed):
     return outcome.rounds
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_random_feeders_with_voltage_limits():
     for seed in range(8):
         check_voltages(seed)

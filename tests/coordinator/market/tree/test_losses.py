@@ -45,11 +45,13 @@ def check_losses(seed):
             assert abs(group.rounding) <= 64 + 2 * watt * len(cut.tie_branches), "a group gets what its members get"
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("seed", range(3))
 def test_random_markets_with_losses_in_random_trees(seed):
     check_losses(seed)
 
 
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(3, 30))
 def test_many_random_markets_with_losses(seed):
@@ -86,6 +88,7 @@ def test_false_messages_about_losses_are_refused(monkeypatch, kind, receiver, ch
         session.couple(interval(), steps_of(market))
 
 
+@pytest.mark.heavy
 def test_chains_with_losses_restart_pay_and_go_on_without_a_group():
     market = operated(ring(), losses=True)
     net = TreeNet(market, TREE, restarts=True)

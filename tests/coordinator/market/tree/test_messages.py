@@ -77,7 +77,6 @@ UP, DOWN, INSIDE = (GROUP, "hub"), ("hub", GROUP), (GROUP, "A")
 NAMED = "hub refuses a message from group 1: .*"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "route", "change", "problem"),
     [

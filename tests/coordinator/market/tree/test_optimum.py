@@ -93,7 +93,7 @@ def check_random_market(seed: int) -> None:
     checked(session, steps_of(market.next_interval(1)), 1, random.choice([0, 3 * MICRO]))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["4"])
 @pytest.mark.parametrize("seed", range(6))
 def test_random_markets_in_random_trees(seed: int) -> None:
     check_random_market(seed)

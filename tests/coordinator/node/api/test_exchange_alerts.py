@@ -85,6 +85,7 @@ def test_the_regions_learn_of_the_rent_that_a_suspended_transit_region_loses(tmp
     assert fallbacks(valley, "upland", 1) == []
 
 
+@pytest.mark.heavy
 def test_a_held_exchange_is_no_part_of_the_rent_that_a_transit_region_loses(tmp_path):
     """The upland keeps its import of 200 kWh at 20. Its transfer is 6.50, of which 10.50 are its half of the rent."""
     valley = Valley(tmp_path, has_village=True, fallback="held")

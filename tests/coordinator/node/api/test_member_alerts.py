@@ -55,7 +55,7 @@ def test_invalid_and_ignored_offers_alert_until_the_next_good_ones():
     assert refusals(chain, "alice") == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_neighbours_learn_of_an_uncoupled_region_until_it_is_back():
     market = RunMaker.of(2)
     market.couple(0, without=1)

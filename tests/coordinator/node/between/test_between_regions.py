@@ -109,6 +109,7 @@ def test_a_payment_without_funds_aborts_and_changes_no_balance(running: Consorti
     asyncio.run(running.rest())
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", ["VERDICT", "DECIDED"])
 def test_coordinators_continue_a_payment_after_all_were_killed(running: Consortium, kind: str) -> None:
     """VERDICT is between escrow and receipt, DECIDED between decision and application.
@@ -166,6 +167,7 @@ def test_a_payment_without_a_receipt_before_the_deadline_aborts_and_returns_the_
     assert balances(running, ("north", "gamma"), ("south", "beta")) == before
 
 
+@pytest.mark.heavy
 def test_a_decision_is_applied_even_after_the_hub_has_forgotten_it(running: Consortium) -> None:
     """The region gets no message until long after the deadline, so its escrow stays in doubt.
 
@@ -218,6 +220,7 @@ def epochs_behind(consortium: Consortium) -> int:
     return hub.header.height // EPOCH_LENGTH - books.chains.epoch(hub.header.chain_id)
 
 
+@pytest.mark.heavy
 def test_another_coordinator_takes_over_if_one_halts_or_hangs(running: Consortium) -> None:
     """One coordinator relays nothing until it has had its turn. Later it is paused."""
     before = balances(running, ("south", "alpha"), ("west", "gamma"))
@@ -244,6 +247,7 @@ def test_another_coordinator_takes_over_if_one_halts_or_hangs(running: Consortiu
     assert balances(running, ("south", "alpha"), ("west", "gamma")) == [before[0] - 7 * paid, before[1] + 7 * paid]
 
 
+@pytest.mark.heavy
 def test_every_ledger_is_valid_after_these_faults_and_light_clients_are_up_to_date(running: Consortium) -> None:
     """This includes a node that lost its disk, once it has caught up."""
     running.kill("delta")

@@ -38,8 +38,6 @@ from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import PARTICIPANTS, VALIDATORS, Chain
 from tests.support.simulation import simulated
 
-pytestmark = pytest.mark.slow
-
 PATIENCE_S = 0.5
 
 
@@ -160,6 +158,7 @@ class Hub:
         return found
 
 
+@pytest.mark.slow
 @given(st.lists(st.booleans(), min_size=1, max_size=12))
 def test_blocks_are_final_by_their_own_certificate_or_a_descendants(certified: list[bool]) -> None:
     chain = Chain(epoch_length=4)
@@ -200,6 +199,7 @@ def test_a_final_block_with_a_wrong_state_root_is_a_safety_violation() -> None:
         finalized_run(chain.machine, state, [(Block(header, block.payload), certificate)])
 
 
+@pytest.mark.slow
 def test_following_continues_across_epochs_and_restarts(tmp_path: Path) -> None:
     hub = Hub(tmp_path)
 
@@ -321,6 +321,7 @@ def test_a_source_that_sends_the_next_block_twice_is_refused_but_does_not_stop_t
     assert {entry["peer"] for entry in hub.events("source refused")} <= set(liars)
 
 
+@pytest.mark.heavy
 def test_sources_that_withhold_blocks_or_die_are_replaced(tmp_path: Path) -> None:
     hub = Hub(tmp_path)
     hub.nodes["v0"].is_silent = True
@@ -340,6 +341,7 @@ def test_sources_that_withhold_blocks_or_die_are_replaced(tmp_path: Path) -> Non
     assert hub.faults == 0
 
 
+@pytest.mark.slow
 def test_a_source_that_is_far_behind_is_replaced(tmp_path: Path) -> None:
     hub = Hub(tmp_path, epoch_length=10**6)
     late = hub.nodes["v0"]
@@ -357,6 +359,7 @@ def test_a_source_that_is_far_behind_is_replaced(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_followed_chain_is_unhealthy_while_no_validator_replies(tmp_path: Path) -> None:
     hub = Hub(tmp_path)
     for node in hub.nodes.values():

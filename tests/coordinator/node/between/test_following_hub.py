@@ -41,6 +41,7 @@ def market(tmp_path: Path) -> Iterator[Market]:
         yield running
 
 
+@pytest.mark.heavy
 def test_regions_couple_although_their_quorums_need_nodes_without_a_seat_on_the_hub(market: Market) -> None:
     """Run all stages on one consortium, because each continues where the previous one ended."""
     an_hour_from_offers_to_money(market)

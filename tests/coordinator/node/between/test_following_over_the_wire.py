@@ -97,6 +97,7 @@ async def paid(consortium: Consortium, at: str) -> None:
     await consortium.rest([FOLLOWER])
 
 
+@pytest.mark.heavy
 def test_money_moves_between_regions_whose_only_validator_follows_the_hub(consortium: Consortium) -> None:
     async def scenario() -> None:
         async with nodes_of(consortium, consortium.organizations) as nodes:
@@ -121,6 +122,7 @@ def test_money_moves_between_regions_whose_only_validator_follows_the_hub(consor
     consortium.audit_all()
 
 
+@pytest.mark.heavy
 def test_an_interval_is_settled_in_regions_that_only_follow_the_hub(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -133,7 +133,7 @@ class Room:
         return self.now_s - started_s
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(
     size=st.sampled_from([1, 4, 7, 10]),
     seed=st.integers(0, 2**32),

@@ -235,7 +235,7 @@ def test_a_conflicting_vote_reaches_no_file(files: Files) -> None:
     files.writer.close()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["Store-commit"])
 @pytest.mark.parametrize(("kind", "method"), [(Store, "commit"), (JournalFile, "append"), (SignGuard, "remember")])
 def test_a_lone_validator_goes_on_after_a_crash_behind_any_write(tmp_path, monkeypatch, kind, method) -> None:
     """A copy of the folder is what a kill would leave. The blocks span the end of an epoch."""

@@ -51,8 +51,6 @@ from tests.coordinator.node.manifests.run import Done
 from tests.coordinator.node.small_market import interval_of
 from tests.support.simulation import simulated
 
-pytestmark = pytest.mark.slow
-
 PHASES = 3
 CUT_BYZANTINE_KILL_ALL, PAUSE_KILL_LOSE_DISK = 18, 53
 
@@ -69,6 +67,7 @@ def past(tmp_path_factory: pytest.TempPathFactory) -> Past:
     return manifest, consortium, done
 
 
+@pytest.mark.heavy
 def test_cut_off_byzantine_and_all_killed(past: Past) -> None:
     manifest, _, done = past
     assert [phase.fault.kind for phase in manifest.phases] == [FaultKind.CUT, FaultKind.BYZANTINE, FaultKind.KILL]
@@ -79,6 +78,7 @@ def test_cut_off_byzantine_and_all_killed(past: Past) -> None:
     assert len(done.intervals) == PHASES
 
 
+@pytest.mark.heavy
 def test_paused_killed_and_a_lost_disk(tmp_path: Path) -> None:
     manifest = generate(PAUSE_KILL_LOSE_DISK, PHASES)
     kinds = [phase.fault.kind for phase in manifest.phases]
@@ -112,6 +112,7 @@ def give(consortium: Consortium, name: str, region: str, owner: str, amount: int
     change(consortium, name, region, "UPDATE state SET value = ? WHERE key = ?", more, key)
 
 
+@pytest.mark.heavy
 def test_a_micro_unit_in_the_wrong_account_is_detected(copied: Past) -> None:
     manifest, consortium, _ = copied
     settlements = settlements_of(consortium.ledger("beta", HUB))
@@ -122,6 +123,7 @@ def test_a_micro_unit_in_the_wrong_account_is_detected(copied: Past) -> None:
         check_region(consortium, "beta", "west", settlements)
 
 
+@pytest.mark.heavy
 def test_an_extra_micro_unit_is_detected(copied: Past) -> None:
     manifest, consortium, done = copied
     give(consortium, "beta", "west", "alpha", 1)
@@ -131,6 +133,7 @@ def test_an_extra_micro_unit_is_detected(copied: Past) -> None:
         check_audits(consortium, done)
 
 
+@pytest.mark.heavy
 def test_a_region_that_has_not_applied_a_settlement_is_detected(copied: Past) -> None:
     """The test removes blocks from a ledger until a settlement is no longer applied. They apply in any order."""
     _, consortium, _ = copied
@@ -148,6 +151,7 @@ def test_a_region_that_has_not_applied_a_settlement_is_detected(copied: Past) ->
     raise AssertionError("found in no block")
 
 
+@pytest.mark.heavy
 def test_an_unexpected_outcome_is_detected(past: Past) -> None:
     _, consortium, done = past
     settlements = settlements_of(consortium.ledger("alpha", HUB))
@@ -160,6 +164,7 @@ def test_an_unexpected_outcome_is_detected(past: Past) -> None:
             check_settlements(settlements, replace(done, settlements=missing))
 
 
+@pytest.mark.heavy
 def test_a_different_history_is_detected(copied: Past) -> None:
     _, consortium, _ = copied
     change(consortium, "delta", "north", "UPDATE blocks SET digest = ? WHERE height = 7", bytes(32))
@@ -167,6 +172,7 @@ def test_a_different_history_is_detected(copied: Past) -> None:
         check_one_history(consortium)
 
 
+@pytest.mark.heavy
 def test_a_missing_or_extra_conviction_is_detected(past: Past) -> None:
     manifest, consortium, _ = past
     (culprit,) = manifest.byzantine
@@ -181,6 +187,7 @@ def one_netting(past: Past) -> tuple[Settlements, SettlementId]:
     return settlements, max(sid for sid, one in settlements.items() if one.is_netting and one.committed)
 
 
+@pytest.mark.heavy
 def test_a_coupled_interval_that_is_not_paid_is_detected(past: Past) -> None:
     _, consortium, done = past
     settlements, sid = one_netting(past)
@@ -194,6 +201,7 @@ def test_a_coupled_interval_that_is_not_paid_is_detected(past: Past) -> None:
         check_intervals(consortium, "alpha", settlements, done)
 
 
+@pytest.mark.heavy
 def test_an_interval_that_is_paid_differently_than_agreed_is_detected(past: Past) -> None:
     _, consortium, done = past
     settlements, sid = one_netting(past)
@@ -204,6 +212,7 @@ def test_an_interval_that_is_paid_differently_than_agreed_is_detected(past: Past
         check_intervals(consortium, "alpha", settlements, done)
 
 
+@pytest.mark.heavy
 def test_an_interval_that_never_ended_is_detected(past: Past) -> None:
     _, consortium, done = past
     settlements, _ = one_netting(past)
@@ -212,6 +221,7 @@ def test_an_interval_that_never_ended_is_detected(past: Past) -> None:
         check_intervals(consortium, "alpha", settlements, longer)
 
 
+@pytest.mark.heavy
 def test_a_bill_with_a_wrong_price_is_detected(copied: Past, monkeypatch: pytest.MonkeyPatch) -> None:
     """The recomputation multiplies prices itself and does not copy results from the state."""
     _, consortium, _ = copied
@@ -301,6 +311,7 @@ def height_of_beta(cluster: Cluster) -> int:
     return chain_file(cluster.ledger("beta")).height
 
 
+@pytest.mark.slow
 def test_a_cut_ends_connections_and_accepts_no_new_ones(connected: tuple[Cluster, Network]) -> None:
     cluster, network = connected
     network.cut_off = {"beta"}
@@ -314,6 +325,7 @@ def test_a_cut_ends_connections_and_accepts_no_new_ones(connected: tuple[Cluster
     asyncio.run(cluster.wait_until(lambda chain: chain.height > height + 2, ["beta"], 20))
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("is_paused", [False, True])
 def test_messages_wait_in_silence_until_pings_end_the_connections(
     connected: tuple[Cluster, Network], is_paused: bool

@@ -86,6 +86,7 @@ def test_wrong_parts_are_refused(chunks: list[pb.Chunk], reason: str) -> None:
             assembly.add(chunk)
 
 
+@pytest.mark.slow
 def test_a_transaction_beyond_a_frame_travels_in_parts() -> None:
     outbox = Outbox()
     assembly = Assembly()

@@ -235,6 +235,7 @@ def test_a_node_that_was_down_fetches_missing_batches(running: Cluster) -> None:
     assert readings(running) == before + 3
 
 
+@pytest.mark.heavy(keep=["lying"])
 @pytest.mark.parametrize("fault", ["withholding", "lying"])
 def test_a_proposer_that_withholds_its_batch_does_not_stop_the_chain(running: Cluster, fault: str) -> None:
     before, name = readings(running), f"hidden-{fault}"
@@ -307,6 +308,7 @@ async def delivered_before(cluster: Cluster, at: str, given: MeterBatch) -> bool
     return reply.code == ""
 
 
+@pytest.mark.heavy
 def test_many_batches_at_once_and_one_of_many_windows(running: Cluster) -> None:
     before = readings(running)
     names = [f"fleet-{number}" for number in range(4)]

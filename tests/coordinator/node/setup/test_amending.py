@@ -12,6 +12,7 @@ from coordinator.node.setup.founding import folders
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.exchange import read_parts
 from coordinator.node.setup.founding.outlines import read_outlines
+from coordinator.node.setup.founding.own_region import prepare_region
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_files import read_terms
@@ -120,7 +121,7 @@ def test_a_kill_after_any_file_can_be_repeated(grown, monkeypatch, name):
     assert all((grown.folder / name / path).read_bytes() == data for path, data in amendment.files(name).items())
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["market1"])
 @pytest.mark.parametrize("market", [{}, {"losses": True}, {"security": "n-1"}])
 def test_a_region_that_leaves_keeps_its_number(grown, market):
     shrunk = Founding(grown.folder, without(whole_grid(), "south"), **LATER, **market).prepare_all()
@@ -129,6 +130,7 @@ def test_a_region_that_leaves_keeps_its_number(grown, market):
     check_terms(HubIntervals.of(node_views(shrunk.folder / "gamma")["hub"]), agreed)
 
 
+@pytest.mark.slow
 def test_a_part_that_its_member_has_replaced_is_refused(grown):
     stale = shutil.copy(grown.parts[0], grown.folder / "stale")
     write_region(grown.folder, "north", own_grid(grown.grid, "north"), accounts=[])
@@ -171,6 +173,7 @@ def test_a_stranger_cannot_take_the_name_of_a_member(grown):
     assert "knows beta-validator with another key" in refusal(grown.prepare("alpha"))
 
 
+@pytest.mark.slow
 def test_new_terms_change_no_balance_and_say_what_they_leave_unused(grown):
     grid = own_grid(grown.grid, "north")
     rich = [{"owner": "alpha", "asset": "EUR", "balance": 10**15}]
@@ -185,6 +188,7 @@ def test_new_terms_change_no_balance_and_say_what_they_leave_unused(grown):
     assert Home(grown.folder / "alpha").genesis("north") == genesis
 
 
+@pytest.mark.slow
 def test_a_grid_without_the_bus_of_a_resource_is_refused(grown):
     write_region(grown.folder, "north", own_grid(grown.grid, "north"))
     for file in (grown.folder / "north").iterdir():
@@ -193,6 +197,7 @@ def test_a_grid_without_the_bus_of_a_resource_is_refused(grown):
     assert "its new grid lacks the bus bus-of-north of resource unit-plant-of-north" in refusal(grown.amend("alpha"))
 
 
+@pytest.mark.slow
 def test_a_chain_that_has_begun_is_not_replaced(grown):
     write_files(grown, NEWCOMER)
     start_ledgers(grown.folder / NEWCOMER)
@@ -208,6 +213,7 @@ def test_each_command_names_the_other_if_the_parts_are_for_that(grown, tmp_path_
     assert "found a consortium with `gridaccord assemble`" in refusal(founding.amend("alpha"))
 
 
+@pytest.mark.slow
 def test_a_region_keeps_its_secret_also_if_another_member_prepares_it(grown):
     for path in ("founding/north.secret", "chains/north/region.secret"):
         (grown.folder / "alpha" / path).rename(grown.folder / "kept")
@@ -236,3 +242,24 @@ def test_new_terms_have_a_negative_resistance_only_from_version_6_on(grown, monk
     Founding(grown.folder, grown.grid, losses=True, **LATER).prepare_all()
     _, private = read_parts(grown.folder / "alpha", grown.parts)
     assert (private["north"].market.grid.network.resistance.min() < 0) == (version == 6)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", [6, 7])
+def test_new_terms_have_a_guessed_minimum_only_from_version_7_on(grown, monkeypatch, version):
+    monkeypatch.setattr("coordinator.ledger.machine.versions.in_force", lambda _, since: since <= version)
+    grown.grid["buses"].append({"id": "end", "area": "north", "demand_mw": 1})
+    grown.grid["branches"].append(grown.grid["branches"][0] | {"id": "spur", "to_bus": "end"})
+    for bus in ("north-in", "north-out"):
+        grown.grid["units"].append({"id": bus, "bus": bus, "min_mw": 0, "max_mw": 0})
+    founding = Founding(grown.folder, grown.grid, voltage=True, **LATER)
+    (grown.folder / "north/ac").mkdir()
+    (grown.folder / "north/ac/units.csv").write_text("id,voltage_pu\nplant-of-north,1\nnorth-in,1\nnorth-out,1")
+    parts = []
+    monkeypatch.setattr(
+        "coordinator.node.setup.founding.exchange.prepare_region",
+        lambda *given, **named: parts.append(prepare_region(*given, **named)) or parts[-1],
+    )
+    assert founding.prepare("alpha").code == 0
+    (feeder,) = (feeder for feeder in parts[0].private.market.grid.network.feeders if "end" in feeder.bus_ids)
+    assert ("guessed_minimum_pu" in feeder.columns()) == (version == 7)

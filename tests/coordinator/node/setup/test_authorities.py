@@ -58,7 +58,6 @@ def certificate(home, holder="node"):
     return Home(home).credentials(holder).certificate
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "organization"), [("beta", "beta"), ("mallory", "mallory"), ("beta", "alpha")])
 def test_an_authority_certifies_only_its_own_name(folder, name, organization):
     alphas = authority_in(folder / "alpha")

@@ -79,7 +79,6 @@ def init(folder, grid, warning="", **market):
     return folder / "one"
 
 
-@pytest.mark.slow
 def test_all_members_have_the_same_hub_and_can_register_every_region(assembled):
     homes = {name: Home(assembled.folder / name) for name in MEMBERS}
     (hub,) = {home.genesis("hub") for home in homes.values()}
@@ -109,6 +108,7 @@ def test_nobody_gets_the_private_data_of_a_region_without_a_seat(assembled):
             assert len({word for _, word in leaks(files, [region], secrets)}) == (3 if name in seats else 0)
 
 
+@pytest.mark.slow
 def test_init_gives_nobody_the_private_data_of_a_region_without_a_seat(tmp_path):
     extra = [{"name": "battery-of-north", "bus": "bus-of-north"}]
     folder = init(tmp_path, whole_grid(), resources=extra, security=["inline-of-north"])
@@ -140,7 +140,7 @@ def with_strong_lines(grid):
         branch |= {"resistance_pu": 0, "reactance_pu": 1e-4}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["with_lossy_link-market1"])
 @pytest.mark.parametrize(
     ("change", "market"),
     [
@@ -199,6 +199,7 @@ def by_name(public):
     )
 
 
+@pytest.mark.slow
 def test_a_strong_line_keeps_its_value_although_its_loop_closes_in_other_regions(founding):
     grid = whole_grid()
     with_strong_lines(grid)
@@ -209,6 +210,7 @@ def test_a_strong_line_keeps_its_value_although_its_loop_closes_in_other_regions
     assert (network.susceptance_w_per_rad.tolist(), network.angle_scales) == ([10**12] * 2, ())
 
 
+@pytest.mark.slow
 def test_neighbours_may_use_other_ids_and_another_base_power(founding):
     grid = own_grid(whole_grid(), "south")
     for branch in grid["branches"]:
@@ -282,6 +284,7 @@ def test_an_inner_line_cannot_have_the_id_of_a_foreign_tie_line(founding):
     assert "uses the id of its branch south-west" in refusal(founding.assemble("alpha"))
 
 
+@pytest.mark.slow
 def test_a_missing_a_stale_and_a_changed_part_are_named(founding):
     alpha, beta, gamma, delta = founding.parts
     assert "the part of gamma is missing" in refusal(founding.assemble("alpha", beta, delta))
@@ -333,6 +336,7 @@ def test_a_private_part_that_does_not_open_is_named(founding):
     assert "region west: delta cannot open its private part" in refusal(founding.assemble("delta"))
 
 
+@pytest.mark.slow
 def test_parts_may_be_saved_in_another_way(founding):
     before = founding.fingerprint("alpha")
     for path, encoding in zip(founding.parts, ("utf-8-sig", "utf-16", "utf-8", "utf-8"), strict=True):
@@ -340,6 +344,7 @@ def test_parts_may_be_saved_in_another_way(founding):
     assert founding.fingerprint("beta") == before
 
 
+@pytest.mark.slow
 def test_both_commands_can_be_repeated(founding, monkeypatch):
     sent = (founding.folder / "alpha.part").read_bytes()
     with monkeypatch.context() as patch:
@@ -371,6 +376,7 @@ def test_a_folder_of_init_prepares_with_its_keys_and_secret_and_gains_authoritie
     assert read_identity(earlier, trusted).name == "beta"
 
 
+@pytest.mark.slow
 def test_a_consortium_without_a_market_needs_no_region_files(founding):
     content = terms()
     del content["intervals"]
@@ -381,7 +387,6 @@ def test_a_consortium_without_a_market_needs_no_region_files(founding):
     assert Home(founding.folder / "gamma").genesis("west") == Home(founding.folder / "delta").genesis("west")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("market", "keys", "line"),
     [
@@ -407,6 +412,7 @@ def test_a_slip_is_refused_before_the_part_is_sent(founding, market, keys, line)
     assert line in refusal(founding.prepare("alpha"))
 
 
+@pytest.mark.slow
 def test_a_region_may_use_the_whole_grid_and_is_told_what_is_left_out(founding):
     write_region(founding.folder, "north", whole_grid())
     assert "units and loads in other regions, which are left out: 4" in founding.prepare("alpha").err
@@ -423,6 +429,7 @@ def test_a_member_is_told_that_chains_use_no_shift_range_and_no_nameplate(foundi
     assert raised("nameplate-rating-ignored", warnings)
 
 
+@pytest.mark.slow
 def test_a_strict_member_signs_no_part_with_a_doubt(founding):
     store = {"id": "pond", "bus": "north-in", "max_mwh": 9, "charge_mw": 1, "discharge_mw": 1}
     write_region(founding.folder, "north", own_grid(whole_grid(), "north") | {"stores": [store]}, accounts=[])

@@ -15,7 +15,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup import pauses
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("is_glibc", [True, False])
 def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPatch, is_glibc: bool) -> None:
     calls, rounds = list[ctypes.c_size_t](), iter(range(3))

@@ -79,7 +79,6 @@ def trading_region():
     return region.state.view
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("step", REGION_STEPS)
 def test_the_last_region_gets_a_block_for_all(steps: dict[Step, HubStep], step: Step) -> None:
     at, rule = steps[step], Lingering(is_hub=True)

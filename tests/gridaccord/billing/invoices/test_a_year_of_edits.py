@@ -56,6 +56,9 @@ def test_three_invoices_have_a_quarter_of_a_price_per_year(house):
     assert totals == [(8.33, ""), (8.34, ""), (8.33, "")]
 
 
+@pytest.mark.heavy(
+    keep=["[{name: E, per_kwh: @}]-[{name: E, per_kwh: 0.3}, {name: E, per_kwh: 0.4, from: 2025-03-15}]"]
+)
 @slow
 @pytest.mark.parametrize(
     ("undated", "dated"),
@@ -95,6 +98,7 @@ def write_prices(folder, columns, cells):
     (folder / "p.csv").write_text(f"date,{columns}\n" + "".join(f"{day},{cells}\n" for day in DAYS), "utf-8")
 
 
+@pytest.mark.heavy(keep=["Day-ahead Price [Currency/MWh],Currency-100,PLN-PLN"])
 @slow
 @pytest.mark.parametrize(
     ("columns", "cells", "currency"),
@@ -187,6 +191,9 @@ def test_a_later_rate_of_vat_does_not_apply_an_edited_one_to_the_past(house):
     assert invoiced(house, home, "2025-03", vat=dated.replace("03-01", "04-01")) == (71.92, "")
 
 
+@pytest.mark.heavy(
+    keep=[", {name: L, per_kwh: 0.01, from: 2025-01-01}-, {name: L, per_kwh: 0.01, from: 2025-02-01}-62"]
+)
 @slow
 @pytest.mark.parametrize(
     ("before", "after", "total"),

@@ -66,6 +66,7 @@ def test_a_weekend_rate_applies_on_local_saturdays_and_sundays(tmp_path):
     assert issued["total"] == 348 + 2304
 
 
+@pytest.mark.heavy
 @slow
 @pytest.mark.parametrize(("month", "following", "houses"), [("2025-10", "2025-11", 6), ("2024-02", "2024-03", 11)])
 def test_the_next_month_continues_the_ledger(tmp_path, month, following, houses):
@@ -82,6 +83,7 @@ def test_the_next_month_continues_the_ledger(tmp_path, month, following, houses)
     assert_books_add_up(tmp_path)
 
 
+@pytest.mark.heavy
 @slow
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
@@ -131,6 +133,7 @@ def test_after_moves_late_files_and_exchanges_everybody_pays_for_its_own_energy(
     assert_books_add_up(tmp_path)
 
 
+@pytest.mark.heavy
 @slow
 def test_new_prices_reach_an_invoiced_month_only_on_request(folder):
     previewed = invoice(folder, "2025-06", "--preview")
@@ -144,6 +147,7 @@ def test_new_prices_reach_an_invoiced_month_only_on_request(folder):
     assert totals(invoice(folder, "2025-07")) == july
 
 
+@pytest.mark.heavy
 @slow
 def test_a_list_without_the_past_cancels_no_invoice(folder):
     june = totals(invoice(folder, "2025-06"))
@@ -155,6 +159,7 @@ def test_a_list_without_the_past_cancels_no_invoice(folder):
     assert (totals(again), again.json["invoices"][3]["customer_owes"]) == (june, 0)
 
 
+@pytest.mark.heavy(keep=["by_hour, shares: shares.csv"])
 @slow
 @pytest.mark.parametrize("key", ["fixed", "by_hour, shares: shares.csv"])
 def test_shares_divide_a_roof(tmp_path, key):
@@ -182,6 +187,7 @@ def test_shares_divide_a_roof(tmp_path, key):
     assert found == [(72, 0, 0), (0, 168, 0), (96, 0, 624)]
 
 
+@pytest.mark.heavy
 @slow
 def test_the_audit_finds_a_validator_that_confirms_wrong_energy(folder, monkeypatch):
     def dishonest(*arguments):
@@ -195,6 +201,7 @@ def test_the_audit_finds_a_validator_that_confirms_wrong_energy(folder, monkeypa
     assert (ran.code, "number 1 of supplier does not follow from the readings" in ran.err) == (1, True)
 
 
+@pytest.mark.heavy
 @slow
 @pytest.mark.parametrize(("step", "stop"), [("meter files are read", signal.SIGINT), ("validators", signal.SIGKILL)])
 def test_an_interrupted_command_can_be_repeated(folder, step, stop):
@@ -209,6 +216,7 @@ def test_an_interrupted_command_can_be_repeated(folder, step, stop):
     assert [one["number"] for one in ran.json["invoices"]] == [1, 2, 3, 4]
 
 
+@pytest.mark.heavy
 @slow
 def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, tmp_path_factory, monkeypatch):
     """A copy of the folder is what a kill would leave: during the first start, and after each write of votes."""
@@ -237,6 +245,7 @@ def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, tmp
         assert_books_add_up(copy)
 
 
+@pytest.mark.heavy
 @slow
 def test_a_ledger_that_cannot_grow_ends_the_command_with_one_line(folder, monkeypatch):
     invoice(folder, "2025-06")
@@ -251,6 +260,7 @@ def test_a_ledger_that_cannot_grow_ends_the_command_with_one_line(folder, monkey
     assert "its ledger is missing" in invoice(folder, "2025-07").err
 
 
+@pytest.mark.heavy
 @slow
 def test_mistakes_get_one_line_and_lose_nothing(folder):
     def error(*arguments):

@@ -133,6 +133,7 @@ def test_a_corrected_register_names_the_earlier_month_and_a_preview_shows_its_co
     assert not len(amendments_of(read_ledger(ledger_path(house)), "M1.withdrawn")), "signed readings were enough"
 
 
+@pytest.mark.heavy(keep=["2024-02-01"])
 @slow
 @pytest.mark.parametrize("typo", ["2025-12-01", "2025-01-02", "2024-02-01"])
 def test_a_register_with_a_mistyped_date_is_taken_back(house, typo):
@@ -146,6 +147,7 @@ def test_a_register_with_a_mistyped_date_is_taken_back(house, typo):
     assert (owed(ran), outdated(ran)) == ({"A": 150}, {})
 
 
+@pytest.mark.heavy
 @slow
 def test_skipped_and_estimated_months_are_named_and_right_ones_are_not_computed_again(house):
     put(house, M1=daily(10, range(20)))
@@ -167,6 +169,7 @@ def test_two_files_of_a_meter_are_corrected_at_once(house):
     assert owed(ran) == {"A": 100.80}
 
 
+@pytest.mark.heavy
 @slow
 def test_a_correction_beside_the_old_file_lasts_until_it_is_removed(house):
     put(house, M1=daily(21.6))
@@ -202,7 +205,7 @@ def test_a_customer_that_was_invoiced_by_mistake_is_cancelled(house):
     assert [row["customer_owes"] for row in invoice(house, JANUARY).json["credit_notes"]] == [100.80]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_edited_payment_counts_once(house):
     def pay(*rows, month=FEBRUARY):
         (house / "payments.csv").write_text("\n".join(["customer,date,amount,reference", *rows]))
@@ -272,6 +275,7 @@ def test_a_new_roof_is_recorded_after_a_preview(pair):
     assert (owed(ran), ran.json["warnings"]) == ({"A": 108, "B": 88}, [])
 
 
+@pytest.mark.heavy(keep=["rollover --register 1000kWh-120"])
 @slow
 @pytest.mark.parametrize(
     ("event", "total"), [("exchange --old 950kWh --new 0kWh", 105), ("rollover --register 1000kWh", 120)]

@@ -49,6 +49,7 @@ def values_on(day, tariff):
     return {value // 10**4 for value in (price, *vat)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["rates", "components"])
 @pytest.mark.parametrize("seed", range(10))
 def test_a_file_that_is_right_for_each_new_month_leaves_the_old_ones_alone(seed, form):

@@ -95,6 +95,7 @@ def test_registers_keep_their_prices_through_a_change_of_price_and_sharing(tmp_p
     assert totals(invoice(tmp_path, JANUARY)) == {"A": 74.7, "P": 0}
 
 
+@pytest.mark.heavy
 @slow
 def test_an_exchanged_meter_with_two_registers(tmp_path):
     write_folder(tmp_path, BY_CLOCK, M1=TWO_REGISTERS)

@@ -16,7 +16,7 @@ def valid(books, month):
     return [invoice and (invoice.total, invoice.is_estimated) for invoice in invoices]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(200))
 def test_each_month_equals_that_of_a_fresh_folder_or_is_named(tmp_path, seed):

@@ -74,6 +74,7 @@ def test_components_have_their_own_basis_dates_and_vat(tmp_path):
     assert_books_add_up(tmp_path)
 
 
+@pytest.mark.heavy(keep=["{per_kwh: [{days: [holiday], price: 1}, {price: 0}]}-holidays: [DE-BE, 2025-01-02]-24"])
 @slow
 @pytest.mark.parametrize(
     ("home", "more", "total"),
@@ -141,6 +142,7 @@ def test_fees_on_shared_energy_and_vat_on_a_farmers_credit(tmp_path):
     assert totals(invoice(tmp_path, JANUARY)) == {"A": 108.62, "P": -7.01}
 
 
+@pytest.mark.heavy
 @slow
 def test_hourly_shares_given_as_fractions_are_named(tmp_path):
     community = COMMUNITY.replace("by_use", "by_hour, shares: shares.csv")
@@ -175,6 +177,7 @@ def test_a_late_tariff_leaves_the_prices_of_an_invoiced_month(tmp_path):
     assert (totals(ran), ran.json["credit_notes"]) == ({"A": 111.60, "B": 89.28}, [])
 
 
+@pytest.mark.heavy(keep=["{per_kwh: 0.25}-[{name: Energy, per_kwh: 0.25, from: 2024-01-01}]-93"])
 @slow
 @pytest.mark.parametrize(
     ("before", "after", "total"),
@@ -199,6 +202,7 @@ def test_an_invoiced_month_follows_only_dated_prices(tmp_path, before, after, to
     assert (document["total"], document["new"]) == (total, total != 93)
 
 
+@pytest.mark.heavy
 @slow
 def test_an_invoiced_month_follows_its_price_file_and_dated_vat(tmp_path):
     write_folder(tmp_path, "{per_kwh: {price: prices.csv, plus: 0.05}}", vat="0")
@@ -245,6 +249,14 @@ def test_the_advice_on_a_price_file_gives_the_right_invoice(tmp_path):
     assert (document["number"], document["total"]) == (1, 46.69)  # 31 * 0.5 * (23 * 0.11 - 0.02) * 1.2
 
 
+@pytest.mark.heavy(
+    keep=[
+        "{per_kwh: market}-this chain has no market",
+        "{per_kwh: {price: 0.2, until: 2025-01-31}}-2025-01-31 00:00 (24 h in all)",
+        "[{name: E, per_kwh: 0.2, until: 2025-01-31}]-no price per kWh for 2025-01-31 00:00",
+        "{per_kwh: [{register: 1, price: 0.3}, {register: 2, price: 0.2}]}-no registers of M1 fit",
+    ]
+)
 @slow
 @pytest.mark.parametrize(
     ("home", "message"),
@@ -263,6 +275,7 @@ def test_no_energy_is_invoiced_without_a_price(tmp_path, home, message):
     assert not books_of(tmp_path).invoices("supplier")
 
 
+@pytest.mark.heavy
 @slow
 @pytest.mark.parametrize("months", [1, 3, 12])
 def test_a_year_equals_a_separate_calculation(tmp_path, months):

@@ -74,6 +74,7 @@ class History:
             self.paperwork.pop(self.random.randrange(len(self.paperwork)))()
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_billed_energy_equals_true_energy(utility, seed):

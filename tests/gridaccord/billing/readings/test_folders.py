@@ -67,6 +67,7 @@ def test_files_that_contradict_each_other_are_reported_until_one_is_corrected(st
     assert [street.billed_wh(name)[:3] for name in street.loads] == [[10, 20, 30], [7, 6, 100]]
 
 
+@pytest.mark.slow
 def test_a_file_that_begins_with_a_lower_register_is_a_new_meter(street):
     street.write("M1.csv", "time,import register Wh", {0: 500, 1: 510, 2: 530})
     street.load()

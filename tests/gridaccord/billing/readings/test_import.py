@@ -23,6 +23,7 @@ def site(utility):
     return made
 
 
+@pytest.mark.heavy(keep=["order0"])
 @pytest.mark.parametrize("order", [*permutations(({1: 11, 2: 12}, {3: 13, 4: 14}, {5: 15, 6: 16}))][1::2])
 def test_files_of_interval_values_may_come_in_any_order(site, order):
     known = {}
@@ -36,6 +37,7 @@ def test_files_of_interval_values_may_come_in_any_order(site, order):
     site.check()
 
 
+@pytest.mark.heavy(keep=["interval-first0-revised0"])
 @pytest.mark.parametrize(
     ("kind", "first", "revised"),
     [

@@ -33,7 +33,7 @@ def table(site, header, cells, *options, code=0):
     return site.run("import", site.folder / "table.csv", "--register", *options, code=code)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["old1"])
 @pytest.mark.parametrize("old", [("--old", "2500kWh"), ()])
 def test_an_exchange_leaves_interval_values_alone(site, old):
     hours(site, 1, 2)
@@ -64,7 +64,7 @@ def test_registers_of_the_new_meter_divide_the_hour_of_the_exchange(site):
     assert [row["energy_wh"] for row in json.loads(site.run("show", METER, "--json"))[-3:]] == [700, 1300, 2000]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["registers_wh3-ends3-billed_wh3"])
 @pytest.mark.parametrize(
     ("registers_wh", "ends", "billed_wh"),
     [
@@ -156,7 +156,7 @@ def test_meters_that_are_newer_than_the_backup_work_after_a_restore(site, has_ow
     assert site.billed_wh() == [2000] * 4
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["3-billed_wh1"])
 @pytest.mark.parametrize(("version", "billed_wh"), [(2, [1000, 1000, 2000, 2000]), (3, [2000] * 4)])
 def test_a_blank_export_cell_leaves_the_import_alone(utility, version, billed_wh):
     site = utility(length_s=3600, offer_w=1000, version=version)

@@ -26,6 +26,7 @@ def test_the_readings_of_a_gateway_are_billed(utility, shift_s):
     site.check()
 
 
+@pytest.mark.heavy(keep=["1800-4-1800"])
 @pytest.mark.parametrize(("shift_s", "version", "length_s"), [(1800, 5, 3600), (7, 5, 3600), (1800, 4, 1800)])
 def test_registers_that_were_read_near_the_local_hour_count_for_it(utility, shift_s, version, length_s):
     site = utility(shift_s=shift_s, version=version, **HOURLY)
@@ -38,6 +39,7 @@ def test_registers_that_were_read_near_the_local_hour_count_for_it(utility, shif
     site.check()
 
 
+@pytest.mark.heavy(keep=["1800"])
 @pytest.mark.parametrize("shift_s", SHIFTS_S)
 def test_interval_values_fill_the_gap_of_a_gateway(utility, shift_s):
     site = utility(shift_s=shift_s, **HOURLY)

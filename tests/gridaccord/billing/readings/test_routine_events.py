@@ -63,6 +63,7 @@ def test_time_without_a_schedule_is_billed_with_the_next_one(pilot):
     assert billed_kwh(site) == [10, 30]
 
 
+@pytest.mark.heavy(keep=["0-backwards"])
 @pytest.mark.parametrize(("glitch", "code"), [(None, None), (0, "backwards"), (999_999, "beyond_capacity")])
 def test_bills_recover_from_lost_and_impossible_readings(pilot, glitch, code):
     site = pilot(50_000, 50_010, glitch)
@@ -89,6 +90,7 @@ def test_a_correction_releases_held_readings_and_keeps_the_wrong_one_visible(pil
     assert billed_kwh(site) == [10, 10, 16]
 
 
+@pytest.mark.heavy(keep=["54000"])
 @pytest.mark.parametrize("new", [0, 54_000])
 def test_an_exchange_is_estimated_until_it_is_recorded(pilot, new):
     site = pilot(50_000, 50_010, new + 5, new + 15, new + 25, new + 35)
@@ -117,6 +119,7 @@ def test_a_rollover_is_recorded_by_the_gateway_or_by_hand(pilot, rollover_wh):
     assert billed_kwh(site) == [10] * 4
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("version", [1, 2])
 def test_a_second_metering_point_leaves_earlier_bills_valid(pilot, version):
     site = pilot(500, 510, version=version)

@@ -35,6 +35,7 @@ def billed_kwh(site):
     return [energy_wh / 1000 for energy_wh in site.billed_wh()]
 
 
+@pytest.mark.heavy(keep=["catches up"])
 @pytest.mark.parametrize(
     ("registers_kwh", "bills_kwh"),
     [((1480,), [160] * 3), ((1140,), [150, 150, 140]), ((None, 1560, 1700), [140] * 5)],
@@ -47,6 +48,7 @@ def test_the_register_counts_again(site, registers_kwh, bills_kwh):
     assert billed_kwh(site) == bills_kwh
 
 
+@pytest.mark.heavy(keep=["registers_kwh0-bills_kwh0"])
 @pytest.mark.parametrize(
     ("registers_kwh", "bills_kwh"),
     [((1150, 1200, 1200, 1600), [150] * 4), ((1150, 1200, 1200, 1500), [150, 50, 150, 150])],

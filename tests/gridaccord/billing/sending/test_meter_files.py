@@ -9,8 +9,6 @@ from tests.gridaccord.billing.sending.support import edit
 from tests.gridaccord.billing.sending.test_open_items import House
 from tests.gridaccord.billing.sending.usual_files import house_with
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("name", ["p.csv", "tariffs.yaml", "customers.csv", "payments.csv"])
 def test_an_oversized_file_is_refused_unread(tmp_path, name):
@@ -22,6 +20,7 @@ def test_an_oversized_file_is_refused_unread(tmp_path, name):
     (tmp_path / name).unlink()
 
 
+@pytest.mark.heavy(keep=["DATE_FROM;DATE_TO;VALUE;DATE_FROM;DATE_TO;VALUE-{start};{end};0,25;;;"])
 @pytest.mark.parametrize(
     ("header", "row"),
     [
@@ -50,6 +49,7 @@ def test_a_day_from_an_austrian_portal(tmp_path, header, row):
     assert (document["total"], document["estimated"]) == (6, False)
 
 
+@pytest.mark.slow
 def test_a_row_of_units_and_two_numbered_rates_in_two_directions(tmp_path):
     house = house_with(tmp_path, "{per_kwh: p.csv, feed_in_per_kwh: 5 ct/kWh}")
     hours = [f"{datetime(2024, 1, 1) + timedelta(hours=hour)}Z" for hour in range(744)]

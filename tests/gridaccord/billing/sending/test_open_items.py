@@ -74,6 +74,7 @@ def house(tmp_path):
     return House(tmp_path)
 
 
+@pytest.mark.heavy(keep=["2024-Q1-6-5-75"])
 @slow
 @pytest.mark.parametrize(("period", "months", "instalments", "due"), [("2024", 12, 13, 300), ("2024-Q1", 6, 5, 75)])
 def test_later_instalments_are_neither_deducted_nor_refunded(house, period, months, instalments, due):
@@ -88,6 +89,7 @@ def test_later_instalments_are_neither_deducted_nor_refunded(house, period, mont
     ]
 
 
+@pytest.mark.heavy
 @slow
 def test_credits_carry_forward_and_a_used_one_that_shrinks_is_asked_back(house):
     house.set_bank()
@@ -100,6 +102,7 @@ def test_credits_carry_forward_and_a_used_one_that_shrinks_is_asked_back(house):
     assert_books_add_up(house.folder)
 
 
+@pytest.mark.heavy(keep=["Rechnung Nr. 2 Strom"])
 @slow
 @pytest.mark.parametrize("reference", ["Invoice 2", "Rechnung Nr. 2 Strom", "2", "Lasku 2"])
 def test_a_paid_invoice_is_not_debited(house, reference):
@@ -117,6 +120,7 @@ def test_a_paid_invoice_is_not_debited(house, reference):
     assert "Invoice 1 (January 2024): 100.00 EUR" in house.mail().get_body().get_content()
 
 
+@pytest.mark.heavy
 @slow
 def test_an_invoice_follows_late_and_corrected_instalments(house):
     house.set_bank()
@@ -166,6 +170,7 @@ def test_a_cancelled_order_expects_no_payment(house):
     assert "names the cancelled order GA-0001-00001" in doubt
 
 
+@pytest.mark.heavy
 @slow
 def test_an_outdated_invoice_is_not_sent(house):
     house.use([4000, 400])
@@ -210,6 +215,7 @@ def test_the_e_mails_of_a_batch_can_be_written_again(house):
     assert "has no batch 2" in gridaccord("send", house.folder, "--again", "2").err
 
 
+@pytest.mark.heavy
 @slow
 def test_a_customer_who_leaves_gets_a_final_invoice_and_the_year_goes_on(house):
     house.set_bank(more="B,Bo,M2,home,2024-01-01,2024-04-01,,,,\n")

@@ -50,7 +50,6 @@ def february(folder: Path, pages: str) -> list[str]:
     return list(map(restored, gridaccord.invoice(folder, "2025-02")["diagnostics"]))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("customer", NAMES)
 def test_a_pdf_shows_the_name_and_the_proven_figures(january: Path, customer: str) -> None:
     text = printed(january, customer)
@@ -154,7 +153,7 @@ def test_a_missing_glyph_is_named_and_a_font_mends_it(folder: Path) -> None:
     assert "Shop の" in printed(folder, "D", "2025-02")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_long_invoice_goes_on_over_pages(folder: Path) -> None:
     levies = ", ".join(f"{{name: Levy {n}, per_kwh: 0.001, from: 2025-02-10, vat_percent: 10}}" for n in range(30))
     edit(folder / "tariffs.yaml", "0.10}", f"0.10, components: [{levies}]}}")
@@ -173,7 +172,7 @@ def test_a_draft_has_no_number_and_goes_with_the_final_run(folder: Path) -> None
     assert not draft.parent.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_without_the_extra_one_line_says_what_to_install(folder: Path) -> None:
     code = "import sys; sys.modules.update(reportlab=None, sepaxml=None); from gridaccord.cli import main; main()"
     for arguments, exit_code in ((["invoice", folder, "--month", "2025-02"], 0), (["send", folder], 1)):

@@ -38,7 +38,7 @@ def collected(folder: Path) -> Counter[str]:
     return sums
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_batch_has_valid_files_in_which_names_stay_text(folder: Path) -> None:
     result = gridaccord("send", folder, "--json").json
     debits, transfers = result["bank_files"]
@@ -61,7 +61,7 @@ def test_a_batch_has_valid_files_in_which_names_stay_text(folder: Path) -> None:
     assert "nothing is new" in gridaccord("send", folder, "--whole-balance").out
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("booking", ["none", "by reference", "by amount"])
 def test_a_correction_and_the_next_month_collect_only_what_is_new(folder: Path, booking: str) -> None:
     first = send(folder)
@@ -116,7 +116,7 @@ def test_a_missing_and_a_double_booking_are_named(folder: Path) -> None:
     assert ordered(folder, whole_balance=True)["A"] == 1200
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_instalments_above_an_invoice_are_paid_back_once(folder: Path) -> None:
     send(folder)
     pay(folder, "C,2025-02-15,60,GA-0001-00003", "C,2025-02-16,75,instalment")
@@ -174,7 +174,6 @@ def test_a_lost_journal_is_noticed(folder: Path) -> None:
     assert collected(folder) == {"M-1": 1200, "M-3": 60}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "old", "new", "message"),
     [
@@ -223,7 +222,7 @@ def test_an_id_that_lost_its_zeros_opens_no_new_account(folder: Path) -> None:
     assert ordered(folder) == {"007": 1200, "B": -20, "C": 60}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("is_same_person", [True, False])
 def test_a_changed_id_is_not_collected_twice(folder: Path, is_same_person: bool) -> None:
     send(folder)

@@ -17,6 +17,7 @@ def test_a_margin_in_cents_is_named(tmp_path):
     assert house.invoice("2024-01")[0] == 81.10
 
 
+@pytest.mark.heavy(keep=["{per_kwh: {price: p.csv, scale: 105%}, per_year: 120}-2024-01-88.12"])
 @pytest.mark.parametrize(
     ("tariff", "period", "total"),
     [

@@ -60,7 +60,7 @@ CASES = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["same second"])
 @pytest.mark.parametrize("case", CASES)
 def test_a_file_gives_its_right_invoice(tmp_path: Path, case: str) -> None:
     text, formats, total = CASES[case]

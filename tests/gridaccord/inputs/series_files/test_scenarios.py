@@ -43,6 +43,7 @@ def files(tmp_path, monkeypatch):
     Path("study.yaml").write_text(SCENARIO)
 
 
+@pytest.mark.slow
 def test_a_study_joins_files_of_different_zones_and_years():
     study = ga.Study("study.yaml")
     assert study.case.warnings == ()
@@ -167,7 +168,7 @@ def test_a_download_as_series_csv_points_to_the_key():
         ga.read_case("grid")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_resumes_without_its_files_but_not_with_changed_ones():
     prepare(ga.read_scenario("study.yaml"), RunFolder(Path("run")), resume=False)
     Path("sun.csv").write_text(PVGIS.replace("700.0", "701.0"))

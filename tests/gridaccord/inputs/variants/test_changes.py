@@ -29,7 +29,6 @@ def with_series(columns):
     return source
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
@@ -49,7 +48,6 @@ def test_a_change_has_the_cost_of_the_edited_grid(change, expected):
     assert cost(change) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "change", "expected"),
     [
@@ -122,7 +120,6 @@ def test_a_study_of_a_variant_changes_the_case_once():
     assert cost(source=scenario) == 90 * 10 + 40 * 40
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [
@@ -145,7 +142,7 @@ def test_a_wrong_entry_is_refused_by_its_number(change, message):
         cost({"remove": "unit", "id": "oil"}, change)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_chains_run_the_changed_grid(tmp_path):
     tie_line = {"add": "line", "id": "ac", "like": "bc", "from_bus": "a"}
     changes = [tie_line, COAL, {"remove": "unit", "id": "gas"}, {"add": "store", **LAKE}]

@@ -22,6 +22,7 @@ def town_with_battery():
     return network
 
 
+@pytest.mark.heavy(keep=["change2-lacks the converters at bus battery-store-without-converters"])
 @pytest.mark.parametrize(
     ("change", "doubt", "code"),
     [
@@ -48,6 +49,7 @@ def test_a_stated_power_gets_no_warning():
     assert text.endswith("give a higher `discharge_mw`")
 
 
+@pytest.mark.heavy
 def test_the_remedy_gives_the_benefit_of_a_larger_store():
     result = ga.Study(town_with_battery(), changes=[LARGER | {"charge_mw": 200, "discharge_mw": 200}]).benefit(
         workers=1
@@ -56,6 +58,7 @@ def test_the_remedy_gives_the_benefit_of_a_larger_store():
     assert not result.warnings["with"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("size", [0, 3e-10, 4.5e-7, 2e-6])
 def test_a_store_that_the_optimum_has_not_built_changes_nothing(size):
     network = town_with_battery()

@@ -11,6 +11,7 @@ from tests.gridaccord.support import gridaccord, pglib
 pytestmark = pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
 
 
+@pytest.mark.slow
 def test_a_case_without_series_keeps_its_minimums():
     """Wood and Wollenberg, Power Generation, Operation and Control, example 3A."""
     units = {

@@ -20,6 +20,7 @@ def test_regions_without_consumers_pass_on_their_uplift_and_their_surplus(tmp_pa
     assert study.payments["load-b"].item() == pytest.approx(-700 - 50 * study.dispatch["gas"].item(), abs=0.02)
 
 
+@pytest.mark.heavy
 def test_the_importer_shares_the_start_of_the_exporters_plant(tmp_path):
     units = {"gas": unit("a", 50, 300, 40), "oil": unit("b", 0, 300, 150)}
     market = market_of(AREAS, units, {"demand:a": [20] * 2, "demand:b": [200] * 2}, LINE, {"gas": 4500})

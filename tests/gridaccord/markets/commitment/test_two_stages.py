@@ -36,7 +36,7 @@ def test_all_ways_in_memory_agree(seed, tmp_path):
         assert_close(way(market, folder), wanted, cost, price, energy)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_couple_and_sweeps_show_both_stages(tmp_path):
     study = ga.Study(windy(), day_ahead=True)
     write_csv_folder(study.case, tmp_path / "case")

@@ -9,6 +9,7 @@ from tests.support.diagnostics import raised
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 
+@pytest.mark.heavy
 def test_uplift_beyond_the_energy_bill_gets_a_warning(tmp_path):
     units = {"plant": unit("n", 50, 200, 30), "oil": unit("s", 0, 300, 200)}
     market = market_of(TWO_REGIONS, units, {"demand:n": [1] * 2, "demand:s": [150] * 2}, TIE, {"plant": 20_000})

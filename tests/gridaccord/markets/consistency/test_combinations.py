@@ -130,7 +130,6 @@ def test_a_study_refuses_a_pair(refusal, options, way):
         way(study_with(options))
 
 
-@pytest.mark.slow
 @pairs(lambda options: Option.CHAINS in options or not options & NEVER_ON_CHAINS)
 def test_a_run_refuses_a_pair_before_it_writes(refusal, options, tmp_path):
     with pytest.raises(ga.GridAccordError, match=f"{refusal.reason}; {refusal.remedy}"):
@@ -138,7 +137,6 @@ def test_a_run_refuses_a_pair_before_it_writes(refusal, options, tmp_path):
     assert not (tmp_path / "run").exists()
 
 
-@pytest.mark.slow
 @pairs(lambda options: options <= FLAGS.keys())
 def test_a_command_refuses_a_pair(refusal, options):
     ran = gridaccord("couple", RING, "--quiet", *(FLAGS[option] for option in options))

@@ -91,6 +91,7 @@ def causes(diagnostics):
     return {(diagnostic.code, *sorted(diagnostic.subjects)) for diagnostic in map(restored, diagnostics)}
 
 
+@pytest.mark.heavy
 def test_all_ways_in_store_the_same_diagnostics():
     wanted = {
         ("unit-without-cost", "diesel"),
@@ -102,6 +103,7 @@ def test_all_ways_in_store_the_same_diagnostics():
     assert {way: causes(diagnostics) for way, diagnostics in stored.items()} == dict.fromkeys(stored, wanted)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("limit_t", "is_broken"), [(4000, True), (5000, False)])
 def test_a_limit_on_co2_casts_doubt_only_if_the_result_breaks_it(limit_t, is_broken, monkeypatch):
     """On chains, coal emits 2 * 24 * 100 = 4,800 t. Each way in memory keeps the limit, and passes the strict check."""
@@ -127,6 +129,7 @@ def test_a_limit_on_co2_casts_doubt_only_if_the_result_breaks_it(limit_t, is_bro
     assert ("co2_shadow_price   40.00" in gridaccord("study", "town.nc", "--strict", "-o", "strict").out) == is_broken
 
 
+@pytest.mark.heavy(keep=["validate", "study"])
 @pytest.mark.parametrize("command", STRICT_COMMANDS.values(), ids=STRICT_COMMANDS)
 def test_a_strict_command_writes_nothing_until_the_doubt_is_accepted(command):
     for accepted in ((), ("--accept", "unit-without-cost:coal")):
@@ -200,6 +203,7 @@ def test_adequacy_doubts_no_cost_and_fails_before_it_draws():
     assert "unit-without-cost" not in refused.err
 
 
+@pytest.mark.heavy
 def test_a_quiet_conversion_says_what_it_drops():
     assert ": 73 (" in raised("export-without-commitment", gridaccord("convert", JANUARY, "out.nc", "--quiet").err)
 

@@ -203,7 +203,7 @@ def prepared(given, _, folder):
     return run.times, [plan.digest for part in run.parts for plan in part.fleets], days
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["series-prepared"])
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize("way", [simulated, swept, prepared])
 @pytest.mark.parametrize("key", [key for key in CHANGES if key != "allow_unread"])
@@ -295,7 +295,7 @@ class _ReachedError(Exception):
     pass
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ["clear", "couple"])
 def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, cases, monkeypatch):
     options = inspect.signature(getattr(command, name)).parameters.keys() - OF_OUTPUT

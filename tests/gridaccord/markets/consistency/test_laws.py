@@ -100,6 +100,7 @@ def assert_reports(way, market, expected, folder):
     assert_same(reported, ways.as_reported(expected, reported))
 
 
+@pytest.mark.heavy(keep=["21-plain-sweep"])
 @pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("way", "laws"), [(ways.couple, CHANGES_OF_THE_CASE), (ways.sweep, CHANGES_OF_FORM)], ids=["couple", "sweep"]
@@ -117,6 +118,7 @@ def test_clear_gives_the_same_figures_for_one_hour(seed, tmp_path):
     assert_reports(ways.clear, *changed(market, simulated(market), CHANGES_OF_THE_CASE), tmp_path)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("mode", MODES)
 def test_a_run_gives_the_same_figures(mode, tmp_path):
     assert_reports(ways.run, *changed(*drawn(0, mode), CHANGES_OF_FORM), tmp_path)

@@ -44,7 +44,6 @@ def causes(texts, words):
     return [text.partition(". Cause: ")[2] for text in texts if words in text]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "more", "cause"),
     [
@@ -69,6 +68,7 @@ def test_strategies_are_named():
     assert causes(simulated(frames, {"coal": Markup(8980)})[1], "cap") == ["the high price that coal asks"]
 
 
+@pytest.mark.slow
 def test_a_slow_unit_sheds_demand_and_then_breaks_its_ramp():
     rules = {"coal": {"ramp_up_mw_per_h": 10, "ramp_down_mw_per_h": 10, "must_run": True}}
     frames = two_areas({"coal": UNITS["coal"]}, {"demand:south": [50] * 3}, {"demand:south": [50, 80, 20]}, rules=rules)
@@ -80,6 +80,7 @@ def test_a_slow_unit_sheds_demand_and_then_breaks_its_ramp():
     assert raised("price-at-cap", result.diagnostics).subjects == ("north", "south")
 
 
+@pytest.mark.slow
 def test_a_day_ahead_price_at_the_cap_is_named_although_real_time_is_calm():
     _, texts = simulated(two_areas(UNITS, {"demand:south": [80, 170]}, {"demand:south": [80, 80]}), day_ahead=True)
     assert causes(texts, f"at {NINE}. Cause") == ["the day-ahead market had no other offer left for energy or reserve"]
@@ -143,6 +144,7 @@ def test_a_year_gives_few_lines():
     assert max(len(notice.text) for notice in log.notices()) < 350
 
 
+@pytest.mark.slow
 def test_the_warning_about_unserved_demand_counts_all_stores():
     demand = {"demand:south": [60, 160]}
     battery = {"name": "hill", "bus": "south", "energy_mwh": 40, "initial": 0}
@@ -203,6 +205,7 @@ def test_all_ways_in_memory_give_the_same_warnings(blackout, tmp_path):
     assert causes(cleared["warnings"], "30 MWh of demand") == ["outage of coal"]
 
 
+@pytest.mark.slow
 def test_an_environment_warns_once_of_each_kind(blackout):
     pytest.importorskip("pettingzoo")
     environment = ga.Study(blackout).environment()
@@ -215,7 +218,7 @@ def test_an_environment_warns_once_of_each_kind(blackout):
     assert set(BLACKOUT) <= set(environment.warnings)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}], ids=str)
 def test_a_run_warns_and_claims_only_what_it_checked(blackout, tmp_path, keys):
     study = ga.Study(blackout, organizations=1, devices={"meters": 10}, **keys)
@@ -246,7 +249,7 @@ def test_the_report_shows_warnings_and_stores(blackout, tmp_path):
     assert [float(Shown(text).figures[name]) for name in ("missing_mwh", "spilled_mwh")] == pytest.approx([3, 10])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_schedules_beyond_the_limits_of_a_store_are_not_verified(tmp_path):
     frames = two_areas(UNITS, {"demand:south": [50, 140]}, stores=lake())
     run = ga.Study(frames, organizations=1, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)

@@ -24,7 +24,7 @@ PIECEWISE = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["tables2-60-14300-100", "tables3-60-14250-130"])
 @pytest.mark.parametrize(
     ("tables", "price", "cost", "co2_t"),
     [
@@ -107,7 +107,7 @@ def limited(network, most_t):
     return network.objective, -network.global_constraints.mu["limit"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 def test_a_price_gives_the_result_of_pypsa_under_the_matching_limit():
     """By duality, the shadow price of a limit leads to its cost plus the price of the permitted emissions."""
@@ -122,7 +122,7 @@ def test_a_price_gives_the_result_of_pypsa_under_the_matching_limit():
     assert above["co2_t"] < most_t < below["co2_t"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_export_to_pypsa_keeps_emissions(tmp_path):
     """A limit of 150 t moves 40 MWh from coal to gas in the first hour, where a tonne less costs 30 / 0.6."""
     tables = town(**{"co2_t_per_mwh:gas": [0.4, 0.6]})

@@ -34,7 +34,7 @@ def test_losses_and_prices_follow_the_sign(regions, second_pu, lost_mw):
     assert not result.warnings
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_verifies_a_region_with_negative_losses(tmp_path):
     run = in_series(-0.004, "AAB").with_keys(day_ahead=True).run(tmp_path)
     assert run.totals["production_cost_eur"] == pytest.approx(100.6 * 50, abs=1)

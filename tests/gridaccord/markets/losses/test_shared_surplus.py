@@ -9,6 +9,7 @@ from tests.gridaccord.markets.support.shared_charges import AREAS, lossy, simula
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("sign", [1, -1])
 def test_a_small_load_beside_the_plant_gets_only_its_share_of_the_losses(sign, tmp_path):
     """The line loses 9 MW at about 51.5. At negative prices, that surplus is a deficit."""
@@ -22,6 +23,7 @@ def test_the_refund_is_what_both_stages_have_collected():
     assert study.payments["load-b"].item() == pytest.approx(-50 * (320 + 0.01 * 325**2 / 100), abs=10)
 
 
+@pytest.mark.heavy
 def test_in_a_tree_each_group_shares_its_own_surplus(tmp_path):
     lines = {ends: (*ends, 0.1, 900) for ends in ("ab", "bc")}
     market = lossy({"demand:b": [100], "demand:c": [100]}, areas=AREAS | {"c": "C"}, lines=lines)

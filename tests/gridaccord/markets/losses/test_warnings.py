@@ -21,6 +21,7 @@ def with_losses(local_cost, north_mw):
     return market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.05)).with_keys(losses=True)
 
 
+@pytest.mark.heavy
 def test_offers_that_differ_by_less_than_the_marginal_losses_get_a_warning(tmp_path):
     """The true optimum imports 50 MW, but a linear market takes all or nothing."""
     study, (text,) = in_both_ways(with_losses(52.5, 10), tmp_path)
@@ -63,6 +64,7 @@ def test_an_earlier_run_names_its_deficit_from_losses_at_negative_prices(run_of_
     assert "at negative prices" in raised("loss-deficit-in-rent", run.diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_feeder_buys_the_losses_of_its_reactive_power_too(tmp_path):
     """The lane loses 0.02 * (1.9**2 + 1) / 0.938**2 = 0.105 MW."""
     study, texts = in_both_ways(lane(tmp_path, 1, 0.9).with_keys(losses=True), tmp_path)

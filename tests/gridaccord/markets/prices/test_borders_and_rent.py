@@ -24,6 +24,7 @@ def market_of_seed(seed):
     return market.with_tables(series=series.assign(**{"demand:b": series["demand:b"].clip(20)}), **reserve)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", range(100))
 def test_moving_a_border_changes_no_bill(seed):
@@ -38,6 +39,7 @@ def test_moving_a_border_changes_no_bill(seed):
     assert after.payments.sum().to_dict() == pytest.approx(before.payments.sum().to_dict(), abs=0.1)
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", range(100))
 def test_without_a_full_line_there_is_no_rent(seed):

@@ -32,6 +32,7 @@ def test_a_full_unit_is_no_shortage(stage):
     assert "price-at-cap" not in {diagnostic.code for diagnostic in result.diagnostics}
 
 
+@pytest.mark.heavy
 def test_a_full_unit_is_no_shortage_in_a_run(tmp_path):
     result = full_coal().with_keys(commitment=True).run(tmp_path)
     assert result.prices["a"].tolist() == pytest.approx([20] * 3)
@@ -56,6 +57,7 @@ def test_a_ramp_that_is_just_reached_lets_no_dearer_unit_set_the_price(stage):
     assert figures["profits", "coal"].sum() == pytest.approx(0, abs=0.01)
 
 
+@pytest.mark.heavy(keep=["plain"])
 @pytest.mark.parametrize("stage", STAGES)
 def test_a_negative_offer_that_is_just_used_up_sets_the_price(stage):
     units = {

@@ -7,7 +7,6 @@ import gridaccord as ga
 from tests.gridaccord.markets.support.figures import assert_same, simulated
 from tests.gridaccord.markets.support.markets import drawn_market, market_of
 
-pytestmark = pytest.mark.slow
 SEEDS = range(4)
 ONE_STAGE = ["plain", "commitment"]
 
@@ -17,6 +16,7 @@ def without_stores(seed, mode):
     return drawn_market(seed, mode).with_tables(stores=None)
 
 
+@pytest.mark.heavy(keep=["0-plain"])
 @pytest.mark.parametrize("mode", ONE_STAGE)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_rule_that_returns_the_lmps_changes_nothing(seed, mode):
@@ -33,6 +33,7 @@ def test_the_rent_of_a_rule_with_lmps_stays_with_the_full_line():
     assert result.regions["congestion_rent"].sum().to_dict() == pytest.approx({"x": 7200, "y": 0}, abs=0.01)
 
 
+@pytest.mark.heavy(keep=["1-plain"])
 @pytest.mark.parametrize("mode", ONE_STAGE)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_pay_as_bid_leaves_no_region_a_rent_or_a_deficit(seed, mode):
@@ -48,6 +49,7 @@ def paid_as_bid(series, **keys):
     return market.with_keys(pricing="pay-as-bid", **keys).study().simulate()
 
 
+@pytest.mark.slow
 def test_pay_as_bid_nets_a_surplus_at_another_bus_as_at_the_same_bus():
     """The sellers ask 4,500 for 150 MW, which is 30 per MWh."""
     apart = paid_as_bid({"demand:a": [170] * 2, "demand:b": [-20] * 2})
@@ -73,6 +75,7 @@ def test_pay_as_bid_pays_a_household_for_its_solar_energy():
     assert result.payments["load-roof-001"].tolist() == pytest.approx((20 * power_mw).tolist(), abs=1e-6)
 
 
+@pytest.mark.slow
 def test_the_region_whose_dear_unit_is_called_pays_for_redispatch():
     """Both zones have a price of 20. After an outage, only 60 of the 100 MW could cross, so gas at 60 gives 40 MW."""
     units = {"coal": ("n", "coal", 0, 200, 0, 20), "gas": ("s", "gas", 0, 200, 0, 60)}
@@ -82,6 +85,7 @@ def test_the_region_whose_dear_unit_is_called_pays_for_redispatch():
     assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx({"N": 0, "S": -1600}, abs=0.01)
 
 
+@pytest.mark.heavy(keep=["1-plain"])
 @pytest.mark.parametrize("mode", ONE_STAGE)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_redispatch_changes_no_surplus_of_one_zone_and_costs_what_the_grid_costs(seed, mode):
@@ -98,6 +102,7 @@ def test_redispatch_changes_no_surplus_of_one_zone_and_costs_what_the_grid_costs
     assert -zonal["operator_surplus", ""] == pytest.approx(added_cost, abs=0.05)
 
 
+@pytest.mark.heavy(keep=["1-zonal-False"])
 @pytest.mark.parametrize("commitment", [False, True])
 @pytest.mark.parametrize("pricing", ["zonal", "flow-based"])
 @pytest.mark.parametrize("zones", [1, 12])
@@ -114,6 +119,7 @@ def test_a_marginal_store_sets_the_zonal_price(zones, pricing, commitment):
     assert result.profits.sum().to_dict() == pytest.approx({"coal": 115 * 20 / 9, "gas": 0, "battery-b": 0}, abs=0.05)
 
 
+@pytest.mark.heavy(keep=["0-plain"])
 @pytest.mark.parametrize("mode", ONE_STAGE)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_without_congestion_a_store_sells_at_the_same_zonal_and_nodal_price(seed, mode):
@@ -125,6 +131,7 @@ def test_without_congestion_a_store_sells_at_the_same_zonal_and_nodal_price(seed
     assert zonal.prices[sells].to_numpy() == pytest.approx(nodal.prices[sells].to_numpy(), abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pricing", ["nodal", "zonal", "flow-based"])
 def test_the_last_mw_sets_zonal_and_nodal_prices_alike(pricing):
     """At 100 MW, every price from 20 to 90 fits the dispatch."""
@@ -139,6 +146,7 @@ def behind_a_line(units, demand_mw, starts):
     return market.with_keys(commitment=True, pricing="zonal").study().simulate()
 
 
+@pytest.mark.slow
 def test_the_operator_pays_for_a_start_that_redispatch_needs():
     """For four hours, 50 MW of gas at 60 replace coal at 20."""
     units = {"coal": ("n", "coal", 0, 200, 0, 20), "gas": ("s", "gas", 20, 100, 0, 60)}
@@ -147,6 +155,7 @@ def test_the_operator_pays_for_a_start_that_redispatch_needs():
     assert figures.tolist() == pytest.approx([200 * 40 + 3000, 600 * 20, 0, 0], abs=0.01)
 
 
+@pytest.mark.slow
 def test_a_unit_pays_back_a_start_that_redispatch_saves():
     """Coal costs 30, and sells 400 MWh at the price of 50. Wind fills the line, so it never runs."""
     sizes = {"wind": ("n", 0, 100, 1), "coal": ("n", 30, 100, 30), "gas": ("s", 0, 300, 50)}

@@ -19,6 +19,7 @@ from tests.support.diagnostics import raised
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 
+@pytest.mark.heavy(keep=["xxz-actual3-rents3"])
 @pytest.mark.parametrize(
     ("areas", "actual", "rents"),
     [
@@ -36,12 +37,14 @@ def test_a_change_in_real_time_moves_the_rent_of_its_own_line(areas, actual, ren
     )
 
 
+@pytest.mark.heavy
 def test_the_hub_buys_back_the_flows_of_a_tie_line_that_has_failed(tmp_path):
     market = triangle("xxz", **{"branch_in_service:ac": [1, 0], "rating:bc": [100, 200]})
     study, _ = in_both_ways(market, tmp_path)
     assert sums(study.regions["congestion_rent"]) == {"x": 1800 + 3400, "z": 1800 + 600}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"security": "n-1"}], ids=["plain", "n-1"])
 def test_with_a_right_forecast_two_stages_give_the_rents_of_one(keys, tmp_path):
     """The loop has a phase shifter in a tie-line, and a link runs beside it."""
@@ -56,6 +59,7 @@ def test_with_a_right_forecast_two_stages_give_the_rents_of_one(keys, tmp_path):
     assert study.regions["congestion_rent"].to_numpy() == pytest.approx(one_stage.to_numpy(), abs=0.01)
 
 
+@pytest.mark.heavy
 def test_a_derated_tie_line_leaves_a_deficit_that_is_named_with_its_payers(tmp_path):
     """150 MW are sold at 20. Only 70 can flow, so 80 MW are bought back at a difference of 9,980."""
     units = {"g": unit("n", 20, 300, 20), "h": unit("s", 10, 60, 60)}

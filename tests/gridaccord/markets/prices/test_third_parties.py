@@ -36,6 +36,7 @@ def test_a_region_that_trades_almost_nothing_leaves_the_rent_alone(mode):
     assert alone["congestion_rent", "big"] == pytest.approx([200 * 60])
 
 
+@pytest.mark.heavy
 def test_a_region_that_trades_almost_nothing_leaves_the_rent_alone_on_chains(tmp_path):
     _, joined = without_and_with_a_bystander("day_ahead")
     figures = ways.run(joined, tmp_path)
@@ -60,6 +61,7 @@ def without_and_with_gas(mode):
     return (market.with_tables(**tables).with_keys(losses=True, **MODES[mode]) for market in (alone, both))
 
 
+@pytest.mark.heavy(keep=["plain"])
 @pytest.mark.parametrize("mode", MODES)
 def test_gas_customers_without_a_converter_leave_electric_bills_alone(mode):
     alone, both = map(simulated, without_and_with_gas(mode))
@@ -67,6 +69,7 @@ def test_gas_customers_without_a_converter_leave_electric_bills_alone(mode):
     assert both["payments", "load-gas"] == pytest.approx([-900 * 25] * 2)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("mode", ["commitment", "day_ahead"])
 def test_gas_customers_pay_only_for_gas_on_chains(mode, tmp_path):
     _, both = without_and_with_gas(mode)

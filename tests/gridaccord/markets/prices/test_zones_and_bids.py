@@ -118,7 +118,7 @@ def test_only_the_power_that_a_unit_withdraws_is_demand(sun_mw, exported_mw, tmp
     assert [row["net_cost"], row["foresight_cost"]] == pytest.approx([-160 if sun_mw else 350] * 2)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_may_have_an_area_without_resources(tmp_path):
     tables = frames()
     tables["buses"]["area"] = ["north", "transit", "south"]

@@ -46,6 +46,7 @@ class InRealTime:
         return unit.cost if unit.stage == "day_ahead" else self.steps(unit)
 
 
+@pytest.mark.heavy
 def test_an_unplanned_unit_keeps_its_reserve_until_power_is_short(tmp_path):
     market = coal_and_gas(120, 120).with_tables(actual=hourly({"demand:a": [120, 170]}))
     study, _ = in_both_ways(market, tmp_path)
@@ -91,6 +92,7 @@ def test_a_holder_with_a_quadratic_cost_keeps_its_position():
     assert [result.dispatch["coal"].item(), result.prices["a"].item()] == near(60, 72)
 
 
+@pytest.mark.heavy
 def test_a_load_holds_the_demand_that_it_can_really_give_up(tmp_path):
     """Three tenths of the demand are worth 30, 60 and 120. At a price of 50, the last MW of reserve costs 20."""
     market = with_reserve({"gas": unit("a", 0, 200, 50)}, {"demand:a": [100] * 3}, 28, {"load-a": (50, 0)})
@@ -106,6 +108,7 @@ def test_a_unit_that_is_derated_to_its_position_gets_nothing_for_reserve(ramp_mw
     assert result.reserve_payments["coal"].tolist() == near(400, 0, 0, 0)
 
 
+@pytest.mark.heavy
 def test_a_derate_counts_although_the_ramp_hides_it(tmp_path):
     """In half an hour, coal reaches only 120 MW. So its offer is the same with 200 MW and with 130 MW."""
     study, _ = in_both_ways(slow_coal(200, 130, ramp_mw=40).with_keys(real_time_minutes=30), tmp_path)
@@ -148,6 +151,7 @@ def test_a_battery_that_must_end_as_it_began_is_paid_for_all_its_reserve(actual_
     assert result.warnings == []
 
 
+@pytest.mark.heavy
 def test_a_shortage_calls_the_reserve_of_a_battery_that_must_end_as_it_began(tmp_path):
     study, _ = in_both_ways(refilled_battery().with_tables(actual=hourly({"demand:a": [50, 110]})), tmp_path)
     assert study.dispatch["battery-b"].tolist() == near(0, 10)

@@ -57,6 +57,7 @@ def available_mw(market, result):
     yield "storage-lake", lake.bus, -charge_mw, np.minimum(lake.discharge_mw, before_mwh * lake.discharge_efficiency)
 
 
+@pytest.mark.heavy(keep=["30"])
 @pytest.mark.sample(4)
 @pytest.mark.parametrize("seed", range(100))
 def test_dispatch_and_uncalled_reserve_fit_the_available_power(seed):

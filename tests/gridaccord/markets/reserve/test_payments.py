@@ -30,12 +30,14 @@ def test_a_failed_unit_is_paid_for_reserve_only_until_it_fails():
     assert raised("undelivered-reserve", result.diagnostics).subjects == ("turbine",)
 
 
+@pytest.mark.heavy
 def test_a_derated_unit_is_paid_for_the_reserve_that_it_still_has(tmp_path):
     study, run = in_both_ways(with_reserve(3, **{"available:turbine": [100, 40, 0]}), tmp_path)
     assert study.reserve_payments["turbine"].tolist() == pytest.approx([80 * 15, 30 * 15, 0], abs=0.01)
     assert warning(study, "reserve").endswith(warning(run, "reserve"))
 
 
+@pytest.mark.heavy
 def test_each_region_gets_back_its_share_of_missing_reserve(tmp_path):
     """All 60 MW at 12 are held in the north, and then only 20 MW. The south has three quarters of the demand."""
     units = {"base": unit("s", 10, 110, 20), "turbine": unit("n", 10, 100, 60), "oil": unit("s", 0, 100, 100)}

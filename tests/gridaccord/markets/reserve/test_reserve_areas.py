@@ -19,6 +19,7 @@ def test_all_regions_pay_for_a_reserve_while_its_area_has_no_demand(tmp_path):
     assert payments["load-b"].tolist() == pytest.approx([0, -750], abs=0.01)
 
 
+@pytest.mark.heavy
 def test_a_region_pays_nothing_for_a_reserve_that_its_forecast_lacks(tmp_path, monkeypatch):
     """In a consortium, each operator has its own forecast. Here that of region A knows no reserve."""
     region_day = inputs.RegionDay

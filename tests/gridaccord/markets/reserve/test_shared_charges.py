@@ -25,11 +25,13 @@ def test_a_battery_keeps_its_gain_and_pays_no_reserve():
     assert paid(study.reserve_payments) == {"oil": 1500, "load-a": -1500}
 
 
+@pytest.mark.heavy
 def test_only_the_demand_in_its_area_pays_for_a_reserve(tmp_path):
     market = with_reserve(market_of(AREAS, UNITS, {"demand:a": [150], "demand:b": [50]}, LINE), area="B")
     assert paid(simulated(market.with_keys(regions=1), tmp_path).reserve_payments) == {"oil": 750, "load-b": -750}
 
 
+@pytest.mark.heavy
 def test_reserve_goes_by_the_demand_that_has_bought_and_not_by_the_expected_one(tmp_path):
     """The kiln bids too little. The silo gives nothing back, so its 25 MW are demand despite its kind `storage`."""
     units = UNITS | {"kiln": unit("b", -100, 0, 5)}

@@ -52,6 +52,7 @@ def without_own_lmp(figures):
     return {key: values for key, values in figures.items() if key[0] != "own_lmp"}
 
 
+@pytest.mark.heavy(keep=["7-plain-False"])
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("losses", [False, True])
 @pytest.mark.parametrize("mode", MODES)
@@ -62,6 +63,7 @@ def test_outages_that_never_bind_change_no_figure(seed, mode, losses):
     assert_same(without_own_lmp(secured), plain)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("more", [{"connection_limits": True}, {"day_ahead": True}], ids=str)
 def test_the_outage_of_a_unit_in_a_feeder_changes_no_limit(more, tmp_path):
     case = shutil.copytree(MEMORY, tmp_path / "feeder")
@@ -78,6 +80,7 @@ def test_the_outage_of_a_unit_in_a_feeder_changes_no_limit(more, tmp_path):
     assert not differences(without_own_lmp(secured), plain, size=2, price_level=10)
 
 
+@pytest.mark.heavy
 def test_with_a_true_forecast_each_region_has_the_rent_of_one_stage():
     """Only the neighbour picks up, so the fixed shares of the plan are true."""
     _, market = without_and_with_rows(0, "plain", 0.6, losses=False)
@@ -92,6 +95,7 @@ def test_with_a_true_forecast_each_region_has_the_rent_of_one_stage():
     pd.testing.assert_frame_equal(two.regions["congestion_rent"], one.regions["congestion_rent"], atol=0.1)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(8))
 def test_the_pickup_ignores_the_order_of_rows_and_the_direction_of_lines(seed):
@@ -162,6 +166,7 @@ def benefit(market, folder):
     return list(result.regions.index), list(result.regions)
 
 
+@pytest.mark.heavy(keep=["clear"])
 @pytest.mark.parametrize("way", [clear, couple, study, zones, sweep, adequacy, benefit])
 def test_every_way_in_keeps_the_buses_branches_and_regions(way, tmp_path):
     plain, secured = without_and_with_rows(0, "plain", 1, losses=True)

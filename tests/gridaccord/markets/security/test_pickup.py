@@ -183,6 +183,7 @@ def with_idle_gas(folder, tables):
     return case
 
 
+@pytest.mark.heavy(keep=["commitment"])
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
 def test_real_time_starts_a_unit_that_the_plan_has_left_off(tmp_path, stage):
     """The plan of the next day knows that gas runs, so gas starts only once. Its minimum leaves no line full."""

@@ -81,7 +81,7 @@ def test_a_case_with_costs_keeps_its_dispatch_on_request_by_every_way_in_memory(
     assert rows(study)[0]["redispatch_mwh"] == pytest.approx(30, abs=1e-5)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_keeps_the_saved_dispatch_and_the_saved_flow_of_a_link(tmp_path):
     study = ga.Study(triangle(tmp_path / "case"), organizations=1, devices={"meters": 9})
     run = study.run(output=tmp_path / "run", in_process=True)
@@ -119,7 +119,6 @@ def test_what_cannot_keep_a_saved_dispatch_is_refused(tmp_path):
     assert "both decide which units" in gridaccord("clear", triangle(tmp_path / "case"), "--saved", "--commitment").err
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("city_mw", "change_mw"), [(100, 0), (50, 30), (200, 0), (290, 30)])
 def test_the_cost_of_an_external_grid_counts_from_its_saved_import_or_export(tmp_path, city_mw, change_mw):
     """The lines carry 170 MW less the city's power. Their limit is 105 MW, so 120 MW need 15 MW up and 15 MW down."""

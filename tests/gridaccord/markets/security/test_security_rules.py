@@ -16,7 +16,7 @@ from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 from topology.dc import UNLIMITED_W
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 POCKET = {
     "buses": "id,area,demand_mw,base_kv\ntown,west,110,69\ncity,east,900,345",
     "branches": LINES + "one,city,town,0,0.1,100,unlimited\ntwo,city,town,0,0.1,100,unlimited",
@@ -57,6 +57,7 @@ def cleared(case, *words):
     return json.loads(ran.out)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("keys", "shed_mw", "price"), RULES, ids=str)
 def test_commands_and_studies_follow_the_rules(pocket, keys, shed_mw, price):
     for regions in ("area", "1"):
@@ -71,6 +72,7 @@ def test_commands_and_studies_follow_the_rules(pocket, keys, shed_mw, price):
         assert result.lmp.iloc[0].tolist() == pytest.approx([price, 30])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("coupled", [False, True])
 def test_a_store_offers_below_a_low_value_of_lost_load(pocket, coupled):
     """The battery saves 4 of the 10 MWh in the second."""
@@ -82,6 +84,7 @@ def test_a_store_offers_below_a_low_value_of_lost_load(pocket, coupled):
     assert result.lmp["town"].tolist() == pytest.approx([30, 3000, 30])
 
 
+@pytest.mark.slow
 def test_the_load_is_a_reference_that_does_not_depend_on_the_first_bus(pocket):
     mean = (100 * 10_000 + 900 * 30) / 1000
     prices = cleared(pocket, "--price-reference", "load")["prices"]
@@ -91,6 +94,7 @@ def test_the_load_is_a_reference_that_does_not_depend_on_the_first_bus(pocket):
     assert parts["congestion"].tolist() == pytest.approx([10_000 - mean, 30 - mean])
 
 
+@pytest.mark.heavy(keep=["{'violation_price': 2000, 'monitored': ['one']}-0-2030"])
 @pytest.mark.parametrize(
     ("keys", "shed_mw", "price"),
     [
@@ -128,6 +132,7 @@ def test_a_rule_that_cannot_apply_is_refused(pocket, words, text):
     assert text in ran.err
 
 
+@pytest.mark.slow
 def test_an_insecure_grid_gets_its_overloads_ranked_and_its_penalties_apart(tmp_path):
     lines = LINES + "one,city,town,0,0.1,100,105\ntwo,city,town,0,0.1,50,102"
     series = "time,demand:town\n2030-01-01T00:00:00+00:00,110\n2030-01-01T01:00:00+00:00,90"
@@ -150,6 +155,7 @@ def test_plain_n_1_says_that_it_leaves_out_links_and_units(tmp_path):
     assert warning.endswith("`n-1` leaves out, because it secures only branches: 3 (hvdc, hydro, gas)")
 
 
+@pytest.mark.slow
 def test_a_tower_with_a_tie_line_and_an_inner_line_is_solved_centrally_or_refused(tmp_path):
     case = written(tmp_path / "tower", TOWER)
     found = cleared(case)
@@ -164,6 +170,7 @@ def test_a_tower_with_a_tie_line_and_an_inner_line_is_solved_centrally_or_refuse
     assert raised("solved-centrally", direct.diagnostics).subjects == ("tower",)
 
 
+@pytest.mark.slow
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_coupling_with_cheap_overloads_finds_the_central_optimum(seed, tmp_path):

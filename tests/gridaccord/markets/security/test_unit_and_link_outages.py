@@ -17,7 +17,7 @@ from tests.gridaccord.support import gridaccord
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 CITY_MW = {"hydro": 210, "coal": 200, "gas": 90}
 CITY_COST = 210 * 10 + 200 * 20 + 90 * 60
 CITY_LMP = {"north": 10, "south": 60}
@@ -32,6 +32,7 @@ def city(tmp_path):
     return written(tmp_path / "city", CITY)
 
 
+@pytest.mark.slow
 def test_a_unit_pays_for_its_own_outage(city):
     found = cleared(city, "unit-coal")
     assert found["objective"] == pytest.approx(CITY_COST)
@@ -44,6 +45,7 @@ def test_a_unit_pays_for_its_own_outage(city):
     assert central == "outages that a coupling cannot carry, so the grid is solved centrally: 1 (unit-coal)"
 
 
+@pytest.mark.heavy(keep=["{}-False"])
 @pytest.mark.parametrize("coupled", [False, True])
 @pytest.mark.parametrize("stages", STAGES, ids=str)
 def test_a_study_pays_each_party_its_price(city, stages, coupled):
@@ -59,6 +61,7 @@ def test_a_study_pays_each_party_its_price(city, stages, coupled):
     assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx(rents, abs=0.1)
 
 
+@pytest.mark.slow
 def test_an_own_price_answers_to_the_name_of_its_terminal(city):
     result = ga.Study(city, security="unit-coal").simulate()
     start = result.prices.index[0]
@@ -69,10 +72,12 @@ def test_an_own_price_answers_to_the_name_of_its_terminal(city):
         assert prices.at[start, "coal:terminal"] == pytest.approx(22.5)
         with pytest.raises(KeyError, match="oil:terminal"):
             prices["oil:terminal"]
+    assert result.flows["coal:terminal"].tolist() == pytest.approx([200])
     result.prices.loc[start, "north"] = 20
     assert result.prices.mean(axis="columns").tolist() == pytest.approx([40])
 
 
+@pytest.mark.heavy
 def test_couple_and_sweep_secure_a_unit(tmp_path):
     series = "time,demand:south\n2030-01-01T00:00:00+00:00,500\n2030-01-01T01:00:00+00:00,0"
     city = written(tmp_path / "city", CITY | {"series": series})
@@ -86,6 +91,7 @@ def test_couple_and_sweep_secure_a_unit(tmp_path):
     assert [row.get("error") or row["production_cost"] for row in rows] == pytest.approx(costs * 2)
 
 
+@pytest.mark.heavy(keep=["{'north': 'hills', 'south': 'coast'}-{}"])
 @pytest.mark.parametrize("stages", STAGES[:2], ids=str)
 @pytest.mark.parametrize("zones", [None, {"north": "hills", "south": "coast"}], ids=str)
 def test_a_zonal_market_redispatches_for_the_outage(city, zones, stages):
@@ -96,6 +102,7 @@ def test_a_zonal_market_redispatches_for_the_outage(city, zones, stages):
     assert result.redispatch.iloc[0][[*CITY_MW]].tolist() == pytest.approx([-40, 0, 40], abs=1e-2)
 
 
+@pytest.mark.slow
 def test_a_terminal_is_no_critical_line(city):
     result = ga.Study(city, security="units", **RIGID).simulate(pricing="flow-based")
     assert list(result.margins.columns.unique("line")) == ["line"]
@@ -111,6 +118,7 @@ def with_ample_line(folder, efficiency):
     return written(folder, CITY | tables)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("efficiency", [1, 0.8])
 def test_outages_that_never_bind_leave_the_ac_check_as_it_is(tmp_path, efficiency):
     """Only the north is above its limit of 1.05 pu. The first unit of a bus sets its voltage."""
@@ -127,6 +135,7 @@ def test_outages_that_never_bind_leave_the_ac_check_as_it_is(tmp_path, efficienc
         pd.testing.assert_frame_equal(getattr(secured, table), getattr(plain, table), atol=1e-3)
 
 
+@pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("efficiency", [1, 0.8])
 def test_the_map_of_a_study_has_no_terminals(tmp_path, efficiency):
     case = with_ample_line(tmp_path / "city", efficiency)
@@ -137,6 +146,7 @@ def test_the_map_of_a_study_has_no_terminals(tmp_path, efficiency):
     assert secured == plain
 
 
+@pytest.mark.heavy
 def test_the_outage_of_a_unit_at_the_head_keeps_the_feeder(tmp_path):
     """Two units hold the head's voltage. The farm may still feed in only 4.8 MW."""
     case = shutil.copytree(MEMORY, tmp_path / "feeder")
@@ -151,6 +161,7 @@ def test_the_outage_of_a_unit_at_the_head_keeps_the_feeder(tmp_path):
     pd.testing.assert_frame_equal(secured.taps, plain.taps)
 
 
+@pytest.mark.slow
 def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
     """Hydro picks up two thirds, so it may make 360 - 200 * 2 / 3 MW."""
     units = "id,bus,min_mw,max_mw\nhydro,north,0,800\ncoal,south,0,200\ngas,south,0,400"
@@ -159,6 +170,7 @@ def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
     assert found["own_lmp"]["unit-coal"] == pytest.approx(60 - 50 * 2 / 3)
 
 
+@pytest.mark.slow
 def test_remaining_overloads_name_their_unit_once(tmp_path):
     """An overload at 20 is cheaper than gas, so hydro picks up alone. Both names mean one outage, which pays once."""
     case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
@@ -167,6 +179,7 @@ def test_remaining_overloads_name_their_unit_once(tmp_path):
     assert found["penalties"]["violated"] == pytest.approx(140 * 20)
 
 
+@pytest.mark.heavy(keep=["links-north,south"])
 @pytest.mark.parametrize("ends", ["north,south", "south,north"])
 @pytest.mark.parametrize("security", ["links", "link-hvdc", "cable"])
 def test_the_lines_take_over_from_a_link(tmp_path, security, ends):
@@ -180,12 +193,14 @@ def test_the_lines_take_over_from_a_link(tmp_path, security, ends):
     assert not found["warnings"]
 
 
+@pytest.mark.slow
 def test_n_1_names_only_what_it_still_leaves_out(tmp_path):
     found = cleared(written(tmp_path / "hvdc", HVDC), "n-1,links")
     assert found["objective"] == pytest.approx(12_000)
     assert found["warnings"][0].endswith("secures only branches: 2 (hydro, gas)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("efficiency", "island_price"), [(1, 5), (0.8, 6.25)])
 def test_each_island_picks_up_its_own_end_of_a_link(tmp_path, efficiency, island_price):
     """The link takes the place of coal, at a cost of 5 for each MW sent. It is full when 200 MW arrive."""
@@ -204,6 +219,7 @@ def test_each_island_picks_up_its_own_end_of_a_link(tmp_path, efficiency, island
     assert result.totals["congestion_rent"] == pytest.approx(50 * 360 + 200 * (22.5 - island_price), abs=0.1)
 
 
+@pytest.mark.slow
 def test_a_store_charges_for_the_hour_in_which_the_outage_binds(city):
     """It buys 30 MWh from hydro while coal is off, and saves as much gas in the second hour."""
     battery = {"name": "box", "bus": "south", "power_mw": 30, "energy_mwh": 200}
@@ -213,6 +229,7 @@ def test_a_store_charges_for_the_hour_in_which_the_outage_binds(city):
     assert result.lmp["south"].tolist() == pytest.approx([10, 60, 10], abs=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stages", STAGES[1:], ids=str)
 def test_a_plan_secures_a_tower_with_a_tie_line_and_an_inner_line(tmp_path, stages):
     with pytest.warns(UserWarning, match="the grid is solved centrally"):
@@ -221,6 +238,7 @@ def test_a_plan_secures_a_tower_with_a_tie_line_and_an_inner_line(tmp_path, stag
     assert list(result.regions["congestion_rent"]) == ["west", "east"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stages", STAGES[1:], ids=str)
 def test_all_regions_share_the_uplift_of_a_secure_plan(tmp_path, stages):
     """Gas sets its price, so it earns nothing for its start. The north has a sixth of the demand."""
@@ -233,6 +251,7 @@ def test_all_regions_share_the_uplift_of_a_secure_plan(tmp_path, stages):
     assert paid.tolist() == pytest.approx([600, -500, -100], abs=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("south", "for_coal"), [(None, 22.5), (40, 40)])
 def test_a_pricing_rule_sees_the_real_buses(city, south, for_coal):
     def rule(auction):
@@ -244,6 +263,7 @@ def test_a_pricing_rule_sees_the_real_buses(city, south, for_coal):
     assert result.payments["coal"].tolist() == pytest.approx([200 * for_coal])
 
 
+@pytest.mark.heavy
 def test_a_run_says_that_it_does_not_secure_the_outages(tmp_path):
     """Hydro fills the line, and coal supplies the rest."""
     case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
@@ -276,6 +296,7 @@ def test_shares_are_written_and_read_back(city, tmp_path):
     assert [unit.pickup_share for unit in read_case(tmp_path / "copy").grid.resources] == [3, None, 1]
 
 
+@pytest.mark.heavy(keep=["['link-hvdc']-0"])
 @pytest.mark.parametrize(("security", "worth"), [([], 50 * 50), (["links"], 0), (["link-hvdc"], 0)], ids=str)
 def test_a_new_link_earns_the_prices_at_its_terminals(tmp_path, security, worth):
     """The lines carry 300 MW, and no more after an outage. So they must leave room for all that the link carries."""

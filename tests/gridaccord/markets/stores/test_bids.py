@@ -13,7 +13,7 @@ from tests.gridaccord.support import gridaccord
 pytestmark = pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_store_plans_with_the_prices_of_its_bus():
     """PyPSA's optimum is 52,320. Without the battery, the cost is 81,600."""
     study = ga.Study(BEHIND_LINE, stores=[BATTERY])
@@ -34,7 +34,7 @@ def test_a_run_keeps_the_forecast_with_which_it_began(tmp_path):
         prepare(scenario, folder, resume=True)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_couple_lets_the_stores_of_a_case_bid(tmp_path):
     store = pd.DataFrame({"bus": "south", "max_mwh": 160, "charge_mw": 40, "discharge_mw": 40}, ["lake"])
     folder = folder_of(BEHIND_LINE | {"stores": store}, tmp_path)
@@ -47,7 +47,7 @@ def test_couple_lets_the_stores_of_a_case_bid(tmp_path):
     )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["3"])
 @pytest.mark.parametrize("seed", range(4))
 def test_selling_the_initial_charge_is_no_profit(seed):
     battery = ga.Battery(name="b", bus="b", power_mw=50, energy_mwh=200)

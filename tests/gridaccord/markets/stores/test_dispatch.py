@@ -80,7 +80,7 @@ def test_a_store_with_losses_sets_the_same_price_in_both_stages():
     assert_prices(result, [20, 20, 20 / 0.93 / 0.91, 20 / 0.93 / 0.91])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["40-80-2000-4-case-plain"])
 @in_each_mode
 @pytest.mark.parametrize("place", ["case", "scenario"])
 @pytest.mark.parametrize(("min_mw", "cost", "start_cost", "min_up_h"), [(40, 80, 2000, 4), (50, 50, 1000, 1)])
@@ -143,7 +143,7 @@ LARGE_LAKES = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["4 TWh-plain"])
 @in_quick_mode
 @pytest.mark.parametrize(("lake", "cost"), LARGE_LAKES.values(), ids=LARGE_LAKES)
 def test_a_store_may_hold_the_water_of_a_country(lake, cost, keys):
@@ -153,7 +153,7 @@ def test_a_store_may_hold_the_water_of_a_country(lake, cost, keys):
     assert result.stored["storage-s"].tolist() == pytest.approx(left_mwh.tolist(), abs=24 * SLACK_MW)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["full"])
 @pytest.mark.parametrize("name", ["full", *LARGE_LAKES])
 def test_couple_finds_the_same_costs(name, tmp_path):
     lake, cost = LARGE_LAKES.get(name, (None, 68_000))
@@ -163,7 +163,7 @@ def test_couple_finds_the_same_costs(name, tmp_path):
     assert totals["shed_mwh"] == {}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @in_each_mode
 def test_a_resumed_run_knows_what_is_left_of_100_twh(keys, tmp_path, monkeypatch):
     """Of the demand of 2,112,000 MWh, the lake may give 700,000, and the base unit can give 1,152,000."""
@@ -241,7 +241,7 @@ def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
         assert result.voltages["h12"][is_dearer].max() < 0.951, "only a limit that binds has a price"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_reservoir_keeps_its_water_for_peaks_that_daily_means_hide(monkeypatch):
     """Coal could serve each day's mean. The lake has just enough for the peaks of the last ten days."""
     monkeypatch.setattr("actors.look_ahead.outlook._COLUMNS", 0)
@@ -271,7 +271,7 @@ def test_a_lake_makes_room_before_its_capacity_falls(keys):
     assert result.totals["production_cost"] == pytest.approx(260 * 20 + 40 * 50, abs=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_more_home_batteries_than_a_plan_can_hold_still_shave_the_peak():
     tables = one_bus({"coal": (100, 20), "gas": (100, 50)}, {"demand:x": [50, 150]})
     del tables["stores"]
@@ -326,7 +326,7 @@ def test_doubtful_devices_are_named():
         ga.Study(tables, stores=[battery, battery]).simulate()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["0.0037-commitment"])
 @in_each_mode
 @pytest.mark.parametrize("power_mw", [0.0037, 3.7])
 def test_stores_may_need_their_full_power_from_midnight_on(keys, power_mw):

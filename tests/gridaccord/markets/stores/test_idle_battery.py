@@ -12,6 +12,7 @@ def benefit_of_battery(market):
     return market.with_keys(changes=[BATTERY]).study().benefit(workers=1)
 
 
+@pytest.mark.heavy(keep=["2-plain"])
 @pytest.mark.sample(3)
 @pytest.mark.parametrize(("seed", "mode"), [(seed, [*MODES][seed % 2]) for seed in range(12)])
 def test_a_battery_that_may_stay_idle_does_not_raise_the_cost(seed, mode):
@@ -19,6 +20,7 @@ def test_a_battery_that_may_stay_idle_does_not_raise_the_cost(seed, mode):
     assert result.benefit >= -result.benefit_error
 
 
+@pytest.mark.heavy
 def test_the_noise_of_a_rough_plan_is_called_so_and_its_setting_narrows_it():
     """Without a search, this small market errs as large ones do by default. The battery then adds 225."""
     sizes = [(40, 95, 55), (35, 95, 59), (45, 55, 38), (35, 65, 35), (35, 90, 43), (25, 85, 54)]

@@ -19,6 +19,7 @@ from topology.csv_folder import write_csv_folder
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 
+@pytest.mark.heavy(keep=["keys0"])
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True, "commitment": True}])
 def test_a_cyclic_reservoir_uses_its_later_inflow_and_no_more(keys):
     assert cost_and_shed(ga.Study(with_dam(town(), [0, 0, 80, 80]), **keys)) == (240 * 50, 0)
@@ -32,6 +33,7 @@ def test_the_cycle_is_the_studied_period():
     assert cost_and_shed(ga.Study(with_dam(town(80), [0, 50, 80, 80]), intervals=2)) == ((160 - 50) * 50, 0)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("is_coarse", [False, True])
 @pytest.mark.parametrize("part_days", [None, 4])
 def test_the_last_days_fill_a_reservoir_for_the_first_ones(part_days, is_coarse, monkeypatch):
@@ -52,6 +54,7 @@ def dam_between_two_dry_steps(size=1.0, order=slice(None)):
     return network
 
 
+@pytest.mark.heavy(keep=["order0-1.0123456789-None"])
 @pytest.mark.parametrize("part_days", [None, 1])
 @pytest.mark.parametrize("size", [1, 1.0123456789, 0.98765432])
 @pytest.mark.parametrize("order", [slice(None), slice(None, None, -1)])
@@ -62,6 +65,7 @@ def test_a_cyclic_reservoir_has_one_water_value_at_both_ends(order, size, part_d
     assert result.totals["total_cost"] == pytest.approx(12 * size * (120 * 50 + 10 * 70), abs=0.02)
 
 
+@pytest.mark.heavy(keep=["360000000.0-3600-None"])
 @pytest.mark.parametrize("part_days", [None, 1])
 @pytest.mark.parametrize(("level_wh", "excess"), [(360e6, 120 * (100 - 70)), (540e6, 60 * (70 - 50))])
 def test_the_error_covers_a_poor_level_of_a_cycle(level_wh, excess, part_days, monkeypatch, tmp_path):
@@ -72,6 +76,7 @@ def test_the_error_covers_a_poor_level_of_a_cycle(level_wh, excess, part_days, m
     assert StudyFolder(tmp_path).cost_errors()["stores"] == pytest.approx(excess, abs=0.02)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 1])
 def test_a_store_that_must_end_full_does_not_sell_in_a_shortage(part_days):
     """It would have to buy the energy back in the same shortage, with a loss of a fifth."""
@@ -90,6 +95,7 @@ def test_a_shortage_of_energy_has_the_price_of_lost_load_in_all_its_hours():
     assert result.prices["town"].tolist() == pytest.approx([10_000] * 8)
 
 
+@pytest.mark.heavy
 def test_a_benefit_chooses_cyclic_levels_without_the_coarse_pass(monkeypatch):
     monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
     network = cyclic_seasons()

@@ -32,6 +32,7 @@ class Absent:
         return []
 
 
+@pytest.mark.heavy(keep=["s-demand_mw2-False"])
 @without_warnings
 @in_both_modes
 @pytest.mark.parametrize(("bus", "demand_mw"), [("n", CANNOT_CHARGE), ("s", CANNOT_CHARGE), ("s", CAN_CHARGE_LATER)])
@@ -68,6 +69,7 @@ def test_the_operator_pays_for_the_energy_that_it_has_not_returned_at_the_end(pl
     assert [free["store_profits"], narrow["store_profits"]] == pytest.approx([0, 0], abs=0.01)
 
 
+@pytest.mark.heavy(keep=["8"])
 @pytest.mark.sample(4)
 @pytest.mark.parametrize("seed", range(40))
 def test_lines_inside_a_zone_change_neither_its_prices_nor_the_profit_of_a_store(seed):
@@ -82,6 +84,7 @@ def test_lines_inside_a_zone_change_neither_its_prices_nor_the_profit_of_a_store
     assert -narrow.totals["operator_surplus"] == pytest.approx(added_cost, abs=0.2)
 
 
+@pytest.mark.heavy
 def test_every_kind_of_store_keeps_its_profit_and_its_owner_lacks_nothing():
     """The devices of the example stand behind a line that is full in some hours."""
     example = yaml.safe_load((Path(__file__).parents[4] / "examples/flexibility/week.yaml").read_text())

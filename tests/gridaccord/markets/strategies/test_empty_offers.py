@@ -36,7 +36,7 @@ def test_an_explicit_offer_needs_no_diagnostic(key, answer, cost):
     assert "empty-offer" not in [diagnostic.code for diagnostic in result.diagnostics]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_names_an_empty_offer(tmp_path):
     strategies = [{"units": ["coal"], "class": f"{__name__}:Always"}]
     result = MARKET.with_keys(commitment=True, strategies=strategies).run(tmp_path)

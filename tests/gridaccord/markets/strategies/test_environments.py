@@ -15,6 +15,7 @@ from tests.gridaccord.support import hour
 pytestmark = pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")
 
 
+@pytest.mark.slow
 def test_quadratic_costs_are_refined_after_strategies():
     units = {"curved": ("b", 0, 2000, 0, 10, 0.05), "flat": ("b", 0, 300, 0, 50)}
     study = ga.Study(market({"b": 1000}, units), strategies=[{"units": ["flat"], "class": Markup(500)}])

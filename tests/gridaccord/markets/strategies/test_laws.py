@@ -63,6 +63,7 @@ def with_dearer_units(market):
     return market.with_tables(series=series.assign(**raised))
 
 
+@pytest.mark.heavy(keep=["2-plain-pay-as-bid"])
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("mode", "rule"), WAYS)
 @pytest.mark.parametrize("seed", SEEDS)
@@ -71,6 +72,7 @@ def test_a_strategy_that_returns_its_input_changes_nothing(seed, mode, rule):
     assert_same(simulated(with_empty_strategies(market), RULES[rule]), simulated(market, RULES[rule]))
 
 
+@pytest.mark.heavy(keep=["2-plain-nodal"])
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("mode", "rule"), WAYS)
 @pytest.mark.parametrize("seed", SEEDS)
@@ -80,6 +82,7 @@ def test_a_mark_up_gives_the_dispatch_prices_and_energy_payments_of_the_same_cos
     assert_same(*(before_uplift(simulated(one, RULES[rule]), mode) for one in both))
 
 
+@pytest.mark.heavy(keep=["plain"])
 @pytest.mark.parametrize("mode", MODES)
 def test_a_mark_up_keeps_a_unit_off_that_would_pay_at_its_minimum(mode):
     def market(cost):
@@ -93,6 +96,7 @@ def test_a_mark_up_keeps_a_unit_off_that_would_pay_at_its_minimum(mode):
     assert_same(marked_up, simulated(market(242)))
 
 
+@pytest.mark.heavy(keep=["plain-nodal"])
 @pytest.mark.parametrize(("mode", "rule"), [way for way in WAYS if way[1] in ("nodal", "zonal", "pay-as-bid")])
 def test_a_constant_action_earns_what_the_same_strategy_earns(mode, rule):
     market = drawn_market(1, mode)
@@ -111,6 +115,7 @@ def on_chains(market, folder):
     return ways.run(market.with_keys(strategies=entries), folder)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("mode", MODES)
 def test_both_laws_hold_on_chains(mode, tmp_path):
     """Three units have mark-ups, and all else has an empty strategy."""

@@ -5,9 +5,10 @@ import pytest
 from tests.gridaccord.markets.support.warned_amounts import in_both_ways, lane
 from tests.support.diagnostics import raised
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+pytestmark = pytest.mark.filterwarnings("ignore")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("demand_mvar", [0, 1])
 def test_a_unit_that_gets_the_price_of_its_neighbours_reactive_power_gets_a_warning(tmp_path, demand_mvar):
     """A MW at the end is worth 150. A var lowers the voltage as much as a watt, so half a var adds half of 100."""
@@ -37,6 +38,7 @@ def test_a_head_is_named_only_beyond_its_reactive_limits(tmp_path, limits_mvar, 
     assert sizes_mvar == pytest.approx([excess_mvar] if excess_mvar else [], abs=0.001)
 
 
+@pytest.mark.heavy
 def test_a_run_without_other_incidents_names_a_head_beyond_its_limits(tmp_path):
     """The end takes 1 Mvar, and the lane loses 0.1."""
     market = lane(tmp_path, 1, 0.9)

@@ -62,6 +62,7 @@ def test_no_roof_is_curtailed_after_the_tap_has_stepped_at_dawn():
     assert result.voltages.iloc[1].max() == pytest.approx(1.048, abs=5e-4)
 
 
+@pytest.mark.heavy
 def test_a_fallback_to_a_reserve_is_said(tmp_path):
     case = shutil.copytree(CURVES, tmp_path / "case")
     header, _dawn, noon = (case / "series.csv").read_text().splitlines()
@@ -73,6 +74,7 @@ def test_a_fallback_to_a_reserve_is_said(tmp_path):
     assert "keep a reserve to their limits" in str(run.warnings)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("voltage", [True, False])
 def test_parts_carry_a_position_that_their_warm_up_cannot_know(tmp_path, voltage):
     case = with_hours(tmp_path, [(15, 0)] + [(6, 6.56)] * 71)
@@ -93,6 +95,7 @@ def positions(result):
     return ga.read_tables(result.folder)["taps"]["position"].to_pylist()
 
 
+@pytest.mark.heavy
 def test_a_resumed_run_keeps_the_position(tmp_path, monkeypatch):
     scenario = chain_scenario(tmp_path, [(15, 0), (6, 8), (6, 8), (6, 8)])
     announce = Driver._announce
@@ -111,6 +114,7 @@ def test_a_resumed_run_keeps_the_position(tmp_path, monkeypatch):
     assert list(result.dispatch["solar"][1:]) == [SAFE_MW] * 3
 
 
+@pytest.mark.heavy
 def test_a_report_of_the_operator_counts_once(tmp_path, monkeypatch):
     scenario = chain_scenario(tmp_path, [(15, 0), (6, 8), (6, 8), (15, 0), (6, 8)])
 

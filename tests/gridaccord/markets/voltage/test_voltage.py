@@ -18,6 +18,7 @@ from topology.grid import ReactiveData, UnitData
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 
 
+@pytest.mark.slow
 def test_clear_shows_the_parts_of_each_price(tmp_path):
     found = gridaccord("clear", saved(tmp_path), "--voltage", "--losses", "--prices", "--json").json
     for price in found["prices"]:

@@ -55,7 +55,7 @@ def test_a_roof_sells_only_what_the_voltage_of_each_hour_allows(losses):
     assert result.day_ahead_prices.to_numpy() == pytest.approx(result.prices.to_numpy(), abs=0.5)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_strong_battery_spreads_its_trade_over_more_hours_than_there_are_rehearsals():
     case = lane_case(dark_lane(), marginal_cost__supply=[*range(10, 20), *range(200, 210)])
     battery = {"name": "far", "bus": "far", "power_mw": 0.5, "energy_mwh": 0.5, "initial": 0}
@@ -66,6 +66,7 @@ def test_a_strong_battery_spreads_its_trade_over_more_hours_than_there_are_rehea
     assert result.totals["shed_mwh"] == 0
 
 
+@pytest.mark.slow
 def test_a_large_grid_that_can_withdraw_changes_neither_the_choice_of_engines_nor_the_cost():
     grid = dark_lane(Resource("large", "far", 0.05, 0.06), Resource("small", "far", 0.01, 0.02))
     supply = replace(grid.resources[0], min_mw=-1000)

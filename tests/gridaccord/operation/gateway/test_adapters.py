@@ -118,7 +118,7 @@ def inverter(tmp_path: Path) -> Iterator[str]:
         process.wait()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_inverter_is_read_and_limited_over_modbus(inverter: str, tmp_path: Path) -> None:
     adapter = SunSpecSettings(address=inverter).connect(tmp_path)
     first = soon(adapter.read)

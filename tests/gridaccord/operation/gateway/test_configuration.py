@@ -60,7 +60,6 @@ def check(consortium: Path, old: str = "", new: str = "", is_start: bool = False
     return ran.code, (ran.err or ran.out).strip().splitlines()[-1]
 
 
-@pytest.mark.slow
 def test_the_example_fits_its_chain(consortium: Path) -> None:
     assert check(consortium) == (0, "load-town  offers -20,000,000 to 0 W")
 
@@ -80,7 +79,6 @@ def test_intervals_from_an_odd_second_need_protocol_version_5(tmp_path, monkeypa
     assert last_line.endswith(end)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "problem"),
     [
@@ -177,7 +175,6 @@ def check_connections(folder, connections, chain="lane"):
     return gridaccord("gateway", folder / "house.yaml", "--check")
 
 
-@pytest.mark.slow
 def test_the_check_says_how_the_limits_of_a_connection_take_effect(lane):
     ran = check_connections(
         lane, f"load-far: {{{METER}, devices: {{roof: {ROOF}}}, import_limit: {{csv: {{file: x}}}}}}"

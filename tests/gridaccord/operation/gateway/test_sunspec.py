@@ -170,7 +170,7 @@ def test_a_refused_timer_is_reported_and_the_limit_still_arrives():
         assert server.points(123, *LIMIT_POINTS) == [0, 1, 10]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_more_devices_than_select_can_watch():
     adapters, open_files = [], len(os.listdir("/dev/fd"))
     for _ in range(5):

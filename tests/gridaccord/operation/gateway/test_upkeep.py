@@ -37,7 +37,7 @@ def test_a_restart_keeps_a_minute_from_gates_and_starts(gate_closure_s):
     assert (due_back_s(parameters, 100), due_back_s(parameters, 840)) == (220, 900)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_restart_keeps_the_set_points_and_a_stop_has_one_alert(city, monkeypatch):
     for interval, second in ((0, 18), (0, 58)):  # These are just before a gate, and before a reading.
         sleep_until(interval, second)

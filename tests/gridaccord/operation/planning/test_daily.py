@@ -32,6 +32,7 @@ pytestmark = pytest.mark.slow
 CALM = series([1, 1.1, 1.2, 1.3] * 4)
 
 
+@pytest.mark.heavy
 def test_three_days_have_the_plans_of_the_study(tmp_path, monkeypatch):
     days = [hours(0, 24), hours(24, 23), hours(47, 24)]
     with pilot(tmp_path, weather(71) | RESERVE, first_hour=-13) as live:
@@ -61,6 +62,7 @@ def test_three_days_have_the_plans_of_the_study(tmp_path, monkeypatch):
     assert plans[1]["town"].assets.units[0].before.on
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("last_round", [0, 2, 9])
 def test_a_restarted_gateway_catches_up(tmp_path, last_round):
     with pilot(tmp_path, CALM) as live:
@@ -76,6 +78,7 @@ def test_a_restarted_gateway_catches_up(tmp_path, last_round):
             assert HubIntervals.of(view).sales(hours(0, 1))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("victim", "survivor"), [REGIONS, REGIONS[::-1]])
 def test_a_region_dies_in_the_rounds_returns_during_the_day_and_joins_the_next(tmp_path, victim, survivor):
     with pilot(tmp_path, CALM) as live:
@@ -108,6 +111,7 @@ def test_a_region_plans_in_time_although_the_hub_stands_still(tmp_path):
         assert prices(live.planned("town", 0)) == [50] * 4
 
 
+@pytest.mark.heavy
 def test_a_late_first_start_plans_the_rest_of_the_day_and_then_the_next(tmp_path):
     with pilot(tmp_path, CALM, first_hour=1.5) as live:
         for region in REGIONS:
@@ -144,6 +148,7 @@ def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
 
 
+@pytest.mark.heavy
 def test_a_forecast_that_is_mended_too_late_stays_the_cause_of_the_missed_hours(tmp_path):
     with pilot(tmp_path, series([1] * 2)) as live:
         for region in REGIONS:
@@ -157,6 +162,7 @@ def test_a_forecast_that_is_mended_too_late_stays_the_cause_of_the_missed_hours(
         assert "too late" not in alert
 
 
+@pytest.mark.heavy
 def test_a_forecast_whose_hours_begin_half_an_hour_earlier_is_planned(tmp_path):
     with pilot(tmp_path, series([1, 1.2, 1.4, 1, 1], first=-0.5) | {"stores.csv": STORES.format(0)}) as live:
         for region in REGIONS:
@@ -182,6 +188,7 @@ def test_an_ended_forecast_raises_an_alert_until_a_new_one_is_planned(tmp_path):
         live.until(lambda: not live.alerts())
 
 
+@pytest.mark.heavy
 def test_the_operator_waits_for_an_owner_to_register(tmp_path):
     with pilot(tmp_path, CALM, battery_owner="upland", is_shared=True) as live:
         live.start_gateway("town")

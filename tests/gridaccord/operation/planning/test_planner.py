@@ -45,6 +45,7 @@ def limits(mw):
     return Limits(*[round(sign * mw * M) for sign in (-1, 1)] * 2)
 
 
+@pytest.mark.heavy
 def test_a_full_battery_in_a_new_forecast_saves_the_starts(tmp_path):
     with pilot(tmp_path, series(PEAKS_MW), is_shared=True) as live:
         live.plan(hours(0, 4), is_priced=False)
@@ -86,6 +87,7 @@ def test_states_follow_schedules_and_devices_and_a_missed_plan_is_shown(tmp_path
         assert after.planned.assets.units[0].outputs == (None,)
 
 
+@pytest.mark.heavy
 def test_the_plan_has_the_announced_changes_of_both_regions_and_is_verified(tmp_path):
     spur = BranchChange("spur", limits=limits(5), model=BranchModel("square", "estate", 10**8))
     bypass = BranchChange("bypass", limits=limits(0.3), model=BranchModel("dam", "pass", 10**8))
@@ -124,6 +126,7 @@ def test_a_town_that_knows_only_its_load_buys_at_the_recent_price_or_not_at_all(
     assert raised("positions-not-paid", town.diagnostics).subjects == ("upland",)
 
 
+@pytest.mark.heavy
 def test_a_town_by_itself_starts_its_engine_when_the_neighbour_will_run_short(tmp_path):
     with pilot(tmp_path, series([1, 1.9, 1.9, 1])) as live:
         (town,) = live.plan(hours(0, 4), ["town"], give_up_s=0)
@@ -131,6 +134,7 @@ def test_a_town_by_itself_starts_its_engine_when_the_neighbour_will_run_short(tm
     assert max(prices(town.planned)) <= 200
 
 
+@pytest.mark.heavy
 def test_planning_again_names_the_trade_that_the_hub_still_settles(tmp_path):
     """The town has no stored energy, and buys its 0.7 MW from the upland for two days of two hours."""
 
@@ -152,6 +156,7 @@ def test_planning_again_names_the_trade_that_the_hub_still_settles(tmp_path):
         assert raised("earlier-trade-still-due", [town]).subjects == ("upland",)
 
 
+@pytest.mark.heavy
 def test_an_owner_that_plans_again_learns_that_the_plan_stays(tmp_path):
     with pilot(tmp_path, series([1] * 2), battery_owner="upland", is_shared=True) as live:
         (first,) = live.plan(hours(0, 2), ["town"], organization="upland")
@@ -161,6 +166,7 @@ def test_an_owner_that_plans_again_learns_that_the_plan_stays(tmp_path):
     assert raised("registered-after-plan", second.diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_reservoir_keeps_its_water_beyond_a_short_forecast(tmp_path):
     lake = "id,bus,max_mwh,charge_mw,discharge_mw,initial_mwh,inflow_mw\nbat,square,100,0,1,50,0.1\n"
     with pilot(tmp_path, series([1] * 4) | {"stores.csv": lake}) as live:
@@ -168,6 +174,7 @@ def test_a_reservoir_keeps_its_water_beyond_a_short_forecast(tmp_path):
     assert sum(sold_mw(town.planned, "storage-bat")) == pytest.approx(0.4, abs=1e-3)
 
 
+@pytest.mark.heavy
 def test_stores_that_expect_no_trade_get_a_warning(tmp_path):
     forecast = series([1] * 48)
     town_alone = ONLY_LOAD | {
@@ -199,6 +206,7 @@ def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeyp
     assert "stores begin at their planned levels" in raised("plan-from-planned-levels", town.diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_battery_keeps_its_energy_for_the_hour_in_which_the_voltage_limits_the_import(tmp_path):
     """At 0.95 pu, a resistance of 0.05 pu delivers 0.95 MW."""
     feeder = {

@@ -19,8 +19,6 @@ from tests.releases.stored import FORMAT_2, FORMAT_3, unpack
 from tests.support.diagnostics import raised
 from tests.topology.test_ac import save
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def run(tmp_path):
@@ -32,6 +30,7 @@ def case(run):
     return run.parent / "inputs/grid"
 
 
+@pytest.mark.heavy
 def test_flows_are_near_those_of_the_market_and_full_lines_are_overloaded(run):
     found = gridaccord("report", run, "--ac", "--json", "--quiet").json["ac"]
     assert (found["converged"], found["within_limits"]) == (4, False)
@@ -47,6 +46,7 @@ def test_flows_are_near_those_of_the_market_and_full_lines_are_overloaded(run):
     assert not market
 
 
+@pytest.mark.slow
 def test_a_tie_line_out_of_service_leaves_its_flow_to_the_other(run):
     record = read_run(run)
     ended = [replace(record.hub.ended[0], ties_out=("tie-5",))]
@@ -57,6 +57,7 @@ def test_a_tie_line_out_of_service_leaves_its_flow_to_the_other(run):
     assert flow_mw["4"] == pytest.approx(sum(tables["tie_lines"]["flow_mw"].to_pylist()[:2]), abs=1e-3)
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_intervals_without_a_solution_are_named_and_have_no_values(run, case, tmp_path):
     save(case, "buses.csv", "id,demand_mvar\n2,1100\n")
@@ -72,12 +73,14 @@ def test_intervals_without_a_solution_are_named_and_have_no_values(run, case, tm
     assert (text.count(" data-bus="), text.count(" data-branch=")) == (5, 6)
 
 
+@pytest.mark.slow
 def test_a_run_of_the_first_release_is_checked_too(tmp_path):
     run = unpack(FORMAT_2, tmp_path) / "run"
     assert write_ac_check(read_run(run), print)["ac_buses"] == 4 * 5
     assert raised("case-without-hash", read_diagnostics(run))
 
 
+@pytest.mark.heavy
 def test_a_changed_case_is_refused_but_the_page_is_written(run, case):
     (case / "branches.csv").write_text((case / "branches.csv").read_text().replace("0.05", "0.06"))
     ran = gridaccord("report", run, "--ac", "--quiet")
@@ -93,6 +96,7 @@ def test_a_run_does_not_begin_if_its_check_cannot(case, tmp_path):
     assert not (tmp_path / "new").exists()
 
 
+@pytest.mark.slow
 def test_coordinates_come_from_the_case_while_it_exists(run, case):
     (case / "buses.csv").write_text("id,lat,lon\n1,48,16\n2,47,15\n3,,\n4,,\n5,,\n")
     assert coordinates_of(run) == {"1": (48, 16), "2": (47, 15)}

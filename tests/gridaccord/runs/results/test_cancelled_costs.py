@@ -29,6 +29,7 @@ def study():
     )
 
 
+@pytest.mark.heavy
 def test_an_honest_run_is_verified_and_two_cents_are_noticed(study, tmp_path):
     result = study.run(output=tmp_path / "run", in_process=True)
     assert result.tables["intervals"]["objective_eur_per_h"].to_pylist() == pytest.approx([1.05], abs=0.001)

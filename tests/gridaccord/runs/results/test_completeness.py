@@ -65,6 +65,7 @@ def test_offers_that_stayed_sealed_are_a_gap_even_if_others_were_opened(record, 
     assert [failure.interval for failure in checked(record, tmp_path).check.failures] == [first] * 3
 
 
+@pytest.mark.heavy
 def test_the_report_shows_no_totals_of_a_part_and_names_short_and_missing_ledgers(small_run, tmp_path):
     run = shutil.copytree(small_run, tmp_path / "run")
     (run / "manifest.json").write_text('{"state": "complete"}')

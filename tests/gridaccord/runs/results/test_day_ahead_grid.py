@@ -70,6 +70,7 @@ def priced_rows(day):
     return [row.name for row, price in pairs if price and row.name != "balance"]
 
 
+@pytest.mark.heavy(keep=["files2-keys2-branch/ac/outage/ab"])
 @pytest.mark.parametrize(
     ("files", "keys", "row"),
     [
@@ -87,6 +88,7 @@ def test_honest_results_fit_the_grid(tmp_path, files, keys, row):
     assert compared(network, results(day)) == ({}, "")
 
 
+@pytest.mark.heavy(keep=["files0-keys0"])
 @pytest.mark.parametrize(("files", "keys"), [(meshed(ac=110), {"security": "n-1"}), (meshed(ce=50) | HEAT, {})])
 def test_honest_prices_with_losses_fit_the_grid(tmp_path, files, keys):
     network, day = planned(tmp_path, files, losses=True, **keys)
@@ -115,6 +117,7 @@ def limits(**changes):
     )
 
 
+@pytest.mark.heavy(keep=["files4-keys4-change-b-but the grid gives"])
 @pytest.mark.parametrize(
     ("files", "keys", "change", "element", "problem"),
     [

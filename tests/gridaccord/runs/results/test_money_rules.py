@@ -55,7 +55,7 @@ def checks_of_a_wrong_run(tmp_path_factory: pytest.TempPathFactory) -> Mapping[s
     return {check.name: check for check in checks.checks}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("formula", "check", "element"),
     [
@@ -133,6 +133,7 @@ def test_the_energy_of_suspects_equals_that_of_the_validators(
     }
 
 
+@pytest.mark.slow
 @given(power_w=WATTS, metered_wh=WATTS, duration_s=st.sampled_from([60, 900, 3600]), lmp=PRICES, spread=PRICES.map(abs))
 def test_a_credit_equals_that_of_the_chain(
     power_w: int, metered_wh: int, duration_s: int, lmp: int, spread: int
@@ -165,7 +166,7 @@ def test_metered_exchange_equals_the_amounts_of_the_hub(
     assert tuple(own[name] for name in "ABC") == due
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes(most_buses=12))
 @settings(max_examples=25)
 def test_transfers_between_regions_equal_those_of_the_hub(recipe: Recipe) -> None:

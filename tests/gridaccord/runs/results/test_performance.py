@@ -123,6 +123,7 @@ def test_cpu_adds_up_but_memory_counts_each_process_once_and_a_cut_line_is_skipp
     assert rows(copy).loc[["bravo", "run"], ["cpu_s", "memory_mb"]].to_numpy().tolist() == [[7, 140]] * 2
 
 
+@pytest.mark.heavy
 def test_a_resumed_run_counts_both_parts_but_not_the_pause(tmp_path):
     scenario = scenario_file(tmp_path, intervals=3, organizations=1, clock="wall", interval_s=20)
     interrupt(scenario, tmp_path / "run", in_interval=1)
@@ -136,6 +137,7 @@ def test_a_resumed_run_counts_both_parts_but_not_the_pause(tmp_path):
     assert json.loads((tmp_path / "run/manifest.json").read_text())["tables"]["performance"] == 5
 
 
+@pytest.mark.heavy
 def test_a_bill_that_has_waited_for_the_run_to_resume_has_no_time_to_payment(tmp_path):
     scenario = scenario_file(tmp_path, intervals=3, organizations=1)
     interrupt(scenario, tmp_path / "run", in_interval=1)

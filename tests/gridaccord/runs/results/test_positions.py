@@ -161,7 +161,7 @@ def test_the_verification_refuses_transfers_for_a_result_that_a_region_has_not_s
     assert failed(record, hub=replace(record.hub, results=signed)) == {"transfers"}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
     for region in record.regions:
         check_region_alone(record, region.name, tmp_path / region.name)

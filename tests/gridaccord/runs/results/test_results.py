@@ -56,7 +56,6 @@ def sums(table: pa.Table, by: str, value: str) -> dict[object, float]:
     return dict(totals)
 
 
-@pytest.mark.slow
 def test_every_column_says_its_unit_and_meaning(tables: dict[str, pa.Table]) -> None:
     for table in (*TABLES, *PROOFS):
         schema = tables[table.name].schema
@@ -66,6 +65,7 @@ def test_every_column_says_its_unit_and_meaning(tables: dict[str, pa.Table]) -> 
             assert column.meaning
 
 
+@pytest.mark.slow
 def test_each_interval_has_a_row_about_its_agreement(tables: dict[str, pa.Table], optima: list[float]) -> None:
     intervals = rows(tables["intervals"])
     assert [row["coupled"] for row in intervals] == [True] * 3
@@ -122,6 +122,7 @@ def test_an_area_has_the_same_price_as_in_couple(tables: dict[str, pa.Table]) ->
         assert found == pytest.approx({region.name: getattr(region, name) for region in coupled.regions}, abs=1e-6)
 
 
+@pytest.mark.slow
 def test_kinds_of_units_are_those_of_the_case(tables: dict[str, pa.Table]) -> None:
     kinds = {f"unit-{unit.id}": unit.kind for unit in read_case(DAY).grid.resources}
     for table in ("dispatch", "offers", "bills"):
@@ -204,7 +205,7 @@ def test_faults_come_from_the_events(tables: dict[str, pa.Table]) -> None:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_manifest_keeps_what_it_had_and_counts_rows(small_run: Path, tmp_path: Path) -> None:
     run = tmp_path / "run"
     shutil.copytree(small_run, run)
@@ -215,7 +216,7 @@ def test_the_manifest_keeps_what_it_had_and_counts_rows(small_run: Path, tmp_pat
     assert counts["intervals"] == 3
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_interrupted_run_has_tables_as_well(tmp_path: Path) -> None:
     maker = RunMaker.of(1)
     offer_all(maker.net, maker.day[0])
@@ -251,7 +252,7 @@ def test_the_grid_put_together_again_is_the_one_that_was_cut() -> None:
     assert_same(join(cut.interconnection, cut.regions).network, cut.network)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 def test_random_grids_are_put_together_again(recipe: Recipe) -> None:
     cut = make_market(recipe).cut()

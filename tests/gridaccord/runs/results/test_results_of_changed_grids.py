@@ -106,6 +106,7 @@ def test_days_that_travel_to_other_processes_get_the_same_findings(record: RunRe
     assert [len(day.regions[0].schedules) for day in sent] == [1, 1, 1]
 
 
+@pytest.mark.heavy
 def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
     """The first hour has a new bus, an island and a low rating. In the second, a change does not reach the hub."""
     made = RunMaker.of(2, secure=True)
@@ -140,6 +141,7 @@ def test_a_warning_states_the_losses_that_an_excluded_region_does_not_buy(tmp_pa
     assert " at 2020-01-27T08:00:00+00:00. Cause: region 2 cleared its own market" in text
 
 
+@pytest.mark.heavy
 def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
     for region in record.regions:
         check_region_alone(record, region.name, tmp_path / region.name)

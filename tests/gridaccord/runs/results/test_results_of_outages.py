@@ -35,6 +35,7 @@ def record(run: Path) -> RunRecord:
     return read_run(run)
 
 
+@pytest.mark.heavy
 def test_every_check_passes(run: Path) -> None:
     found = verify(run)
     assert found.passed, [str(failure) for failure in found.failures]

@@ -51,6 +51,7 @@ def record(run):
     return read_run(run)
 
 
+@pytest.mark.heavy
 def test_the_tables_show_a_secure_hour_that_produces_its_losses(tables, record):
     flows, dispatch = (tables[name].to_pandas() for name in ("flows", "dispatch"))
     flow_mw = flows[flows.interval == flows.interval.min()].flow_mw.to_numpy()
@@ -62,6 +63,7 @@ def test_the_tables_show_a_secure_hour_that_produces_its_losses(tables, record):
     assert tables["regions"].to_pandas().loss_mw[:3].sum() == pytest.approx(produced_mw, abs=1e-5)
 
 
+@pytest.mark.heavy
 def test_prices_have_three_parts_and_consumers_get_the_surplus(tables):
     prices, regions = tables["prices"].to_pandas(), tables["regions"].to_pandas()
     parts = prices.energy_eur_per_mwh + prices.congestion_eur_per_mwh + prices.loss_eur_per_mwh
@@ -71,6 +73,7 @@ def test_prices_have_three_parts_and_consumers_get_the_surplus(tables):
     assert regions.loss_refund_eur[:6].sum() == pytest.approx(cost_of_losses, 0.5)
 
 
+@pytest.mark.heavy
 def test_the_report_shows_what_each_outage_costs(tables):
     found = figures(tables)
     assert found["outages"][0]["cost_micro"] > 10**6
@@ -93,6 +96,7 @@ def with_network(record, **changes):
     return replace(record, study=type(record.study)(replace(grid, network=replace(grid.network, **changes))))
 
 
+@pytest.mark.heavy
 def test_the_verification_finds_an_insecure_dispatch_and_false_factors(record):
     security = record.study.grid.network.security
     tighter = replace(security, flow_min_w=security.flow_min_w + 10**6, flow_max_w=security.flow_max_w - 10**6)
@@ -103,6 +107,7 @@ def test_the_verification_finds_an_insecure_dispatch_and_false_factors(record):
     assert not failed(replace(record, outcomes={interval: replace(outcome, outages=NO_OUTAGE_LIMITS)}))
 
 
+@pytest.mark.heavy
 def test_the_verification_finds_missing_losses_and_a_withheld_surplus(record):
     interval, outcome = next(iter(record.outcomes.items()))
     ends = outcome.losses.ends._replace(resistance=outcome.losses.ends.resistance * 11 // 10)
@@ -113,6 +118,7 @@ def test_the_verification_finds_missing_losses_and_a_withheld_surplus(record):
     assert failed(replace(record, regions=regions), MoneyChecks) == {"bills_paid"}
 
 
+@pytest.mark.heavy
 def test_validators_that_restart_between_two_passes_reach_the_same_result(record):
     made = RunMaker.of(1, secure=True)
     offer_all(made.net, made.day[0])
@@ -134,6 +140,7 @@ def test_a_schedule_keeps_both_appendices(unoffered, losses):
     assert Schedule.decode(schedule.encode()) == schedule
 
 
+@pytest.mark.heavy
 def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
     for region in record.regions:
         check_region_alone(record, region.name, tmp_path / region.name)

@@ -20,14 +20,13 @@ def some(*numbers: int) -> BoolArray:
     return np.isin(np.arange(HOUSEHOLDS), numbers)
 
 
-@pytest.mark.slow
 def test_a_slow_meter_is_named_with_its_missing_energy() -> None:
     found = find_slow_meters(readings(some(7, 30)), TOLERANCES)
     assert [one.number for one in found] == [7, 30]
     assert [one.missing_share for one in found] == pytest.approx([0.5, 0.5], abs=0.05)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_most_slow_meters_are_found_and_no_honest_one_is_accused() -> None:
     result = score(Variant(0.03, 0.5, 7), buses=40, seed=1)
     assert result.found >= 0.95 * result.slow > 40
@@ -47,7 +46,6 @@ def test_a_single_meter_is_not_named_after_a_few_hours() -> None:
     assert not [one for one in find_slow_meters(early, Tolerances()) if one.number is not None]
 
 
-@pytest.mark.slow
 def test_a_meter_without_readings_leads_to_no_false_accusation() -> None:
     whole = readings(some(7))
     whole.households_wh[:, 3] = np.nan

@@ -43,7 +43,6 @@ def _rows(run: Path) -> list[dict[str, object]]:
     return [dict(zip([column.name for column in TIE_LINES.columns], row, strict=True)) for row in found]
 
 
-@pytest.mark.slow
 def test_all_tie_lines_of_a_lying_region_are_disputed_and_no_others(lines: list[dict[str, object]]) -> None:
     of_liar = [line for line in lines if "1" in (line["from_region"], line["to_region"])]
     assert 0 < len(of_liar) < len(lines)

@@ -32,8 +32,6 @@ from tests.coordinator.interval.test_rule_changes import change as change_rules
 from tests.gridaccord.runs.results.own_regions import check_region_alone, home_with
 from tests.gridaccord.runs.results.run_folders import LOAD, RunMaker
 
-pytestmark = pytest.mark.slow
-
 Tamper = Callable[[RegionHistory, EndedInterval], None]
 
 
@@ -77,6 +75,7 @@ def failures(record: RunRecord) -> dict[str, list[Failure]]:
     return {check.name: check.failures for check in (*market.checks, *money.checks) if check.failures}
 
 
+@pytest.mark.heavy
 def test_a_run_passes_every_check_and_no_check_is_empty(small_run: Path) -> None:
     found = verify(small_run)
     assert found.passed, [str(failure) for failure in found.failures]
@@ -88,6 +87,7 @@ def test_a_run_passes_every_check_and_no_check_is_empty(small_run: Path) -> None
     assert [proof.agreeing for proof in found.chains] == [("alpha", "beta")] * 4
 
 
+@pytest.mark.heavy
 def test_a_region_with_an_assumed_exchange_is_checked_with_it(tmp_path: Path) -> None:
     maker = RunMaker.of(3, fallback="held")
     maker.couple(0)
@@ -101,6 +101,7 @@ def test_a_region_with_an_assumed_exchange_is_checked_with_it(tmp_path: Path) ->
     assert failures(record) == {}
 
 
+@pytest.mark.slow
 def test_a_region_that_cleared_its_own_market_for_no_reason(record: RunRecord) -> None:
     events = [{**event, "silent": []} for event in record.events]
     (failure,) = failures(replace(record, events=events))["coupled"]
@@ -108,6 +109,7 @@ def test_a_region_that_cleared_its_own_market_for_no_reason(record: RunRecord) -
     assert "no fault of the scenario explains that" in failure.problem
 
 
+@pytest.mark.slow
 def test_a_region_may_still_be_excluded_after_a_silent_interval(record: RunRecord) -> None:
     opened = [event for event in record.events if event["kind"] == "interval_opened"]
     silences = [["2"], [], []]
@@ -115,6 +117,7 @@ def test_a_region_may_still_be_excluded_after_a_silent_interval(record: RunRecor
     assert "coupled" not in failures(replace(record, events=events))
 
 
+@pytest.mark.slow
 def test_a_schedule_that_ignores_a_cheaper_offer(record: RunRecord) -> None:
     def cheaper(region: RegionHistory, ended: EndedInterval) -> None:
         name, curve = next((n, c) for n, c in region.offers[ended.interval].items() if len(c.steps) > 2)
@@ -128,6 +131,7 @@ def test_a_schedule_that_ignores_a_cheaper_offer(record: RunRecord) -> None:
     assert "2020-01-27T07:00:00+00:00" in str(found["optimum"][0])
 
 
+@pytest.mark.slow
 def test_a_schedule_that_does_not_balance(record: RunRecord) -> None:
     def more(region: RegionHistory, ended: EndedInterval) -> None:
         row = next(row for row in region.schedules[ended.interval].schedule.rows if row.resource == LOAD)
@@ -137,6 +141,7 @@ def test_a_schedule_that_does_not_balance(record: RunRecord) -> None:
     assert "off by 1000000 W" in found["balance"][0].problem
 
 
+@pytest.mark.slow
 def test_a_wrong_price(record: RunRecord) -> None:
     def higher(region: RegionHistory, ended: EndedInterval) -> None:
         row = next(row for row in region.schedules[ended.interval].schedule.rows if row.resource == LOAD)
@@ -147,6 +152,7 @@ def test_a_wrong_price(record: RunRecord) -> None:
         assert [(failure.region, failure.element) for failure in found[name]] == [("1", LOAD)]
 
 
+@pytest.mark.slow
 def test_a_line_that_exceeds_its_limit(record: RunRecord) -> None:
     network = record.study.grid.network
     outcome = record.outcomes[record.hub.ended[0].interval]
@@ -159,6 +165,7 @@ def test_a_line_that_exceeds_its_limit(record: RunRecord) -> None:
     assert "optimum" in found
 
 
+@pytest.mark.slow
 def test_a_shadow_price_of_a_limit_that_is_not_reached(record: RunRecord) -> None:
     interval = record.hub.ended[0].interval
     outcome = record.outcomes[interval]
@@ -169,6 +176,7 @@ def test_a_shadow_price_of_a_limit_that_is_not_reached(record: RunRecord) -> Non
     assert [failure.element for failure in found["shadow_prices"]] == [record.study.grid.network.branch_labels[idle]]
 
 
+@pytest.mark.slow
 def test_a_bill_with_wrong_energy(record: RunRecord) -> None:
     def other(region: RegionHistory, ended: EndedInterval) -> None:
         place, bill = next((n, bill) for n, bill in enumerate(region.bills) if bill.version == 2)
@@ -180,6 +188,7 @@ def test_a_bill_with_wrong_energy(record: RunRecord) -> None:
     assert found["bills_paid"][0].element == "bill, version 2"
 
 
+@pytest.mark.slow
 def test_a_bill_that_moved_a_micro_unit_too_much(record: RunRecord) -> None:
     def more(region: RegionHistory, ended: EndedInterval) -> None:
         region.bills[0] = replace(region.bills[0], paid_micro=region.bills[0].paid_micro + 1)
@@ -189,6 +198,7 @@ def test_a_bill_that_moved_a_micro_unit_too_much(record: RunRecord) -> None:
     assert "off by 1 micro-units" in found["neutral_accounts"][0].problem
 
 
+@pytest.mark.slow
 def test_a_contract_that_paid_a_micro_unit_too_much(record: RunRecord) -> None:
     def more(region: RegionHistory, ended: EndedInterval) -> None:
         ((contract, amount),) = RegionContracts.of(region.view).paid(ended.interval).items()
@@ -199,6 +209,7 @@ def test_a_contract_that_paid_a_micro_unit_too_much(record: RunRecord) -> None:
     assert (failure.element, "off by 1 micro-units" in failure.problem) == ("tariff", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("miss", "unbalanced"), [(1, []), (1000, ["transfers of an agreement"])])
 def test_a_transfer_that_was_not_agreed(record: RunRecord, miss: int, unbalanced: list[str]) -> None:
     ended = record.hub.ended[0]
@@ -213,6 +224,7 @@ def test_a_transfer_that_was_not_agreed(record: RunRecord, miss: int, unbalanced
     assert [failure.element for failure in checks.zero_sum.failures] == unbalanced
 
 
+@pytest.mark.slow
 def test_metered_exchange_that_does_not_follow_from_meters(record: RunRecord) -> None:
     exchanges = list(record.hub.exchanges)
     amounts = exchanges[0].amounts
@@ -224,6 +236,7 @@ def test_metered_exchange_that_does_not_follow_from_meters(record: RunRecord) ->
     assert [failure.region for failure in checks.transfers.failures] == ["1"], "its leg differs"
 
 
+@pytest.mark.slow
 def test_legs_that_do_not_sum_to_zero(record: RunRecord) -> None:
     sid, netting = next(iter(record.hub.nettings.items()))
     legs = (replace(netting.legs[0], amount=netting.legs[0].amount + 1), *netting.legs[1:])
@@ -233,6 +246,7 @@ def test_legs_that_do_not_sum_to_zero(record: RunRecord) -> None:
     assert [failure.element for failure in checks.zero_sum.failures] == [f"payments of settlement {sid}"]
 
 
+@pytest.mark.heavy
 def test_a_changed_ledger_and_a_different_one(small_run: Path, tmp_path: Path) -> None:
     run = tmp_path / "run"
     shutil.copytree(small_run, run)
@@ -273,6 +287,7 @@ def curves(draw: st.DrawFn) -> tuple[Curve, int]:
     return curve, draw(st.integers(curve.lowest_w, curve.highest_w))
 
 
+@pytest.mark.slow
 @given(curves(), st.integers(-(10**9), 10**9))
 def test_regret_equals_the_gain_of_the_best_injection(drawn: tuple[Curve, int], price_micro: int) -> None:
     curve, power_w = drawn
@@ -287,12 +302,14 @@ def test_regret_equals_the_gain_of_the_best_injection(drawn: tuple[Curve, int], 
     assert regret_eur_per_h(curve, power_w, price_micro / MICRO) == pytest.approx(missed / MICRO**2, abs=1e-6, rel=1e-9)
 
 
+@pytest.mark.slow
 def test_without_events_an_excluded_region_does_not_count_as_verified(record: RunRecord) -> None:
     checks = MarketChecks(replace(record, events=[]))
     checks.run()
     assert checks.coupled.checked == 0
 
 
+@pytest.mark.heavy
 def test_money_is_verified_although_rules_and_owners_have_changed(tmp_path: Path) -> None:
     maker = RunMaker.of(1)
     hub, region, interval = maker.net.hub, maker.net.regions[0], maker.day[0][0]
@@ -314,10 +331,12 @@ def test_money_is_verified_although_rules_and_owners_have_changed(tmp_path: Path
     assert credits(changed.regions[0], interval) == {name: one.credited for name, one in positions.items()}
 
 
+@pytest.mark.heavy
 def test_a_region_finds_its_flows_without_the_others(record, tmp_path):
     check_region_alone(record, "3", tmp_path)
 
 
+@pytest.mark.slow
 def test_a_region_without_the_others_notices_a_forged_schedule(small_run, tmp_path):
     record = read_run(home_with(small_run, "1", tmp_path))
     (region,) = record.regions

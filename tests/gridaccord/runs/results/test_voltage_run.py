@@ -75,6 +75,7 @@ def run(tmp_path_factory):
     return made.write(tmp_path_factory.mktemp("voltage"))
 
 
+@pytest.mark.heavy
 def test_the_report_verifies_the_run_and_says_what_that_means(run):
     ran = gridaccord("report", run, "--quiet")
     assert ran.code == 0, ran.err
@@ -105,6 +106,7 @@ def with_row(feeder, **changes):
     return replace(feeder, rows=(replace(feeder.rows[0], **changes),))
 
 
+@pytest.mark.heavy
 def test_the_verification_finds_false_voltages_and_rows(run):
     record = read_run(run)
     assert not failed(with_feeder(record, lambda one: one))
@@ -118,6 +120,7 @@ def test_the_verification_finds_false_voltages_and_rows(run):
         assert "voltages" in failed(with_feeder(record, change))
 
 
+@pytest.mark.heavy
 def test_a_validator_signs_other_voltages_only_if_they_pass_too(run):
     record = read_run(run)
 
@@ -130,6 +133,7 @@ def test_a_validator_signs_other_voltages_only_if_they_pass_too(run):
     assert Schedule.decode(moved(0)[1]).encode() == moved(0)[1]
 
 
+@pytest.mark.heavy
 def test_validators_that_round_differently_or_restart_agree(monkeypatch):
     chance, solve = np.random.default_rng(1), FeederFlow.solve
 
@@ -150,6 +154,7 @@ def test_validators_that_round_differently_or_restart_agree(monkeypatch):
     assert [one.objective_micro_per_h for one in made.net.agreements()] == pytest.approx([12_248_800] * 2, abs=200)
 
 
+@pytest.mark.heavy
 def test_a_limit_that_cannot_be_met_is_verified_as_a_last_resort(tmp_path):
     made = maker(lane(head_pu=1.06), 1)
     made.couple(0)
@@ -201,6 +206,7 @@ def suspended_lane(folder, lines, far_mw, **changes):
     return read_run(made.write(folder))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("changes", "served_w"), [({}, 47_500), ({"voltage": None}, 80_000)])
 def test_a_suspended_ring_with_losses_passes_no_power_between_its_tie_lines(tmp_path, changes, served_w):
     """Both ways to the load have 2 pu of resistance. Together they carry 0.95 * 0.05 MW at the lowest voltage."""
@@ -216,6 +222,7 @@ def test_a_suspended_ring_with_losses_passes_no_power_between_its_tie_lines(tmp_
     assert not failed(record)
 
 
+@pytest.mark.heavy(keep=["tie_ends0-True"])
 @pytest.mark.parametrize(("tie_ends", "losses"), [(("station", "near"), True), (("near", "station"), False)])
 def test_the_imports_of_a_suspended_feeder_lower_its_voltages(tmp_path, tie_ends, losses):
     """The load is behind 1 pu of resistance, so V * (1 - V) is its power. At 0.95 pu, that is 0.0475 MW."""
@@ -228,6 +235,7 @@ def test_the_imports_of_a_suspended_feeder_lower_its_voltages(tmp_path, tie_ends
     assert not failed(record)
 
 
+@pytest.mark.heavy
 def test_a_report_names_the_low_voltage_of_a_suspended_feeder(tmp_path):
     """Without a stated minimum, 1 pu of resistance delivers 0.9 * 0.1 MW at 0.9 pu."""
     lines = Branch("1", "station", "near", 0.75, 0.01), Branch("2", "near", "far", 0.25, 0.01)
@@ -245,6 +253,7 @@ def test_a_change_of_the_grid_cannot_touch_a_feeder():
     assert "with `voltage`, feeders stay as they are" in changed.skipped["works"]
 
 
+@pytest.mark.heavy
 def test_the_lists_of_a_feeder_must_fit_together(run):
     schedule = next(iter(read_run(run).regions[1].schedules.values())).schedule
     feeder = schedule.voltages.feeders[0]

@@ -101,6 +101,7 @@ def costs_in_pypsa(case: Path, times: list[str]) -> list[float]:
     return [costs.filter(like=time).sum() for time in times]
 
 
+@pytest.mark.heavy
 @WITHOUT_ADVICE
 def test_a_run_follows_ratings_outages_an_island_and_a_new_line(tmp_path: Path) -> None:
     write_case(tmp_path / "grid", SERIES)

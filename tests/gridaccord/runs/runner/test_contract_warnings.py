@@ -15,7 +15,6 @@ from tests.support.diagnostics import raised
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
-pytestmark = pytest.mark.slow
 NOON = {"start": "2035-05-01T12:00:00+00:00", "factors": [1, 1]}
 
 
@@ -42,6 +41,7 @@ def congested(folder, **keys):
     return scenario_file(folder, organizations=1, **{"intervals": 2, "devices": {"meters": 20}} | settings)
 
 
+@pytest.mark.slow
 def test_each_contract_that_does_not_pay_as_written_gets_a_warning(tmp_path, capsys):
     contracts = [
         contract("sound", "withdrawn_wh * rate"),
@@ -96,6 +96,7 @@ class Heading(RunListener):
         self.warnings = prepared.warnings
 
 
+@pytest.mark.heavy
 def test_terms_that_hardly_mean_what_they_say_get_a_warning_before_the_run(tmp_path):
     sound = {"pays": "billed + withdrawn_wh * (hour > 9 ? rate : 0)", "covers_percent": 25, "zone": "Europe/Rome"}
     contracts = [
@@ -128,6 +129,7 @@ def test_terms_that_hardly_mean_what_they_say_get_a_warning_before_the_run(tmp_p
     assert raised("short-baseline", listener.warnings).subjects == ("events[0]",)
 
 
+@pytest.mark.heavy
 def test_a_price_that_is_replaced_twice_and_an_unchecked_formula_get_a_warning_even_with_quiet(tmp_path):
     tariff = "billed + withdrawn_wh * rate"
     of_town = {"payer": "alpha", "payee": "sun", "resources": ["load-b"]}
@@ -148,6 +150,7 @@ def test_a_price_that_is_replaced_twice_and_an_unchecked_formula_get_a_warning_e
     ]
 
 
+@pytest.mark.slow
 def test_the_warnings_of_runs_reach_the_user_of_a_quiet_sweep_and_of_compare(tmp_path):
     """The community pays 10 at one bus and 40 at the other, and one strike lets the formula fail."""
     purchase = contract("purchase", "withdrawn_wh * price * price / strike", values={"strike": "0 EUR/MWh"})
@@ -166,6 +169,7 @@ def test_the_warnings_of_runs_reach_the_user_of_a_quiet_sweep_and_of_compare(tmp
     assert gridaccord("compare", *(out / "runs").iterdir(), "-o", page).err.count(of_community) == 1
 
 
+@pytest.mark.slow
 @in_a_browser
 def test_money_of_a_contract_between_regions_is_not_called_congestion_rent(tmp_path):
     fee = contract("fee", "fee", values={"fee": "6 EUR"}, payee_region="south")

@@ -57,6 +57,7 @@ def check_resumed(scenario, result):
     assert all(mw == 0 or mw >= 30 for mw in result.dispatch["gas"]), "only its plan keeps the unit above its minimum"
 
 
+@pytest.mark.heavy
 def test_a_week_is_planned_one_day_ahead_and_resumes_on_its_fourth_day(tmp_path):
     scenario, folder = week(tmp_path), tmp_path / "run"
     interrupt(scenario, folder, in_interval=DAY_FOUR + 1)
@@ -97,6 +98,7 @@ def three_days(folder, series, values, min_up_h):
     return scenario
 
 
+@pytest.mark.heavy
 def test_a_strict_run_stops_before_a_doubtful_day_and_keeps_the_doubt_when_it_resumes(tmp_path, monkeypatch):
     # Plans that miss their gap are large, so an event of a small plan stands in for that doubt.
     doubt = replace(codes.SERIES_BREAK_UNIT_RULES, kind=Kind.INEXACT_RESULT, affects=("costs",))
@@ -113,6 +115,7 @@ def test_a_strict_run_stops_before_a_doubtful_day_and_keeps_the_doubt_when_it_re
     assert document["warnings"].count(raised(doubt.name, document["diagnostics"])) == 1
 
 
+@pytest.mark.heavy
 def test_a_resumed_run_counts_what_is_left_and_warns_of_a_day_that_was_planned_but_not_reached(tmp_path):
     scenario, folder = three_days(tmp_path, "unit_in_service", (1, 1, 1, 1, 0, 1), 48), tmp_path / "run"
     interrupt(scenario, folder, in_interval=3)
@@ -126,6 +129,7 @@ def test_a_resumed_run_counts_what_is_left_and_warns_of_a_day_that_was_planned_b
     assert resumed.err.count(f"warning: in the day from 2030-01-03T00:00:00+00:00, {problem}") == 1
 
 
+@pytest.mark.heavy
 def test_the_days_before_one_that_cannot_be_planned_get_all_their_bills(tmp_path):
     scenario, folder = three_days(tmp_path, "must_take", (0, 0, 0, 0, 0, 100), 36), tmp_path / "run"
     with pytest.raises(ga.GridAccordError, match="unit-gas cannot keep its own rules"):

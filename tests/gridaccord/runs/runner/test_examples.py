@@ -58,6 +58,7 @@ def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(t
     assert both == pytest.approx(sum(study.couple(one).objective for one in market_intervals(case, "")[:2]))
 
 
+@pytest.mark.heavy
 def test_outages_and_islanding_stop_pipelines_and_mains(tmp_path: Path) -> None:
     aqueduct = Fault(kind=FaultKind.LINE_OUTAGE, interval=1, region="city", line="aqueduct")
     island = Fault(kind=FaultKind.ISLANDED, interval=2, region="valley")

@@ -34,6 +34,7 @@ def scenario_in(folder, delay_ms=0, **keys):
     return ga.read_scenario(scenario_file(folder, **defaults | keys))
 
 
+@pytest.mark.heavy
 def test_no_kind_of_fault_changes_a_genesis_or_the_settings_of_a_node(tmp_path):
     plain = scenario_in(tmp_path, west=True, parallel=True, devices={"meters": 20, "tie_meters": True})
 
@@ -49,6 +50,7 @@ def test_no_kind_of_fault_changes_a_genesis_or_the_settings_of_a_node(tmp_path):
         assert with_patience(faulty, 300).pace == with_patience(plain, 300).pace, kind
 
 
+@pytest.mark.heavy
 def test_a_harmless_fault_keeps_the_time_to_payment_and_a_lost_validator_slows_trading(tmp_path):
     def measured(name, *faults):
         result = ga.run(scenario_in(tmp_path / name, delay_ms=50, faults=[*faults]), tmp_path / name / "run")
@@ -63,6 +65,7 @@ def test_a_harmless_fault_keeps_the_time_to_payment_and_a_lost_validator_slows_t
     assert cut_off["payment_median_s"] >= plain["payment_median_s"] - 2 * 0.05
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("overlap", [True, False])
 def test_only_its_key_ends_the_overlap_and_lying_meters_hold_back_only_the_last_bill(overlap, tmp_path):
     faults = [fault("line_outage"), fault("silent", region="west"), fault("lying_meters", intervals=9)]
@@ -78,6 +81,7 @@ def test_only_its_key_ends_the_overlap_and_lying_meters_hold_back_only_the_last_
     assert set(refused["interval"].dt.hour) == {1, 2}
 
 
+@pytest.mark.heavy
 def test_a_run_that_resumes_behind_the_gate_of_an_outage_does_not_announce_it_again(tmp_path, monkeypatch):
     """Line 1 carries two thirds of the flow, so both lines let 75 MW pass. Line 3 alone lets 50 MW pass."""
     devices = {"meters": METERS, "flexible_share": 0}
@@ -115,6 +119,7 @@ def test_false_bills_begin_in_their_interval_and_outlast_an_interruption(tmp_pat
     assert billed_mwh(result.tables) == pytest.approx([60, 40, 35, 45])
 
 
+@pytest.mark.heavy
 def test_a_theft_is_shown_beside_its_intervals_and_with_the_energy_that_bills_lack(tmp_path):
     scenario = four_hours(tmp_path, fault("slow_meters", intervals=2, share=1))
     ran = gridaccord("run", scenario, "-o", tmp_path / "run")

@@ -49,6 +49,7 @@ def test_a_run_with_one_hub_verifies_a_curve_with_a_full_cable_and_losses(tmp_pa
     assert shadow_price["green-near"] == pytest.approx(price["green"], abs=0.2)
 
 
+@pytest.mark.heavy
 def test_a_group_passes_on_the_curve_of_a_lane_whose_voltage_limit_binds(tmp_path):
     """The head of the lane is in the town, so the rows for voltages count the tie-line."""
     changes = {"voltage": True, "groups": ["town", ["lane"]], "devices": {"meters": METERS, "flexible_share": 0}}
@@ -61,6 +62,7 @@ def test_a_group_passes_on_the_curve_of_a_lane_whose_voltage_limit_binds(tmp_pat
     assert dict(rows(tmp_path, "voltages", "bus", "voltage_pu"))["far"] == pytest.approx(1.05, abs=1e-4)
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize("keys", [{"day_ahead": True}, {"groups": 10}], ids=["day ahead", "tree"])
 def test_a_run_follows_reactive_profiles_without_telling_the_hub(tmp_path, keys):
@@ -90,6 +92,7 @@ def test_the_tables_and_the_ac_check_of_a_run_have_its_controls_and_its_real_dem
     assert dict(rows(tmp_path, "ac_buses", "bus", "voltage_pu"))["far"] == pytest.approx(1.05, abs=5e-5)
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 def test_a_case_in_memory_has_the_ac_check_of_its_study(tmp_path):
     study = ga.Study(feeder_case(sunny_lane()), organizations=1, devices={"meters": METERS, "flexible_share": 0})

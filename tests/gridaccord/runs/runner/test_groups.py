@@ -33,6 +33,7 @@ def paid(folder):
     return [row for row in legs if row[0] == "netting_leg" and row[1] in REGIONS]
 
 
+@pytest.mark.heavy
 def test_a_tree_in_two_processes_gives_the_prices_bills_and_payments_of_one_hub(tmp_path):
     flat, tree = tmp_path / "flat", tmp_path / "tree"
     finished(flat, "--in-process", intervals=2, organizations=1)

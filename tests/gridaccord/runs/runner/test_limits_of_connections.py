@@ -41,7 +41,7 @@ def test_a_feeder_with_a_link_is_refused():
         lane(replace(sunny_lane(), links=(ControllableLink("dc", "station", "far", 0, 1),))).simulate()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_certifies_the_limits_of_the_simulation_and_an_openadr_client_reads_them(tmp_path):
     homes = [{"name": "elm", "count": 1, "buses": ["far"], "solar_kw": 5, "battery_kwh": 5, "battery_kw": 2}]
     study = lane(households=homes, organizations=1, devices={"meters": 20})

@@ -10,6 +10,7 @@ from tests.gridaccord.simulation.stages import two_areas
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy(keep=["2030-01-07T00:00:07+05:45"])
 @pytest.mark.parametrize("start", ["2030-01-07T00:00:00+05:30", "2030-01-07T00:00:07+05:45"])
 def test_an_hourly_run_is_verified_with_its_bills(tmp_path, start):
     """The south takes 100 MW for two hours, at 50 per MWh."""

@@ -37,7 +37,7 @@ def test_an_impossible_partition_is_refused(faults, message):
         check_network_faults(Scenario(name="x", case="x", faults=faults))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_market_continues_without_a_minority_and_halts_without_a_quorum(tmp_path):
     faults = [
         fault("partition", "alpha"),

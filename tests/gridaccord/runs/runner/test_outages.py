@@ -15,6 +15,7 @@ CASES = {
 }
 
 
+@pytest.mark.heavy(keep=["line"])
 @pytest.mark.sample(2, of="name")
 @pytest.mark.parametrize("name", CASES)
 def test_a_run_has_the_dispatch_and_prices_of_its_study(name, tmp_path):

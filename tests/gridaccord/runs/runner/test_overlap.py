@@ -24,6 +24,7 @@ def bills(result: gridaccord.RunResult) -> list[tuple[object, ...]]:
     return sorted(tuple(row.values()) for row in result.tables["bills"].select(BILL).to_pylist())
 
 
+@pytest.mark.heavy
 def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -78,7 +78,7 @@ def insecure(tmp_path_factory):
     return folder / "run", gridaccord("run", file, "-o", folder / "run", "--quiet", "--strict")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_keeps_the_doubts_about_its_input(doubtful):
     run, document = doubtful
     free = raised("unit-without-cost", document["diagnostics"])
@@ -95,7 +95,6 @@ def test_a_run_keeps_the_doubts_about_its_input(doubtful):
     assert ran.err.endswith("`accept`: unit-without-cost\n")
 
 
-@pytest.mark.slow
 def test_a_doubt_about_the_input_fails_before_planning_and_leaves_nothing(tmp_path):
     file = scenario(tmp_path, FREE_DIESEL, day_ahead=True, **WITHOUT_UNIT)
     ran = gridaccord("run", file, "-o", tmp_path / "run", "--strict", "--accept", "unit-without-cost:diesel")
@@ -105,7 +104,7 @@ def test_a_doubt_about_the_input_fails_before_planning_and_leaves_nothing(tmp_pa
     assert not (tmp_path / "run").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_doubt_about_the_result_fails_after_the_report_and_can_be_accepted(tmp_path):
     file = scenario(
         tmp_path, TWO_BUSES, [1], **with_contract(pays="billed * withdrawn_wh / injected_wh", covers_percent=0)

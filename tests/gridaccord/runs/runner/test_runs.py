@@ -116,6 +116,7 @@ def test_a_run_continues_while_actors_are_killed(ray_run: Path) -> None:
     assert state(ray_run) == "complete"
 
 
+@pytest.mark.heavy
 def test_an_organization_that_equivocates_and_a_region_that_is_silent_stop_nobody(tmp_path: Path) -> None:
     faults = [
         {"kind": "silent", "interval": 1, "region": "south"},
@@ -135,6 +136,7 @@ def test_an_organization_that_equivocates_and_a_region_that_is_silent_stop_nobod
     assert convicted(tmp_path / "run") == {"delta"}
 
 
+@pytest.mark.heavy
 def test_a_region_is_an_island_for_an_interval_and_still_coupled(tmp_path: Path) -> None:
     faults = [{"kind": "islanded", "interval": 1, "region": "south"}]
     log = run(scenario_file(tmp_path, intervals=3, organizations=1, faults=faults), tmp_path / "run", "--in-process")
@@ -167,6 +169,7 @@ def _check_costs(folder: Path) -> None:
     assert any(mw["battery-hill"] for mw in power.values()), "the battery was never used"
 
 
+@pytest.mark.heavy
 def test_a_region_returns_after_silence_and_after_an_outage_while_meters_lie(tmp_path: Path) -> None:
     faults = [
         {"kind": "silent", "interval": 2, "intervals": 2, "region": "south"},
@@ -198,6 +201,7 @@ def logged_misfits(folder: Path) -> set[tuple[str, str, str | None]]:
     return {(one["region"], one["place"], one["blame"]) for one in found}
 
 
+@pytest.mark.heavy(keep=["False-6"])
 @pytest.mark.parametrize(("overlap", "hours"), [(False, 6), (True, 7)])
 def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy(overlap, hours, tmp_path):
     """With an overlap, the readings of the fourth hour are due one gate later."""
@@ -225,6 +229,7 @@ def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy
     assert {row["score"] for row in tables["scores"].to_pylist() if row["region"] == "north"} == {1000}
 
 
+@pytest.mark.heavy
 def test_neighbours_notice_false_bills_but_only_the_regions_ledger_names_them(tmp_path: Path) -> None:
     faults = [{"kind": "false_bills", "interval": 0, "region": "south", "factor": 0.5}]
     run(scenario_file(tmp_path, intervals=2, faults=faults), tmp_path / "run", "--in-process", "--json", code=1)
@@ -244,6 +249,7 @@ def test_neighbours_notice_false_bills_but_only_the_regions_ledger_names_them(tm
     assert any("bills do not fit" in log.read_text(encoding="utf-8") for log in (tmp_path / "run/logs").glob("*.log"))
 
 
+@pytest.mark.heavy
 def test_regions_trade_over_the_other_tie_line_during_an_outage_while_its_meter_lies(tmp_path: Path) -> None:
     slow = {"kind": "slow_tie_meter", "interval": 0, "intervals": 2, "region": "south", "line": "1", "factor": 0.5}
     faults = [{"kind": "line_outage", "interval": 1, "region": "south", "line": "3"}, slow]

@@ -27,7 +27,7 @@ def test_a_run_on_chains_is_verified_and_has_the_known_prices(tmp_path):
     assert (result.verification.tolerated_faults, result.verification.trust) == (1, "")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(("names", "counted"), [(["alpha"], "one validator"), (["a", "b", "c"], "3 validators")])
 def test_a_run_with_few_validators_says_that_it_tolerates_no_fault(tmp_path, names, counted):
     devices = {"meters": METERS, "flexible_share": 0}
@@ -44,7 +44,7 @@ def test_a_run_with_few_validators_says_that_it_tolerates_no_fault(tmp_path, nam
     assert report["totals"]["production_cost_eur"] == pytest.approx(2 * 50 * 10 + (10 + 30) * 40)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_one_validator_submits_a_step_for_all_regions(tmp_path):
     """Its requests for signatures then share their frames. Different steps still fall to different validators."""
     result = ga.run(scenario_file(tmp_path, intervals=2, west=True), tmp_path / "run", in_process=True)

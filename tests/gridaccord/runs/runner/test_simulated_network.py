@@ -82,7 +82,7 @@ def watched(tmp_path_factory):
     )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_another_process_that_is_often_stopped_gives_the_same_tables(watched, tmp_path):
     command = [sys.executable, "-m", "gridaccord.cli", "run", watched.scenario, "-o", tmp_path / "run", "--quiet"]
     with subprocess.Popen(command, cwd=ROOT, env=environment() | {"PYTHONHASHSEED": "7"}) as process:
@@ -172,7 +172,7 @@ def test_no_real_node_starts_with_the_keys_of_a_simulation(watched):
         Node(Home(watched.result.folder / "consortium/alpha"))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_interrupted_run_ends_with_the_bills_of_a_run_in_a_notebook(tmp_path):
     scenario = small(tmp_path, intervals=3)
     handler = signal.getsignal(signal.SIGTERM)
@@ -188,7 +188,7 @@ def test_an_interrupted_run_ends_with_the_bills_of_a_run_in_a_notebook(tmp_path)
     assert resumed.tables["bills"].select(columns) == asyncio.run(cell()).tables["bills"].select(columns)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_that_is_killed_in_its_first_virtual_second_keeps_its_clock_and_its_counts(tmp_path):
     class Copying(ga.RunListener):
         def event(self, kind, fields):
@@ -204,7 +204,7 @@ def test_a_run_that_is_killed_in_its_first_virtual_second_keeps_its_clock_and_it
     assert resumed.tables["performance"]["readings"][0].as_py() == 3 * METERS
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_wait_for_a_bill_that_never_comes_is_no_trading(tmp_path):
     result = ga.run(small(tmp_path, faults=[FAULTS[1] | {"intervals": 2}]), tmp_path / "run")
     (waited,) = of_kind(events(result.folder), "bills_made")
@@ -217,7 +217,7 @@ def test_a_delay_beyond_the_pace_gets_a_warning(tmp_path):
     assert raised("timeout-below-delay", [warning]).startswith("hub_pace.delay_ms is below cluster.delay_ms")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["RegionAgent.submit"])
 @pytest.mark.parametrize("first", ["RegionAgent.commit", "RegionAgent.submit"])
 def test_a_run_ends_with_the_reason_why_its_nodes_cannot_clear(first, tmp_path, monkeypatch):
     def fail(*_, **__):

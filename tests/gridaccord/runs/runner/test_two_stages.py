@@ -62,6 +62,7 @@ MARKETS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(2, of="name")
 @pytest.mark.parametrize("name", MARKETS)
 def test_a_run_pays_what_a_simulation_pays(name, tmp_path):

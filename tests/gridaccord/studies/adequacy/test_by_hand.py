@@ -35,6 +35,7 @@ def test_series_limit_a_unit():
     assert totals(frames(series, units=[("wind", "a", 100)])) == (3, 30 + 50 + 20)
 
 
+@pytest.mark.slow
 def test_the_direct_line_of_a_loop_carries_two_thirds():
     assert totals(frames({"demand:c": [90, 120]}, **TRIANGLE)) == (1, 120 - 90)
     assert totals(frames({"demand:c": [90, 120], "rating:ac": [40, 80]}, **TRIANGLE)) == (1, 90 - 60)
@@ -93,7 +94,6 @@ def test_the_store_that_lasts_longest_discharges_first():
     assert totals(frames({"demand:a": [110, 120]}, units=[("coal", "a", 100)], stores=stores)) == (0, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("demand_mw", "unserved_mwh"),
     [
@@ -119,7 +119,6 @@ def test_regions_share_only_their_surplus(demand_mw, unserved_mwh):
     assert (result.lole_h, result.eens_mwh) == (1, sum(unserved_mwh))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("to_b", "to_c"), [(1, 0.97), (0.97, 1), (0.98, 0.9), (0.95, 0.95)])
 def test_a_region_behind_a_link_with_losses_gets_its_share(to_b, to_c):
     case = frames(

@@ -20,7 +20,7 @@ def test_a_sample_may_begin_in_an_outage():
     assert np.mean(first_states) == pytest.approx(0.3, abs=0.045)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(("system", "samples"), [(ONE_AREA, 400), (TWO_AREAS, 160)])
 def test_the_reliability_test_system_has_its_exact_values(system, samples):
     result = adequacy(reliability_test_system(system), samples)

@@ -41,7 +41,6 @@ def test_the_tables_of_rts_gmlc_have_rates(tmp_path):
     assert not rates(read_case(folder, is_before_0_5=True))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "problem"),
     [
@@ -139,6 +138,7 @@ def test_units_and_contingencies_that_may_not_count_as_expected_are_named():
     assert raised("undrawn-contingencies", diagnostics).subjects == ("storm",)
 
 
+@pytest.mark.slow
 def test_a_region_without_demand_needs_no_more_samples():
     case = frames({"demand:b": [500]}, buses=["aa", "bb"], units=COAL, branches=[("tie", "a", "b", 10)])
     (only,) = adequacy(case, 100).doubts()

@@ -76,6 +76,7 @@ def assert_screen_changes_nothing(source, samples, intervals):
     return screened
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(3))
 def test_a_meshed_grid_sheds_the_least_that_own_demand_first_allows(seed):
     case = random_case(seed)
@@ -86,6 +87,7 @@ def test_a_meshed_grid_sheds_the_least_that_own_demand_first_allows(seed):
     assert result.values("lole_h") == pytest.approx((least_mw > 1e-5).sum(axis=1))
 
 
+@pytest.mark.heavy(keep=["0"])
 @pytest.mark.parametrize("seed", range(3))
 def test_the_screen_is_safe_with_stores_links_and_interfaces(seed):
     case = random_case(
@@ -97,6 +99,7 @@ def test_the_screen_is_safe_with_stores_links_and_interfaces(seed):
     assert_screen_changes_nothing(case, 2, HOURS)
 
 
+@pytest.mark.heavy
 def test_the_screen_changes_no_result_of_rts_gmlc_with_raised_demand():
     script = run_path(str(ROOT / "examples" / "rts_gmlc" / "convert.py"))
     case = script["with_outages"](script["convert"]("2020-07-06", 0.4, UTC))

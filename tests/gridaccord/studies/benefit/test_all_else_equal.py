@@ -14,7 +14,7 @@ from gridaccord.api.examples import example_folder
 from gridaccord.report.compare.figures import compare_runs
 from tests.support.diagnostics import raised
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 LINK = {"add": "link", "id": "dc", "from_bus": "n", "to_bus": "s", "max_mw": 15}
 STORE = {"add": "store", "id": "depot", "bus": "s", "max_mwh": 8, "charge_mw": 8, "discharge_mw": 8}
 SUN = {"add": "unit", "id": "sun", "bus": "s", "max_mw": 10, "marginal_cost": 0}
@@ -58,6 +58,7 @@ def near(expected):
     return pytest.approx(expected, abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"intervals": 4}])
 def test_the_series_of_a_new_unit_gives_both_studies_their_intervals_and_minimums(keys):
     write("grid/units.csv", UNITS.replace("oil,0,50", "oil,20,50"))
@@ -67,6 +68,7 @@ def test_the_series_of_a_new_unit_gives_both_studies_their_intervals_and_minimum
     assert result.regions.loc["south", "producers"] == near(20 * 45)
 
 
+@pytest.mark.slow
 def test_a_short_series_of_a_new_unit_shortens_both_studies():
     south_needs(20, 80, 125, 60)
     write_hours("sun.csv", "MW", [0, 5])
@@ -74,6 +76,7 @@ def test_a_short_series_of_a_new_unit_shortens_both_studies():
     assert (result.hours, result.benefit) == (2, near(5 * 45))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"day_ahead": True}])
 def test_a_full_store_saves_nothing_at_one_price(keys):
     south_needs(80, 80, 80, 80)
@@ -82,12 +85,14 @@ def test_a_full_store_saves_nothing_at_one_price(keys):
     assert any("must end with their first energy" in note for note in result.notes)
 
 
+@pytest.mark.slow
 def test_a_full_store_earns_its_sale_less_its_refill():
     south_needs(20, 80, 125, 60)
     result = valued(STORE | {"initial_mwh": 8})
     assert [result.benefit, result.assets.loc["depot", "earnings"]] == near([8 * (110 - 45)] * 2)
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("is_in_case", [True, False])
 def test_a_link_gets_nothing_for_the_first_energy_of_a_battery(is_in_case):
     south_needs(80, 80, 80, 80)
@@ -97,6 +102,7 @@ def test_a_link_gets_nothing_for_the_first_energy_of_a_battery(is_in_case):
     assert valued(LINK, batteries=[] if is_in_case else batteries).benefit == near(4 * 15 * (45 - 12))
 
 
+@pytest.mark.slow
 def test_an_estimate_for_the_first_water_of_a_pumped_reservoir_is_named():
     """Its 160 MWh count at 45 without the link, and at 12 with it."""
     south_needs(80, 80, 80, 80)
@@ -104,6 +110,7 @@ def test_an_estimate_for_the_first_water_of_a_pumped_reservoir_is_named():
     assert f"the saving has +{160 * (45 - 12):,} for the first energy" in valued(LINK).warnings["both"][-1]
 
 
+@pytest.mark.heavy(keep=["change1-20-keys1-0"])
 @pytest.mark.parametrize(
     ("change", "pump_mw", "keys", "inflow_mwh"),
     [
@@ -122,6 +129,7 @@ def test_a_reservoir_is_worth_its_inflow_and_not_its_first_water(change, pump_mw
     assert not any(result.warnings.values())
 
 
+@pytest.mark.slow
 def test_free_first_energy_is_named_where_it_counts():
     south_needs(80, 80, 80, 80)
     write("grid/stores.csv", STORES + "lake,s,200,0,30,10,5,0\nstock,s,20,0,15,10,0,0")
@@ -142,6 +150,7 @@ def test_a_fast_store_of_ones_own_may_grow_without_a_warning():
     assert not ga.Study("grid", changes=[{"change": "store", "id": "fast", "max_mwh": 80}]).case.warnings
 
 
+@pytest.mark.slow
 def test_compare_names_the_estimate_in_ordinary_studies():
     south_needs(80, 80, 80, 80)
     write("grid/stores.csv", STORES + "old,s,320,40,40,160,0,0")
@@ -151,6 +160,7 @@ def test_compare_names_the_estimate_in_ordinary_studies():
     assert warning.startswith(f"link: the saving has +{160 * (45 - 12):,} for the first energy")
 
 
+@pytest.mark.slow
 def test_less_shed_demand_is_named_with_its_price():
     south_needs(20, 180)
     result = valued(LINK)
@@ -160,6 +170,7 @@ def test_less_shed_demand_is_named_with_its_price():
     assert raised("benefit-assumption", result.diagnostics) == result.notes[1]
 
 
+@pytest.mark.slow
 def test_both_studies_have_one_value_of_lost_load():
     south_needs(20, 180)
     assert valued(SUN | {"marginal_cost": 9000}).benefit == near(10 * 1000)
@@ -168,6 +179,7 @@ def test_both_studies_have_one_value_of_lost_load():
     assert any("counts at the cap" in note for note in valued(SUN | {"marginal_cost": 9500}, cap_offers=True).notes)
 
 
+@pytest.mark.slow
 def test_elastic_demand_has_its_size_and_energy():
     south_needs(80, 80)
     write("grid/units.csv", f"{UNITS}\nsmelter,n,industry,-10,0")

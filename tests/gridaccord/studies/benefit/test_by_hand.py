@@ -62,6 +62,7 @@ def near(expected):
     return pytest.approx(expected, abs=0.01)
 
 
+@pytest.mark.heavy
 def test_a_link_by_the_command_and_from_python():
     """The towns now trade 60 and 70 MW. The prices rise from 0 to 20 in the west, and fall to 20 and 50 in the east."""
     scenario(LINK)
@@ -83,6 +84,7 @@ def test_a_link_by_the_command_and_from_python():
     assert gridaccord("compare", "out/base", "out/project", "--json").json["savings"]["project"]["saving"] == near(3100)
 
 
+@pytest.mark.heavy(keep=["removed"])
 @pytest.mark.parametrize(
     ("change", "benefit", "use"),
     [
@@ -191,6 +193,7 @@ def test_the_page_opens_with_its_warnings_and_the_project(tmp_path):
     assert places == sorted(places)
 
 
+@pytest.mark.heavy
 def test_flexible_demand_is_no_saving_of_a_battery():
     """A separate linear program gives 67,786 EUR, and 696 t more CO2."""
     grid = str(example_folder("tie_line") / "grid")
@@ -229,6 +232,7 @@ def test_ray_gives_the_same_benefit():
     )
 
 
+@pytest.mark.heavy(keep=["10-2"])
 @pytest.mark.parametrize(("rating_mw", "full_hours"), [(10, 2), (30, 0)])
 def test_a_line_is_at_its_limit_if_that_binds_after_an_outage(rating_mw, full_hours):
     """The weaker of two lines limits the trade, because it must carry all power if the other fails."""

@@ -39,6 +39,7 @@ def hill_and_plain():
     }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 14])
 def test_parts_change_neither_the_saving_of_a_link_nor_who_gets_it(part_days, monkeypatch):
     """A separate linear program gives the saving. An ordinary study of this size would plan in windows."""
@@ -51,6 +52,7 @@ def test_parts_change_neither_the_saving_of_a_link_nor_who_gets_it(part_days, mo
     assert not any("near the optimum" in text for text in result.warnings["both"])
 
 
+@pytest.mark.heavy
 def test_gains_from_windows_get_a_warning(monkeypatch, tmp_path):
     for name, columns in (("_WHOLE_COLUMNS", 0), ("EXACT_COLUMNS", 0), ("_COLUMNS", 500)):
         monkeypatch.setattr(outlook, name, columns)
@@ -67,6 +69,7 @@ def test_the_error_of_commitment_does_not_hide_that_of_the_stores(plans, stores,
     assert [text.endswith("raise `part_days`, or leave it out") for text in warnings] == [True] * is_warned
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 14])
 def test_the_error_of_windows_covers_their_excess_cost(part_days, monkeypatch, tmp_path):
     """Small limits give this market the windows and the coarse pass of a large one."""
@@ -90,12 +93,14 @@ def test_a_long_study_with_only_a_battery_plans_just_the_days_at_its_seams(monke
     assert -1 < excess <= sum(StudyFolder(tmp_path).cost_errors().values()) < 0.001 * cost
 
 
+@pytest.mark.heavy
 def test_a_seam_hides_no_start(tmp_path):
     case = towns([0] * 3 + [120] * 15, UnitRules("coal", min_down_h=72, start_costs=((0, 500),)), times=TIMES[:18])
     result = ga.Study(case, commitment=True, part_days=2).simulate(output=tmp_path, workers=1)
     assert result.dispatch["coal"].max() == StudyFolder(tmp_path).cost_errors()["seams"] == 0
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", sorted({*range(40)} - {6, 11, 19, 23}))
 def test_the_benefit_of_a_separate_program_is_within_the_error(seed):
@@ -103,6 +108,7 @@ def test_the_benefit_of_a_separate_program_is_within_the_error(seed):
     assert trial(seed).is_covered
 
 
+@pytest.mark.heavy
 def test_a_small_battery_in_a_committed_day_of_rts_gmlc_is_within_the_error():
     """The battery may stay idle, so its true benefit is not negative. It earns about 90."""
     battery = {"add": "store", "id": "b", "bus": "122", "max_mwh": 4, "charge_mw": 1, "discharge_mw": 1}

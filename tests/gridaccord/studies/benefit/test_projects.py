@@ -59,6 +59,7 @@ def saving(case, *changes):
     return near(base - variant)
 
 
+@pytest.mark.heavy(keep=["False"])
 @pytest.mark.parametrize("day_ahead", [False, True])
 def test_each_end_of_a_line_gains_half_of_flow_times_price_difference(triangle, tmp_path, day_ahead):
     changes = [{"add": "line", "id": f"{line}2", "like": line} for line in ("ab", "bc")]
@@ -104,6 +105,7 @@ def test_links_of_pypsa_keep_their_costs_and_losses():
     assert saving(case, {"remove": "link", "id": "reversed"}) == -20 * (60 - 0.9 * 20)
 
 
+@pytest.mark.heavy
 def test_a_cable_has_its_losses_and_its_cost_in_both_directions(triangle):
     cable = {"add": "link", "id": "dc", "from_bus": "c", "to_bus": "a", "max_mw": 50}
     cable |= {"efficiency": 0.9, "marginal_cost": 1}
@@ -148,6 +150,7 @@ def test_an_amount_has_no_more_digits_than_its_error():
     assert with_error(12.345, 3.21, "EUR") == "12.3 ± 3.3 EUR"
 
 
+@pytest.mark.heavy(keep=["0-90-80"])
 @pytest.mark.parametrize(("max_mw", "bid", "energy_mwh"), [(-80, 0, 80), (0, 90, 80), (0, 50, 0)])
 def test_a_new_consumer_pays_the_price_of_its_bus(triangle, max_mw, bid, energy_mwh):
     consumer = {"add": "unit", "id": "new", "bus": "c", "min_mw": -80, "max_mw": max_mw, "marginal_cost": bid}

@@ -9,6 +9,7 @@ from tests.support.diagnostics import raised
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
 
+@pytest.mark.heavy(keep=["change0-80"])
 @pytest.mark.parametrize(
     ("change", "imported_mw"),
     [
@@ -30,6 +31,12 @@ def test_the_benefit_and_the_use_of_a_line_count_all_its_circuits():
     assert result.assets[["energy_mwh", "utilization", "earnings"]].iloc[0].tolist() == pytest.approx([320, 1, 16_000])
 
 
+@pytest.mark.heavy(
+    keep=[
+        "change1-70 MW mean a nominal size of 100 MW-size-not-nominal",
+        "change2-40 MW are now available at all times-resized-unit-without-profile",
+    ]
+)
 @pytest.mark.parametrize(
     ("change", "doubt", "code"),
     [

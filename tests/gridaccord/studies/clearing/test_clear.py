@@ -115,6 +115,7 @@ def test_the_seed_does_not_matter() -> None:
     assert lmps[0] == pytest.approx(lmps[1], abs=1e-5)
 
 
+@pytest.mark.slow
 def test_demand_beyond_supply_is_shed_by_name(tmp_path: Path) -> None:
     case = two_buses(tmp_path / "case", units=[Resource("u", "a", 0.0, 100.0)], demand_mw=90.0, rating_mw=60.0)
     cleared = gridaccord("clear", case, "--json").json
@@ -177,7 +178,7 @@ def test_tables_show_what_json_holds() -> None:
         assert text in shown.out
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_progress_goes_to_standard_error_and_quiet_stops_it() -> None:
     command = [sys.executable, "-c", "from gridaccord.cli import main; main()", "clear", str(pglib("5_pjm")), "--json"]
     loud, quiet = (
@@ -211,6 +212,7 @@ def test_version() -> None:
     assert gridaccord("--version").out == f"gridaccord {release()}\n"
 
 
+@pytest.mark.slow
 def test_costs_given_as_points_and_as_a_polynomial_clear_alike(tmp_path: Path) -> None:
     costs = [CostRow("u", points=((0.0, 0.0), (100.0, 1000.0)))], [CostRow("u", polynomial=(0.0, 10.0))]
     objectives = [

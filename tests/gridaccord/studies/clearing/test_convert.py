@@ -39,6 +39,7 @@ def test_a_matpower_file_is_run_with_the_series_beside_it(tmp_path: Path) -> Non
     assert demands == pytest.approx([900.0, 1000.0])
 
 
+@pytest.mark.slow
 def test_all_units_and_all_flows_come_out(tmp_path: Path) -> None:
     """Regression: only files of `couple` had the dispatch, and flows were those of ties and of branches that bind."""
     cleared = gridaccord("clear", pglib("5_pjm"), "--json", "--quiet").json

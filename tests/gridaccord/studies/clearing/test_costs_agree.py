@@ -67,7 +67,7 @@ def judged(committed: bool) -> list[float]:
     return [least_cost(demand, states) for demand in DEMAND_MW]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["polynomial-free"])
 @pytest.mark.parametrize("committed", [False, True], ids=["free", "must-take"])
 @pytest.mark.parametrize("polynomial", [True, False], ids=["polynomial", "points"])
 def test_every_command_and_an_independent_program_agree(tmp_path: Path, polynomial: bool, committed: bool) -> None:

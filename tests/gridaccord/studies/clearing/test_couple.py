@@ -24,7 +24,7 @@ def example() -> dict[str, dict[str, Any]]:
     return {Path(scenario["folder"]).name: scenario for scenario in scenarios}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_main_scenario_separates_as_an_independent_program_found() -> None:
     january = example()["2020-01-27"]
     assert january["intervals"] == january["hours"] == 48
@@ -78,7 +78,7 @@ def test_a_line_an_interval_then_the_totals() -> None:
         assert text in ran.out
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_with_json_the_lines_are_progress_and_quiet_stops_them() -> None:
     loud, quiet = (gridaccord("couple", JANUARY, "--hours", "2", "--json", *more) for more in ([], ["--quiet"]))
     assert loud.err.count("\n2020-01-27T") == 2
@@ -169,7 +169,7 @@ def test_quarter_hours_are_a_quarter_of_the_money(tmp_path: Path) -> None:
     assert part["intervals"] == 4
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_folder_of_results_is_complete_and_documented(tmp_path: Path) -> None:
     out = tmp_path / "results"
     assert gridaccord("couple", JANUARY, "--hours", "3", "--seed", "5", "--output", out).code == 0

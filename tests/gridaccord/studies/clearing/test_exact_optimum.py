@@ -35,6 +35,7 @@ def cleared(case):
     return Study(case, Settings()).couple(MarketInterval())
 
 
+@pytest.mark.heavy(keep=["couplers0-1-7"])
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.parametrize(("couplers", "scale"), [((0.0,), 1), ((1e-5, 1e-7, -1e-9), 1), ((), 1e-7), ((0.0,), 1e4)])
 def test_extreme_reactances_give_the_exact_cost(seed, couplers, scale):

@@ -13,6 +13,7 @@ EXAMPLES = Path(__file__).parents[4] / "examples"
 DAY = EXAMPLES / "rts_gmlc" / "2020-07-06-ties-0.4"
 
 
+@pytest.mark.heavy
 def test_groups_find_the_cost_of_the_plain_coupling():
     command = "couple", DAY, "--hours", "2", "--regions", "6", "--json", "--quiet"
     (plain,), (tree,) = (gridaccord(*command, *more).json["scenarios"] for more in ((), ("--group-size", "2")))

@@ -90,7 +90,7 @@ def test_quadratic_costs_settle_with_losses(tmp_path):
     assert found["loss_mw"] == pytest.approx(0.265, rel=0.015)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("name", "optimum"),
     [("case118", 129_865.00), ("case24_ieee_rts", 63_464.20), ("pglib", 190_106.17)],
@@ -182,7 +182,7 @@ def verified_run(case, keys=""):
     return folder
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_with_a_full_lane_keeps_its_trade(tmp_path):
     intervals = pd.read_parquet(verified_run(full_lane(tmp_path / "grid")) / "tables" / "intervals.parquet")
     assert intervals["objective_eur_per_h"].tolist() == [19.15, 19.1]

@@ -47,7 +47,7 @@ def test_a_series_survives_a_named_outage(tmp_path):
     assert result.dispatch.filter(like="coal").iloc[:, 0].tolist() == pytest.approx([100, 100], abs=1e-3)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_survives_a_named_outage(tmp_path):
     folder = verified_run(corridor(tmp_path / "grid"), "security: [tower]\n")
     intervals = pd.read_parquet(folder / "tables" / "intervals.parquet")
@@ -55,6 +55,7 @@ def test_a_run_survives_a_named_outage(tmp_path):
     assert set(pd.read_parquet(folder / "tables" / "outages.parquet")["outage"]) == {"tower"}
 
 
+@pytest.mark.slow
 def test_the_market_secures_a_named_outage_of_a_unit_with_a_line(tmp_path):
     """Without gas and one line, two lines carry all 150 MW. Without two lines, the last can serve only 100 MW."""
     found = cleared(corridor(tmp_path / "one", "trip,unit,gas\ntrip,branch,a\n"), "--security", "n-1")

@@ -18,6 +18,7 @@ from topology.varying import varied_grid
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy
 def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     """The reference is a central program with the outage factors of the whole grid."""
     (day,) = gridaccord("couple", DAY, "--security", "n-1", "--json", "--quiet", "--output", tmp_path / "out").json[
@@ -35,6 +36,7 @@ def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     assert all(float(row["flow_mw"]) == pytest.approx(float(row["limit_mw"]), abs=1e-3) for row in rows)
 
 
+@pytest.mark.heavy
 def test_clear_shows_losses_in_balance_and_prices():
     found = gridaccord("clear", DAY, "--losses", "--security", "N-1", "--check", "--prices", "--json").json
     assert abs(found["central"]["relative_difference"]) < 1e-6
@@ -66,6 +68,7 @@ def test_outages_as_people_write_them(given, found):
     assert outage_list(given) == found
 
 
+@pytest.mark.heavy
 def test_a_sweep_is_secure_and_so_is_its_foresight():
     case, study = read_case(DAY), Study(foresight=True)
     scenario = Scenario(name="x", case=DAY, intervals=2, security="n-1", losses=True)

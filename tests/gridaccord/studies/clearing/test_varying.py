@@ -16,8 +16,6 @@ from tests.gridaccord.support import gridaccord, two_buses
 from topology.case_files import read_case
 from topology.grid import CostRow, Resource, SeriesRow
 
-pytestmark = pytest.mark.slow
-
 USUAL = 100 * 20 + 20 * 70
 
 
@@ -40,6 +38,7 @@ def assert_costs(scenario, cost):
     assert [coupled["objective"], swept, day.foresight.cost] == pytest.approx([cost] * 3)
 
 
+@pytest.mark.heavy(keep=["series4-3600-None"])
 @pytest.mark.parametrize(
     ("series", "cost", "refusal"),
     [
@@ -68,6 +67,7 @@ def test_a_series_is_followed_or_refused(tmp_path, series, cost, refusal):
             market_of(scenario, read_case(tmp_path))
 
 
+@pytest.mark.slow
 def test_the_series_of_a_link_with_losses_apply_in_both_directions(tmp_path):
     scenario = scenario_with(
         tmp_path, rows("link_min", "dc", [-2, -10, -10]) + rows("link_in_service", "dc", [1, 1, 0])

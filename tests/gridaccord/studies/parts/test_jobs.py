@@ -47,6 +47,7 @@ def raise_demand(folder):
     write_csv_folder(towns(DEMAND_MW + 1), folder)
 
 
+@pytest.mark.heavy
 def test_a_command_resumes_with_the_missing_and_the_damaged_parts(scenario, first_days, tmp_path):
     command = "study", scenario, "-o", tmp_path / "year", "--workers", "1"
     assert gridaccord(*command).code == 130
@@ -60,6 +61,7 @@ def test_a_command_resumes_with_the_missing_and_the_damaged_parts(scenario, firs
     assert_same(ga.Study(scenario).simulate(output=tmp_path / "year", resume=True), undisturbed)
 
 
+@pytest.mark.heavy
 def test_results_of_other_inputs_are_never_mixed(scenario, tmp_path):
     study = ga.Study(scenario)
     raise_demand(tmp_path / "grid")
@@ -87,6 +89,7 @@ def test_a_worker_needs_no_file(scenario, tmp_path):
     assert [span.days for span in divide(*pickle.loads(sent))] == [2, 2, 2]
 
 
+@pytest.mark.heavy
 def test_a_sweep_resumes_within_a_combination(scenario, first_days, tmp_path):
     def swept():
         plan = ga.make_sweep("sizes", ga.Study(scenario), {"batteries.hill.energy_mwh": [50, 200]})

@@ -58,7 +58,7 @@ def test_without_any_state_parts_change_no_result_and_no_warning():
     assert divided.seams.empty
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["part_days1"])
 @pytest.mark.parametrize(
     "keys",
     [
@@ -108,7 +108,7 @@ def test_parts_follow_the_undivided_plan_and_repeat_no_work(has_windows, monkeyp
         pd.testing.assert_frame_equal(getattr(divided, name), getattr(whole, name), atol=1e-4, obj=name)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_part_runs_again_if_the_one_before_leaves_too_little():
     study = ga.Study(towns(DEMAND_MW[np.arange(36) - 3]), batteries=[BATTERY], part_days=1)
     result = study.simulate({"battery-hill": Seller}, workers=1)
@@ -123,7 +123,7 @@ def test_a_store_that_ends_a_part_fuller_than_planned_keeps_its_energy():
     assert_energy_is_kept(result)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["{}"])
 @pytest.mark.parametrize("keys", [{}, {"pricing": "zonal"}, {"day_ahead": True}], ids=str)
 def test_a_unit_rests_and_ramps_across_seams(keys):
     """Coal stops at once, and rests for 40 hours. It starts at 20 MW, and gains 4 MW a step until the line is full."""
@@ -134,7 +134,7 @@ def test_a_unit_rests_and_ramps_across_seams(keys):
     assert not result.warnings
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_row_of_a_sweep_joins_its_parts():
     study = ga.Study(towns(), commitment=True)
     plan = ga.make_sweep("parts", study, {"part_days": [None, 4], "study.tie_line_scale": [0.9]})

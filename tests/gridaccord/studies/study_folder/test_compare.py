@@ -98,7 +98,7 @@ def test_another_period_has_no_gains_and_an_unfinished_study_is_refused() -> Non
     assert "half: the study is unfinished, with 1 of 2 parts" in refused.err
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_adequacy_changes_by_the_paired_samples() -> None:
     """Without its gas, the east lacks 40 and 80 MW. Each further MW of the tie-line then serves 2 of these 120 MWh."""
     outages = [{"change": "unit", "id": "gas", "outage_rate": 0.3, "repair_h": 1e9}]

@@ -21,7 +21,7 @@ def parts() -> list[Part]:
     return parts_of(two_towns())
 
 
-@pytest.mark.slow
+@pytest.mark.heavy(keep=["keys0"])
 @pytest.mark.parametrize("keys", [{}, {"day_ahead": True}, {"pricing": "flow-based"}, {"security": "n-1"}])
 def test_parts_read_back_as_the_whole_simulation(tmp_path: Path, keys: dict[str, Any]) -> None:
     study = ga.example("five_buses", **keys)

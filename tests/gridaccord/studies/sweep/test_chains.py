@@ -101,7 +101,7 @@ def test_only_a_sweep_with_chains_takes_their_keys_and_options():
         ga.sweep(ga.make_sweep("market", scenario, {}), "out", in_process=True)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_rows_have_the_figures_of_the_market_and_a_resumed_sweep_makes_only_the_missing_runs():
     write_sweep({"devices.meters": [10, 20]}, devices={"flexible_share": 0})
     ran = gridaccord("sweep", "sweep.yaml", "-o", "out", *HERE)
@@ -123,7 +123,7 @@ def test_rows_have_the_figures_of_the_market_and_a_resumed_sweep_makes_only_the_
     assert gridaccord("report", Path("out", before["folder"][1])).code == 0
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_needs_none_of_the_files_of_its_scenario_and_is_still_the_run_of_that_scenario(monkeypatch):
     Path("regions.csv").write_text("bus,region\na,hills\nb,coast\n")
     Path("demand.csv").write_text("time,mw\n2035-05-01T00:00:00+00:00,30\n2035-05-01T01:00:00+00:00,30\n")

@@ -24,8 +24,6 @@ from topology.dc import build_dc_network
 from topology.grid import CostRow, Resource, SeriesRow
 from topology.regions import cut_network
 
-pytestmark = pytest.mark.slow
-
 DAILY = Battery(name="daily", bus="b", power_mw=10, energy_mwh=20, efficiency=0.81, initial=0.5)
 SEASONAL = Battery(name="lake", bus="a", power_mw=5, energy_mwh=300, efficiency=0.9, initial=0.0)
 DEPOT = Vehicle(name="depot", bus="b", power_mw=6, energy_mwh=40, used_mwh=30, arrives=18, leaves=6)
@@ -45,6 +43,7 @@ def solver_of(folder, demand_mw, **stores):
     return lambda: module.foresight(market, cut, market.parameters.rules, resources, market.expected_prices())
 
 
+@pytest.mark.heavy(keep=["stores for a day"])
 @pytest.mark.parametrize(
     ("stores", "drift_mw", "longest"),
     [

@@ -60,6 +60,7 @@ def test_used_up_first_energy_costs_the_cheapest_way_to_have_it_again(tmp_path: 
     assert found["net_cost"] == pytest.approx(found["production_cost"] - found["stored_value"])
 
 
+@pytest.mark.heavy(keep=["400-2"])
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("energy_mwh", [20, 400])
 def test_no_market_is_cheaper_than_perfect_foresight(tmp_path: Path, seed: int, energy_mwh: float) -> None:

@@ -31,6 +31,7 @@ def assert_noticed(check, seed, changes, pattern):
     assert re.search(pattern, "\n".join(check(days, result)))
 
 
+@pytest.mark.heavy(keep=["demand_served-dispatch-load-a-0-but shed_mwh is"])
 @pytest.mark.parametrize(
     ("check", "frame", "column", "value", "pattern"),
     [
@@ -77,6 +78,7 @@ def test_a_stop_within_the_minimum_time_is_noticed():
     assert_noticed(properties.unit_limits, EXACT, changes, "coal: .* minimum time")
 
 
+@pytest.mark.heavy
 def test_shedding_beside_an_idle_unit_is_noticed():
     days = random_days(OUTAGE)
     for unit in (unit for unit in days.units if unit.name not in days.surprises.outages):
@@ -97,5 +99,6 @@ def test_a_refund_for_an_outage_is_noticed():
     assert_noticed(properties.no_refund, OUTAGE, changes, f"{unit.name}: its uplift")
 
 
+@pytest.mark.heavy
 def test_an_answer_before_the_outage_is_noticed():
     assert_noticed(properties.no_foresight, OUTAGE, {("dispatch", "oil-a", 0): 1}, "interval 0, oil-a")

@@ -46,6 +46,7 @@ def test_a_study_has_all_properties(seed, request):
     checked_result(random_days(seed), coupled=False)
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @seeds(seed for seed in range(18) if kind_of(seed) != "withholding")
 def test_couple_agrees(seed, tmp_path):
@@ -65,6 +66,7 @@ def test_couple_agrees(seed, tmp_path):
         assert payments.groupby("resource").sum().to_dict() == same_money(days, wanted.payments.sum().to_dict())
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @seeds(range(18, 36))
 def test_a_sweep_agrees(seed):
@@ -80,6 +82,7 @@ def test_a_sweep_agrees(seed):
         assert row[name] == pytest.approx(wanted.totals[name], abs=SLACK_MW * days.step_h), name
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @seeds([0, 9, 49])
 def test_a_run_agrees(seed, tmp_path):
