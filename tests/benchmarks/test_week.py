@@ -53,6 +53,7 @@ def test_unattended_calm_days_equal_the_study(calm):
     assert {line.resource for line in calm.lines if line.scheduled_w} == {line.resource for line in calm.lines}
 
 
+@pytest.mark.heavy
 def test_the_ends_of_the_full_line_share_its_rent(calm):
     prices = {(line.resource, line.start_s): line.price_per_mwh for line in calm.lines}
     spreads = [prices["load-square", start_s] - prices["load-harbour", start_s] for start_s in calm.week.starts_s]
@@ -61,6 +62,7 @@ def test_the_ends_of_the_full_line_share_its_rent(calm):
     assert [books.neutral_eur for books in calm.books.values()] == pytest.approx([0, half_eur, half_eur], abs=0.1)
 
 
+@pytest.mark.heavy
 def test_money_at_the_wrong_owner_of_one_region_fails(bad):
     coast = bad.books["coast"]
     incomes_eur = {"coast": coast.incomes_eur["coast"] + 2, "exchange": coast.incomes_eur["exchange"] - 2}
@@ -81,6 +83,7 @@ def test_unattended_days_with_every_mishap_have_fair_bills(bad):
     assert all(books.uncoupled_s for books in bad.books.values())
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("reason", [Reason.ADJUSTMENT, Reason.RESERVE, Reason.POSITIONS, Reason.DEFICIT])
 def test_money_at_the_wrong_owner_passes_only_if_alerts_name_its_amount(bad, reason):
     """The books are consistent, and their total is right."""

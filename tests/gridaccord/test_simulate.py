@@ -35,7 +35,7 @@ def test_one_line_a_seed_and_a_line_of_totals() -> None:
     assert lines[2].startswith("2 seeds, ")
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_several_regions_settle_with_each_other() -> None:
     document = gridaccord("simulate-faults", "--regions", "2", "--seeds", "1", "--json", "--quiet").json
     assert document["settlements"] > 0
@@ -49,7 +49,7 @@ def test_processes_give_the_same_lines_in_the_same_order() -> None:
     assert two.out.splitlines()[:6] == one.out.splitlines()[:6]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_trace_is_replayed_by_the_command_in_its_first_line() -> None:
     first = gridaccord("simulate-faults", "--trace", "3", "--validators", "4", "--faults", "network,crash")
     assert first.code == 0

@@ -17,7 +17,7 @@ def with_areas(folder, north, south="south"):
     return scenario
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.real_time
 def test_a_run_in_a_notebook_keeps_the_names_of_its_regions(tmp_path):
     names = ("North East [#1?] <b>", "Köln Süd")

@@ -40,7 +40,7 @@ def boundary_buses(cut: RegionCut) -> list[int]:
     return [int(bus) for region in cut.regions for bus in region.buses[region.boundary]]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=40)
 def test_the_reduced_laplacian_is_the_schur_complement(recipe: Recipe) -> None:

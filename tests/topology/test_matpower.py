@@ -149,7 +149,7 @@ def test_a_truncated_file_is_an_error_or_loses_only_costs_with_a_warning(read: R
         assert case == whole or "no mpc.gencost: the 3 generators have no costs" in case.warnings
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(
     start=st.integers(0, len(SMALL)),
     length=st.integers(0, 40),

@@ -71,7 +71,7 @@ def test_an_island_inside_a_region_gets_its_own_reference() -> None:
     assert cut.interconnection.tie_ids == ()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(recipes())
 @settings(max_examples=60)
 def test_every_bus_and_branch_has_one_owner(recipe: Recipe) -> None:

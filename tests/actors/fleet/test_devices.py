@@ -232,7 +232,7 @@ def test_there_is_no_batch_if_all_readings_are_late() -> None:
     assert batches[-1].size == made.meters * (HOURS + 1)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.integers(0, HOURS), st.integers(0, 10**6), st.sampled_from((900, 3600)))
 @settings(max_examples=15, deadline=None)
 def test_a_restored_fleet_continues_with_the_same_results(done: int, late: int, duration_s: int) -> None:

@@ -82,7 +82,7 @@ def test_rounding_and_exact_fits_set_no_price(cut, seed):
 
 
 @pytest.mark.parametrize(
-    ("cars", "count", "duration_s"), [(300, 2, 3600), pytest.param(5, 300, 300, marks=pytest.mark.slow)]
+    ("cars", "count", "duration_s"), [(300, 2, 3600), pytest.param(5, 300, 300, marks=pytest.mark.heavy)]
 )
 def test_rounding_adds_up_neither_over_equal_cars_nor_over_a_long_day(cut, cars, count, duration_s):
     half = count // 2

@@ -85,7 +85,7 @@ def test_a_failed_leader_delays_a_woken_chain_less_than_a_heartbeat_and_its_time
 
 
 @pytest.mark.sample(2)
-@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 12))])
+@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.heavy) for seed in range(2, 12))])
 def test_validators_that_disagree_about_idleness_stay_safe_and_make_progress(seed: int) -> None:
     """The network checks safety after each effect, under the faults of this seed."""
     network, draw = swarm(seed), random.Random(seed)

@@ -103,7 +103,7 @@ def test_a_case_beyond_a_limit_gets_no_nodes(name, limit, reason, monkeypatch, t
     assert not folder.consortium.exists()
 
 
-@pytest.mark.heavy(keep=["limit1-bytes, and a chain carries 100;"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("limit", "reason"),
     [

@@ -114,7 +114,7 @@ def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str,
         assert found.planned.turn.cost_micro == pytest.approx(expected.turn.cost_micro, rel=1e-3)
 
 
-@pytest.mark.heavy(keep=["silent leader"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("culprit", "message"),
     [("west", None), ("north", None), ("west", GARBAGE), ("north", GARBAGE), ("east", b"?")],

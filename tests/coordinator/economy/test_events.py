@@ -127,7 +127,7 @@ def test_a_schedule_without_readings_does_not_raise_the_baseline() -> None:
     assert paid(region, 4) == 300, "the mean of 6, 6 and 0 MWh, less 1 MWh"
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @settings(max_examples=12, deadline=None)
 @given(
     wrong=st.lists(st.integers(0, 8 * MILLION), min_size=DAYS + 1, max_size=DAYS + 1),

@@ -70,7 +70,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(OPENS)
 def test_an_open_comes_back_with_its_exact_bytes(value: Open) -> None:
     opening = seal(value)
@@ -107,7 +107,7 @@ def test_a_changed_byte_gives_another_event_or_a_decode_error(event: Event, data
     assert other.encode() == bytes(encoded)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(EVENTS, st.data())
 def test_truncated_and_extended_bytes_are_refused(event: Event, data: st.DataObject) -> None:
     encoded = event.encode()

@@ -154,6 +154,7 @@ def test_changes_that_reach_the_hub_after_the_interval_began_exclude_nobody(grid
     assert {topic.attempt for topic, _ in net.hub_messages()} == {1}
 
 
+@pytest.mark.heavy
 def test_a_region_that_cannot_reach_the_hub_clears_on_its_changed_grid() -> None:
     net, day = net_of(1)
     announce(net, 1, during(day[0], out("52")))

@@ -61,7 +61,7 @@ def test_an_attempt_can_outlast_the_stored_block_digests() -> None:
     assert HubIntervals.of(net.hub.state.view).absent == ()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_validators_report_no_fault_of_their_own_if_the_regions_stop_within_an_attempt() -> None:
     net, day = net_of(1)
     offer_all(net, day[0])

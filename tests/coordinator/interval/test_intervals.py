@@ -112,6 +112,7 @@ def test_several_hours_reach_the_central_optimum_and_balance_all_payments() -> N
         check_books(chain.state.tree)
 
 
+@pytest.mark.heavy
 def test_the_schedules_of_all_regions_balance() -> None:
     net, day = net_of(1)
     offer_all(net, day[0])
@@ -176,6 +177,7 @@ def test_an_excluded_region_clears_its_own_market() -> None:
     assert abs(objective(net)[-1] - day[1][2]) <= 1e-6 * day[1][2]
 
 
+@pytest.mark.heavy
 def test_a_region_can_commit_again_after_an_interval_that_never_began() -> None:
     net, day = net_of(2)
     net.silent = {1, 2}

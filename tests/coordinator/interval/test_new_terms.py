@@ -20,7 +20,7 @@ from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, 
 from tests.coordinator.interval.test_intervals import TIE_METERS
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_region_joins_and_the_market_loses_no_interval(tmp_path):
     valley = Valley(tmp_path, fallback="held")
     valley.trade(0)

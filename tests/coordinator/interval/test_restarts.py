@@ -88,6 +88,7 @@ def test_an_outage_in_the_next_interval_does_not_change_the_current_one(
     assert result(net, hours[1])[0][-1].objective_micro_per_h == pytest.approx(hours[1][2], rel=1e-6)
 
 
+@pytest.mark.heavy
 def test_one_validator_restarts_while_another_one_is_down(tmp_path: Path, hours: list[Hour]) -> None:
     """Three of four validators are a quorum, so the restarted one must take part at once."""
     net = second_hour(tmp_path, hours)

@@ -67,7 +67,7 @@ def answers(stored: StoredReadings, connection: sqlite3.Connection) -> list[obje
     return [*found, list(stored.by_device()), [stored.batch(height, 0) for height in range(STEPS + 2)]]
 
 
-@pytest.mark.heavy(keep=["1"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(2))
 def test_sheets_answer_as_rows_do(tmp_path: Path, seed: int) -> None:
     day, new, found = batches(random.Random(seed)), database.create_database(tmp_path / "ledger.sqlite"), []

@@ -328,7 +328,7 @@ TRANSFERS = st.lists(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.lists(TRANSFERS, max_size=4))
 def test_blocks_of_transfers_keep_the_books_and_replay_to_the_same_root(
     blocks: list[list[tuple[str, str, int]]],
@@ -382,7 +382,7 @@ def test_reputation_counts_and_frozen_participants_are_refused() -> None:
         chain.machine.check_admissible(frozen, chain.pay("alice", "bob", 1))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_state_does_not_depend_on_the_hash_seed_of_the_process() -> None:
     program = (
         "from tests.coordinator.ledger.support import Chain\n"

@@ -188,7 +188,7 @@ def test_a_mutant_fails_the_right_check_or_passes_an_exact_one(mutant: Mutant) -
     assert exact_check(problem, clearing, slack_w=1).holds(tolerance)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(mutants)
 @settings(max_examples=150)
 def test_the_gap_of_an_accepted_mutant_is_a_valid_bound(mutant: Mutant) -> None:

@@ -84,7 +84,7 @@ def test_a_quadratic_cost_is_met_at_every_breakpoint(
         assert float(cost) == pytest.approx(exact, abs=1e-3 + 2e-6 * slope * segments)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.floats(0.0, 1e-6), st.floats(0.0, 50.0), st.floats(0.0, 1e6), st.floats(0.001, 1.0))
 @settings(phases=(Phase.explicit, Phase.generate), max_examples=400)
 def test_a_barely_curved_cost_on_a_narrow_range_stays_convex(

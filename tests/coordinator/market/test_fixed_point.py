@@ -75,7 +75,7 @@ def test_any_factors_give_exact_products_or_an_error(pairs: list[tuple[int, int]
     assert_exact_or_out_of_range([a for a, _ in pairs], [b for _, b in pairs])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(products(), products())
 def test_sums_and_differences_are_exact(
     first: tuple[list[int], list[int]], second: tuple[list[int], list[int]]

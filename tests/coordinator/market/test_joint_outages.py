@@ -79,7 +79,7 @@ def check_named_outages(seed):
     return public.outages.shadow_price[public.outages.is_joint].any()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_named_outages_give_the_optimum_of_the_grids_without_their_branches():
     assert check_named_outages(0)
 

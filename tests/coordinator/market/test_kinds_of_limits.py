@@ -111,7 +111,7 @@ def ring_with_a_sum(**operation):
     return with_sums(operated(ring(), **operation), (weights, -UNLIMITED_W, 70 * MW))
 
 
-@pytest.mark.heavy(keep=["ways0-operation0"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("ways", "operation"), [((flat, tree), {"losses": True}), ((flat,), {"security": "n-1"})])
 def test_sums_combine_with_losses_and_outages(ways, operation):
     market = ring_with_a_sum(**operation)

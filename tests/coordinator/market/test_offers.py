@@ -184,7 +184,7 @@ def shared_steps(draw: st.DrawFn) -> tuple[TabulatedBook, list[int]]:
     return book, [draw(st.integers(0, width)) for width in book.steps.width_w.tolist()]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(shared_steps())
 def test_equal_offers_share_pro_rata_to_the_watt(case: tuple[TabulatedBook, list[int]]) -> None:
     book, accepted = case

@@ -160,6 +160,7 @@ def test_only_a_backup_with_the_new_key_brings_the_node_back(pair, tmp_path):
     check_payment(pair)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("dials", [True, False])
 def test_both_ends_name_the_backup_that_lacks_the_new_key(pair, tmp_path, dials):
     other, restored = sorted(map(pair.home, ("alpha", "beta")), key=keys_in, reverse=dials)

@@ -147,7 +147,7 @@ def test_a_chain_goes_on_after_disasters(seed: int) -> None:
     assert outcome.agreements > 0
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
 def test_more_seeds(first: int) -> None:

@@ -14,6 +14,7 @@ SINGLE, CHUNK = 300, 10
 MANY, MANY_CHUNK = 20, 2
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, SINGLE, CHUNK))
 def test_one_chain(first: int) -> None:

@@ -46,7 +46,7 @@ def test_only_one_of_two_equivalent_scenarios_is_run() -> None:
     assert all(scenario.swapped().swapped() == scenario for scenario in every)
 
 
-@pytest.mark.heavy(keep=["0-a torn end"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("ledger_ahead", [False, True], ids=["a torn end", "ledger ahead"])
 @pytest.mark.parametrize("node", range(SIZE))
 def test_a_crash_between_any_two_effects(node: int, ledger_ahead: bool) -> None:

@@ -136,6 +136,7 @@ def check_debts_are_shown(town: Path, upland: Path) -> None:
     assert "only the payee's validators" in record(town, "town", "upland", "never paid", code=1)
 
 
+@pytest.mark.heavy
 def test_a_town_that_pays_its_statements_imports_three_times_its_limit(folder: Path) -> None:
     town = folder / "alpha"
     upland = folder / "beta"
@@ -182,6 +183,7 @@ def test_an_owner_without_a_seat_gets_its_deposit_back(folder: Path) -> None:
     assert "no account" in run("prove", folder / "alpha", "account", "beta", "EUR", "--chain", "town", code=1)
 
 
+@pytest.mark.heavy
 def test_a_town_beyond_its_limit_pays_once_and_is_coupled_again(folder: Path) -> None:
     town = folder / "alpha"
     upland = folder / "beta"

@@ -146,6 +146,7 @@ def test_a_restored_region_pays_again_what_the_hub_has_settled(tmp_path):
     assert "books         not compared: the hub's ledger is not beside" in run("audit", lone).out
 
 
+@pytest.mark.heavy
 @simulated()
 def test_a_settlement_that_cannot_be_applied_again_raises_an_alert_and_fails_the_audit(tmp_path):
     pair = Pair(tmp_path, hub="[bob]")

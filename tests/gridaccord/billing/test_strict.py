@@ -56,7 +56,7 @@ def folder(tmp_path):
     return tmp_path
 
 
-@pytest.mark.heavy(keep=["correct", "erase"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("ending", ["correct", "accept", "erase"])
 def test_a_misplaced_payment_is_shown_until_somebody_answers(folder, ending):
     invoice(folder, JANUARY)
@@ -85,7 +85,7 @@ def test_a_misplaced_payment_is_shown_until_somebody_answers(folder, ending):
     assert invoice(folder, FEBRUARY).json["diagnostics"] == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_change_that_a_failed_try_has_recorded_is_in_the_later_results(folder):
     pay(folder, "A,2025-02-10,10,first", "A,2025-02-11,20,second")
     invoice(folder, JANUARY)
@@ -98,7 +98,7 @@ def test_a_change_that_a_failed_try_has_recorded_is_in_the_later_results(folder)
     assert first == second
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_strict_invoices_stay_drafts_until_the_price_is_corrected(folder):
     edit(folder / "tariffs.yaml", "0.10}", "0.10, per_day: 45}\nstrict: true")
     before = kept_files(folder)
@@ -251,7 +251,7 @@ def test_a_period_that_is_not_over_is_in_doubt(folder):
     assert raised("period-not-over", refused(ga.invoice, folder, f"{date.today().year + 1}-06", estimate=True))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_replacement_is_not_ordered_in_full_without_a_word(folder):
     invoice(folder, JANUARY)
     write_registers(folder, "MA", 1000, 1440)
@@ -278,7 +278,7 @@ def test_events_do_not_stop_a_strict_folder(folder):
     assert raised("meter-files-not-imported", ran.err)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_values_beyond_the_period_are_a_doubt_if_they_contradict_its_registers(folder):
     write_registers(folder, "MA", 1000, 14000, 1800)
     write_registers(folder, "MB_2", 900, 1200)

@@ -72,6 +72,7 @@ def test_a_party_without_a_seat_reads_accepts_and_ends_its_contract(pilot, party
     succeed("contract", "accept", *own, proposal)
     (listed,) = json.loads(succeed("contract", "list", *own, "--json"))
     assert (listed["payer"], listed["state"]) == (party, "not begun")
+    pilot.until(lambda: pilot.history("east").schedules)  # Until a gate has closed, no time is too early.
     assert "bad_time" in gridaccord("contract", "end", *own, listed["id"], "--at", "2021-01-01").err
     succeed("contract", "end", *own, listed["id"], "--at", "2089-06-01")
 
@@ -108,6 +109,7 @@ def test_a_party_without_a_seat_reads_and_proves_its_bills(pilot, party):
     assert gridaccord("prove", *own, "bill", "load-e2", first["interval"]).code == 1
 
 
+@pytest.mark.heavy
 def test_a_park_is_paid_for_no_more_than_its_connection(pilot):
     books = RegionIntervals.of(pilot.view("east"))
     assert (books.resource("load-cottage").lowest_w, books.resource("load-cottage").highest_w) == (-14_000, 0)

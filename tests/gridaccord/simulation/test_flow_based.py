@@ -113,7 +113,7 @@ def test_a_line_that_is_out_or_hardly_loaded_is_not_critical():
     same(result.net_positions["north"], [600, 760, 220])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_zone_on_two_islands_has_one_price():
     """Wind on an island of the north reaches the hill over a link with losses. Only redispatch knows its limit."""
     tables = ring(

@@ -24,7 +24,7 @@ def over_midnight(actual):
     return from_hour(22, two_areas(units, {"demand:south": [80] * 5}, actual, rules=GAS_IS_OFF, starts={"gas": 500}))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_unit_stays_on_if_another_fails_at_its_planned_stop():
     forecast = {"demand:south": [160] * 3 + [80] * 5}
     actual = {"unit_in_service:coal": [1] * 3 + [0] * 5}

@@ -286,7 +286,7 @@ def test_a_run_has_the_plans_and_the_forecast_of_a_strategy_that_learns(tmp_path
     assert run.totals["production_cost_eur"] == pytest.approx(result.totals["production_cost"])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_copied_environment_plans_with_its_own_actions():
     environment = ga.Study(RIVALS, commitment=True, stores=battery(5, 5)).environment(["mid"])
     assert environment.reset()[0]["mid"][2:4].tolist() == [100, 42]
@@ -368,7 +368,7 @@ def test_a_strategy_reads_the_prices_of_the_forecast_and_not_those_of_real_time(
     assert seen["real_time", 2] == [90]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
     class Generating(Bid):
         def __init__(self):

@@ -130,7 +130,7 @@ def test_the_tree_finds_the_same_cut_off_buses_as_a_search(seed):
         assert sorted(splits.after((line,))[1]) == expected.tolist()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_commands_and_stored_studies_give_the_verdict_of_python(tmp_path):
     """After the outage of one transformer, pandapower finds 118.8 % and 0.923 pu.
 

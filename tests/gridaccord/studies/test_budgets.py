@@ -75,6 +75,7 @@ def test_a_quota_outlasts_its_last_unit():
     assert "uses 0 instead of 6,000" in raised("budget-not-kept", replaced.diagnostics)
 
 
+@pytest.mark.heavy
 def test_a_limit_on_energy_holds_and_a_copy_gets_its_own():
     case = case_of_network(two_buses(e_sum_max=3000), "limited")
     assert ga.Study(case, changes=[SECOND_TIE]).benefit(workers=1).benefit == pytest.approx(600 * 40, abs=1)

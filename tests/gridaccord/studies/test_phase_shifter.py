@@ -140,6 +140,7 @@ def test_a_shifter_of_pypsa_is_chosen_with_the_outages(plan):
     assert shifts_rad(result) == pytest.approx([-0.12])
 
 
+@pytest.mark.heavy
 def test_a_shifter_of_psse_replaces_the_redispatch_also_after_a_conversion(tmp_path):
     """The line is full at 0.04 rad. The other 700 MW need 0.14 rad in the shifter."""
     (tmp_path / "grid.raw").write_text(RAW)

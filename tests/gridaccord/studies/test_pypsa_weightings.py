@@ -106,6 +106,7 @@ def test_commands_write_the_times_of_the_network(tmp_path):
     assert list(ga.read_study(tmp_path / "study").prices.index) == times
 
 
+@pytest.mark.heavy
 def test_the_level_and_the_power_of_a_store_use_one_length():
     network = town(HOURS, 365.0)
     network.add("Store", "cells", bus="town", e_nom=600, e_cyclic=True)

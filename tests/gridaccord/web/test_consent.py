@@ -182,7 +182,7 @@ def test_a_third_party_gets_only_what_the_chain_has_recorded(street: Path, serve
         raw(reader, "page", OF_C2B.to_bytes(4))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_permission_ends_where_its_customer_moves_out(street: Path, served: Served, tmp_path: Path) -> None:
     shared = grant(link_on(street, OF_C1, served.url), "2025-02-01", "2025-12-31").out.strip()
     text = (street / "customers.csv").read_text("utf-8").replace("2025-02-01,\n", "2025-02-01,2025-02-03\n", 1)

@@ -165,7 +165,7 @@ def test_a_huge_file_is_refused_unread(tmp_path, name):
         (lambda path: saved(path / "a.m", MATPOWER), BusData(20, 5, 0.9, 1.1), UnitData(1.03, -50, 50), 81),
         (lambda path: saved(path / "a.raw", raw()), BusData(20, 0, 0.9, 1.1), UnitData(1.02, -40, 60), 100),
         (pandapower, BusData(9), UnitData(1.02), None),
-        pytest.param(pypsa, BusData(40, 0, 0.9, 1.1), UnitData(1.02), 300, marks=pytest.mark.slow),
+        pytest.param(pypsa, BusData(40, 0, 0.9, 1.1), UnitData(1.02), 300, marks=pytest.mark.heavy),
         (cgmes, BusData(30), UnitData(1.02), 50),
     ],
 )

@@ -350,7 +350,7 @@ def test_a_consortium_splits_loads_only_on_request(tmp_path):
     assert "unit-in-load:storage_0" in registered(path, split_loads=True)
 
 
-@pytest.mark.heavy(keep=["changes1-keys1"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("changes", "keys"), [({}, {"load_profile": LOAD_PROFILE}), ({"profiles": PROFILES}, {"day_ahead": True})]
 )

@@ -39,7 +39,7 @@ def test_the_market_and_the_check_find_the_voltage(tmp_path, tables, voltage_pu)
     assert result.ac.intervals.lowest_voltage_pu.item() == pytest.approx(voltage_pu, abs=1e-5)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_proves_the_limit_of_an_impedance(tmp_path):
     # 1 / (1 + 0.1 p) = 0.95 allows 52.63 MW. A constant power could have 47.5.
     network(tmp_path, 0.95, load=IMPEDANCE)

@@ -141,7 +141,7 @@ def test_a_line_between_380_and_400_kv_does_not_transform(tmp_path, is_tie):
     assert sum(case.reactive.conductance_pu.values()) == pytest.approx(2e-5 * (380 if is_tie else 400) ** 2 / 100)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_folder_of_packed_profiles(tmp_path):
     pypowsybl.network.create_four_substations_node_breaker_network().save(tmp_path / "grid", "CGMES")
     plain = read_case(tmp_path)

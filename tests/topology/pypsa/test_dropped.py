@@ -37,6 +37,7 @@ LIMITED = {
 }
 
 
+@pytest.mark.heavy
 def test_each_rule_of_each_element_has_its_code(tmp_path):
     files = {
         "generators": GENERATORS,
@@ -116,6 +117,7 @@ def test_convert_says_what_the_copy_loses(tmp_path):
     assert "budget-not-kept" in raised("lost-in-copy", ran.err)
 
 
+@pytest.mark.heavy
 def test_a_cost_of_zero_casts_doubt_only_in_a_network_without_costs(tmp_path):
     generators = "name,bus,p_nom,marginal_cost\ncoal,north,200,0\ngas,south,200,{}\n"
     assert doubts(read_case(saved(tmp_path, generators=generators.format(70))).diagnostics) == []

@@ -37,6 +37,7 @@ INTERFACES = (
 )
 
 
+@pytest.mark.heavy
 def test_each_direction_and_each_interface_keeps_its_limit(tmp_path):
     """Energy is free in the north first, and then in the south. The other end needs 300 MW, and pays 1 per MWh."""
     buses = tuple(Bus(f"{name} {end}", 300) for name in ISLANDS for end in "ns")
@@ -97,6 +98,7 @@ def test_the_emissions_of_a_converter_count_in_a_cap(tmp_path):
     assert costs == pytest.approx([60 * 10 + 32 * 50] * 3, rel=1e-3)
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore:.*stored-value-estimate")
 def test_a_store_of_fuel_emits_and_pays_for_it(tmp_path):
     """The tank covers 30 of 40 MWh, at 0.2 t each. At 100 per t, it only pays to cover the last 10 MWh."""

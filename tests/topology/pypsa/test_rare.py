@@ -160,6 +160,7 @@ def ramping_under_a_cap(hours):
     return ga.Study(network, commitment=True, strict=True).simulate().totals
 
 
+@pytest.mark.heavy
 def test_a_cap_has_the_price_of_the_intervals_that_a_ramp_joins():
     totals = ramping_under_a_cap(hours=1)[["total_cost", "co2_shadow_price"]]
     assert totals.tolist() == pytest.approx([18_000 - 60 * 10 - 100 * 40, 25], rel=1e-5)
@@ -182,6 +183,7 @@ def test_a_whole_plan_is_made_again_after_a_cost_is_edited():
     assert cost_and_doubts(network, plan=True) == (110 * 20 + 50 * 30, [])
 
 
+@pytest.mark.heavy
 def test_the_saved_objective_or_prices_show_an_edited_cost():
     """The cap gives coal the price of gas, which is 60. Lignite at 30 + 40, oil at 90 and imports at 70 stay idle."""
     network = town([10, 50], hours=2)

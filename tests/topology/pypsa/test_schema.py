@@ -71,7 +71,7 @@ def study_costs(network, **keys):
     return costs.groupby(costs.index.str.extract(r"(\d+)\D", expand=False)).sum()
 
 
-@pytest.mark.heavy(keep=["commitment of generators"])
+@pytest.mark.heavy
 @pytest.mark.sample(2, of="program")
 @pytest.mark.parametrize("program", WORDS_OF_PROGRAM)
 def test_each_kept_attribute_binds_and_costs_what_pypsa_finds(program):

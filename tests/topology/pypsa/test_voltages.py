@@ -64,6 +64,7 @@ def test_set_points_follow_their_series(tmp_path):
     assert len(earlier.reactive.unmodelled) == 2
 
 
+@pytest.mark.heavy
 def test_only_the_first_slack_of_an_island_balances_it():
     network = lane(TAPPED)
     network.generators["control"] = "Slack"

@@ -39,6 +39,7 @@ def test_fixed_costs_are_kept(tmp_path):
     assert costs_there_and_back(Case(GRID, COSTS), tmp_path / "case.nc") == pytest.approx([3900, 3900])
 
 
+@pytest.mark.heavy
 def test_series_and_relaxed_costs_are_kept(tmp_path):
     units = (*UNITS, Resource("oil", "south", 5.0, 60.0))
     grid = replace(GRID, resources=units, links=(ControllableLink("dc", "north", "south", -9.0, 9.0),))

@@ -35,6 +35,7 @@ def test_the_price_is_the_median_without_scarcity_and_lasts_through_restarts(tmp
     assert valley.failures() == []
 
 
+@pytest.mark.heavy
 def test_a_first_price_serves_until_a_quorum_fixes_one(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0, cut_off=UPLAND)
@@ -57,6 +58,7 @@ def test_an_interval_that_ends_at_its_gate_is_no_fault_of_the_hubs_validators(tm
     assert {duty.fault for duty in valley.net.hub_duties.values()} == {""}
 
 
+@pytest.mark.heavy
 def test_nobody_loses_by_following_a_schedule(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -73,6 +75,7 @@ def test_nobody_loses_by_following_a_schedule(tmp_path: Path) -> None:
     assert valley.failures() == []
 
 
+@pytest.mark.heavy
 def test_real_scarcity_keeps_the_price_of_lost_load(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -133,6 +136,7 @@ def test_missing_offers_are_no_scarcity_but_a_failed_unit_is(tmp_path: Path) -> 
     assert valley.failures() == []
 
 
+@pytest.mark.heavy
 def test_a_returning_region_bills_each_missed_interval_and_waits_for_its_offers(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0)
@@ -167,7 +171,7 @@ def test_the_rule_begins_once_both_chains_have_it(tmp_path: Path) -> None:
     assert valley.open_eur == {}
 
 
-@pytest.mark.heavy(keep=["5-29"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("version", "paid_eur"), [(6, 32), (5, 29)])
 def test_flexible_demand_pays_for_the_dear_plant_that_serves_it(tmp_path: Path, version, paid_eur) -> None:
     """The engine gets 80 for 400 kWh. Before version 6, the flexible 100 kWh pay only the suspension price of 50."""

@@ -57,6 +57,7 @@ def test_tables_show_the_payment_under_a_reason_of_earlier_releases(tmp_path: Pa
     assert {cell for cell in cells if str(cell).endswith("_leg")} == {"shipments_leg", "repayment_leg"}
 
 
+@pytest.mark.heavy
 def test_a_region_may_stop_between_the_agreement_and_its_schedule(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     net = valley.net
@@ -83,7 +84,7 @@ def test_a_region_cannot_send_another_an_adjustment(tmp_path: Path) -> None:
     assert channel(valley.hub, valley.names.index("town")).waiting == 0
 
 
-@pytest.mark.heavy(keep=["4"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("version", [3, 4])
 def test_one_region_may_hold_its_export_while_the_other_holds_no_import(tmp_path: Path, version: int) -> None:
     valley = Valley(tmp_path, fallback="held", version=version)

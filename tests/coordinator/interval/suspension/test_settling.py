@@ -171,7 +171,7 @@ def test_the_plant_gets_all_that_the_town_pays(tmp_path: Path, price: int) -> No
     assert valley.failures() == []
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_gap_that_reaches_into_a_coupled_hour_is_paid_once(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
     valley.trade(0, 1)

@@ -53,7 +53,7 @@ def test_the_report_counts_demand_as_shed_only_as_far_as_its_meter_agrees(tmp_pa
         assert any(notice.kind == "shed" for notice in _notices(record, {}, None, {})) == bool(shed_mwh)
 
 
-@pytest.mark.heavy(keep=["3-0"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("version", "exported_kw"), [(3, 0), (4, LINE_KW)])
 def test_free_collateral_keeps_a_short_importer_coupled(tmp_path: Path, version: int, exported_kw: int) -> None:
     valley = Valley(tmp_path, collateral=100 * MICRO, version=version)

@@ -89,6 +89,7 @@ def test_a_validator_that_restarts_after_every_block_signs_the_same():
     check_optimal(net.run(), ring())
 
 
+@pytest.mark.heavy
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_random_markets_in_random_trees(seed):

@@ -63,6 +63,7 @@ def test_only_the_silent_region_is_excluded_and_it_returns(region, hub, step):
     check_optimal(net.run(), ring())
 
 
+@pytest.mark.heavy
 def test_a_group_of_two_begins_with_the_hub_above_if_one_member_is_silent():
     net = TreeNet(ring(), [["A", "B"], ["C", "D", "E", "F"], "G"])
     net.stopped = {"B"}
@@ -82,6 +83,7 @@ def test_the_regions_of_a_stopped_group_clear_alone_and_return():
     assert net.all_money() == 0
 
 
+@pytest.mark.heavy
 def test_a_group_that_stops_after_its_last_vote_still_passes_the_agreement_on():
     """The hub above pays from the group's collateral meanwhile. The group repays it from its members' money."""
     net = TreeNet(ring(), TREE)
@@ -225,6 +227,7 @@ def test_the_validators_of_the_top_hub_sign_any_optimal_dispatch_and_no_other():
     assert not duty.agrees(topic, b"\x00junk")
 
 
+@pytest.mark.heavy
 def test_a_hub_in_a_tree_refuses_statements_out_of_turn():
     net = TreeNet(ring(), TREE)
     net.open()

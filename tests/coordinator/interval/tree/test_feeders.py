@@ -14,7 +14,7 @@ from tests.coordinator.market.tree.test_feeders import KW, village
 from tests.support.coupling import generator
 
 
-@pytest.mark.parametrize("tree", [["A", "B", "C", "F"], pytest.param(["A", "B", ["C", "F"]], marks=pytest.mark.slow)])
+@pytest.mark.parametrize("tree", [["A", "B", "C", "F"], pytest.param(["A", "B", ["C", "F"]], marks=pytest.mark.heavy)])
 def test_validators_that_restart_agree_on_the_curve_and_share_the_lane_fairly(tree):
     market, sent = village(), []
     net = TreeNet(market, tree, restarts=True)

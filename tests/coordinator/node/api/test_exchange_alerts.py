@@ -25,6 +25,7 @@ def fallbacks(valley, region, days_later=0):
     return [alert.text for alert in followed.alerts([region], now)]
 
 
+@pytest.mark.heavy
 def test_both_ends_learn_that_their_meters_disagree(tmp_path):
     """The town takes 600 kWh instead of 400. It pays for them only while the meters are at most 1 kWh apart."""
     valley = Valley(tmp_path, has_village=True, tie_meters=TIE_METERS | {"disagreement": "schedule"})
@@ -69,6 +70,7 @@ def test_the_neighbour_learns_of_the_rent_that_a_gap_has_given_to_owners(tmp_pat
     assert (fallbacks(valley, "town"), fallbacks(valley, "town", 1)) == ([text], [])
 
 
+@pytest.mark.heavy
 def test_the_regions_learn_of_the_rent_that_a_suspended_transit_region_loses(tmp_path):
     """The village sends 300 kWh through the upland, from a price of 20 to 90. Half of the rent is 10.50."""
     valley = Valley(tmp_path, has_village=True)

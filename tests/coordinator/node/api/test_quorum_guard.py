@@ -75,7 +75,7 @@ def test_every_way_to_change_seats_or_keys_is_seen() -> None:
     assert signalled("validators", pb.Validators(validators=["nobody"])) is None
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @simulated()
 def test_three_of_four_cannot_dismiss_a_running_validator_unless_they_force_it(tmp_path: Path) -> None:
     running = ("alpha", "beta", "gamma")

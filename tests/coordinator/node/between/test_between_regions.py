@@ -147,6 +147,7 @@ def test_coordinators_continue_a_payment_after_all_were_killed(running: Consorti
     assert balances(running, ("north", "gamma"), ("south", "beta")) == [before[0] - AMOUNT, before[1] + AMOUNT]
 
 
+@pytest.mark.heavy
 def test_a_payment_without_a_receipt_before_the_deadline_aborts_and_returns_the_money(running: Consortium) -> None:
     before = balances(running, ("north", "gamma"), ("south", "beta"))
     halting(running, "withhold", "VERDICT", "north")

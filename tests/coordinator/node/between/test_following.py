@@ -158,7 +158,7 @@ class Hub:
         return found
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @given(st.lists(st.booleans(), min_size=1, max_size=12))
 def test_blocks_are_final_by_their_own_certificate_or_a_descendants(certified: list[bool]) -> None:
     chain = Chain(epoch_length=4)
@@ -359,7 +359,7 @@ def test_a_source_that_is_far_behind_is_replaced(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_followed_chain_is_unhealthy_while_no_validator_replies(tmp_path: Path) -> None:
     hub = Hub(tmp_path)
     for node in hub.nodes.values():

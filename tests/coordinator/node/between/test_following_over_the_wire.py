@@ -150,6 +150,7 @@ def test_an_interval_is_settled_in_regions_that_only_follow_the_hub(
     market.check_balances([market.hours[0][0]])
 
 
+@pytest.mark.heavy
 def test_a_node_without_a_seat_on_the_hub_cannot_vote(consortium: Consortium) -> None:
     """The node is a participant of the hub and connected to its validators, but they treat its votes as faults."""
     genesis, signer = consortium.genesis[HUB], load_key(Home(consortium.home(FOLLOWER)).validator_key)

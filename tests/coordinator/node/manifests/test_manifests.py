@@ -311,7 +311,7 @@ def height_of_beta(cluster: Cluster) -> int:
     return chain_file(cluster.ledger("beta")).height
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_cut_ends_connections_and_accepts_no_new_ones(connected: tuple[Cluster, Network]) -> None:
     cluster, network = connected
     network.cut_off = {"beta"}
@@ -325,7 +325,7 @@ def test_a_cut_ends_connections_and_accepts_no_new_ones(connected: tuple[Cluster
     asyncio.run(cluster.wait_until(lambda chain: chain.height > height + 2, ["beta"], 20))
 
 
-@pytest.mark.heavy(keep=["False"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("is_paused", [False, True])
 def test_messages_wait_in_silence_until_pings_end_the_connections(
     connected: tuple[Cluster, Network], is_paused: bool

@@ -235,7 +235,7 @@ def test_a_node_that_was_down_fetches_missing_batches(running: Cluster) -> None:
     assert readings(running) == before + 3
 
 
-@pytest.mark.heavy(keep=["lying"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("fault", ["withholding", "lying"])
 def test_a_proposer_that_withholds_its_batch_does_not_stop_the_chain(running: Cluster, fault: str) -> None:
     before, name = readings(running), f"hidden-{fault}"
@@ -265,6 +265,7 @@ def test_a_proposer_that_withholds_its_batch_does_not_stop_the_chain(running: Cl
     assert readings(running) == before + 3
 
 
+@pytest.mark.heavy
 def test_a_proposer_with_an_invalid_batch_does_not_stop_the_chain(running: Cluster) -> None:
     before = readings(running)
 

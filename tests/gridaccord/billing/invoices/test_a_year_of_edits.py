@@ -56,9 +56,7 @@ def test_three_invoices_have_a_quarter_of_a_price_per_year(house):
     assert totals == [(8.33, ""), (8.34, ""), (8.33, "")]
 
 
-@pytest.mark.heavy(
-    keep=["[{name: E, per_kwh: @}]-[{name: E, per_kwh: 0.3}, {name: E, per_kwh: 0.4, from: 2025-03-15}]"]
-)
+@pytest.mark.heavy
 @slow
 @pytest.mark.parametrize(
     ("undated", "dated"),
@@ -178,6 +176,7 @@ def test_payments_from_a_bank_statement(tmp_path):
         read("payments.csv", "50,00 €;x")
 
 
+@pytest.mark.heavy
 @slow
 def test_a_later_rate_of_vat_does_not_apply_an_edited_one_to_the_past(house):
     home = "{per_kwh: 0.2}"

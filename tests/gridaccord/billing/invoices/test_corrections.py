@@ -256,6 +256,7 @@ def test_a_meter_can_be_declared_a_pure_producer(pair):
     assert (owed(ran), ran.json["warnings"]) == ({"A": 100.44, "B": -15.50}, [])
 
 
+@pytest.mark.heavy
 @slow
 def test_a_late_export_needs_its_file_and_so_does_the_next_month(pair):
     put(pair, M1=hourly(STEADY, range(59)), M2_import=hourly(ROOF_IMPORT, range(59)))
@@ -381,7 +382,7 @@ def test_an_old_ledger_uses_no_number_again(house, tmp_path):
     assert gridaccord("audit", ledger_path(house), "--quiet").code == 0
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_restored_folder_goes_on(house, tmp_path):
     put(house, M1=daily(10, range(59)))
     invoice(house, JANUARY)

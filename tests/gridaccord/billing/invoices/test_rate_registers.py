@@ -26,7 +26,7 @@ def exchange(folder, device, last_kwh):
     succeed("readings", "exchange", folder, device, "--at", "2025-02-15T00:00+01:00", *registers)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_two_registers_get_the_two_prices(tmp_path):
     write_folder(tmp_path, BY_CLOCK, M1=TWO_REGISTERS)
     ran = invoice(tmp_path, JANUARY)
@@ -66,6 +66,7 @@ def test_daily_values_for_day_and_night(tmp_path):
     assert (document["total"], document["estimated"]) == (168, False)
 
 
+@pytest.mark.heavy
 @slow
 def test_the_clock_decides_for_hourly_values_unless_the_tariff_names_registers(tmp_path):
     low_is_first = table("1.29.1 kWh,1.29.2 kWh", lambda at: "0,1" if 7 <= at.hour < 22 else "1,0")
@@ -83,6 +84,7 @@ def test_three_prices_need_the_names_of_the_registers(tmp_path):
     assert only_invoice(tmp_path)["total"] == 180
 
 
+@pytest.mark.heavy
 @slow
 def test_registers_keep_their_prices_through_a_change_of_price_and_sharing(tmp_path):
     home = (

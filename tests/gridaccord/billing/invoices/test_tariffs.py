@@ -219,6 +219,7 @@ def test_an_invoiced_month_follows_its_price_file_and_dated_vat(tmp_path):
     assert_books_add_up(tmp_path)
 
 
+@pytest.mark.heavy
 @slow
 def test_the_advice_on_a_price_in_cents_gives_the_right_invoice(tmp_path):
     write_folder(tmp_path, "{per_kwh: 25.18}")

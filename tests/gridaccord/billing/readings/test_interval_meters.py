@@ -33,7 +33,7 @@ def table(site, header, cells, *options, code=0):
     return site.run("import", site.folder / "table.csv", "--register", *options, code=code)
 
 
-@pytest.mark.heavy(keep=["old1"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("old", [("--old", "2500kWh"), ()])
 def test_an_exchange_leaves_interval_values_alone(site, old):
     hours(site, 1, 2)

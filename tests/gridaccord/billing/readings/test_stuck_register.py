@@ -86,6 +86,7 @@ def test_a_late_file_has_the_whole_standstill(site):
     assert max(site.books.position(interval, "load").version for interval in site.books.scheduled()) == 3
 
 
+@pytest.mark.heavy
 def test_shares_stay_while_their_intervals_expire(site):
     show(site, 1160, 1200, 1200, 1200, 1800)
     for register_kwh in range(1960, 4100, 160):

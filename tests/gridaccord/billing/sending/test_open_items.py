@@ -74,7 +74,7 @@ def house(tmp_path):
     return House(tmp_path)
 
 
-@pytest.mark.heavy(keep=["2024-Q1-6-5-75"])
+@pytest.mark.heavy
 @slow
 @pytest.mark.parametrize(("period", "months", "instalments", "due"), [("2024", 12, 13, 300), ("2024-Q1", 6, 5, 75)])
 def test_later_instalments_are_neither_deducted_nor_refunded(house, period, months, instalments, due):
@@ -102,7 +102,7 @@ def test_credits_carry_forward_and_a_used_one_that_shrinks_is_asked_back(house):
     assert_books_add_up(house.folder)
 
 
-@pytest.mark.heavy(keep=["Rechnung Nr. 2 Strom"])
+@pytest.mark.heavy
 @slow
 @pytest.mark.parametrize("reference", ["Invoice 2", "Rechnung Nr. 2 Strom", "2", "Lasku 2"])
 def test_a_paid_invoice_is_not_debited(house, reference):
@@ -138,6 +138,7 @@ def test_an_invoice_follows_late_and_corrected_instalments(house):
     assert_books_add_up(house.folder)
 
 
+@pytest.mark.heavy
 @slow
 def test_a_credit_that_is_ordered_is_not_deducted_too(house):
     house.use([100, 400], [750, 0])
@@ -147,6 +148,7 @@ def test_a_credit_that_is_ordered_is_not_deducted_too(house):
     assert house.send() == [100]
 
 
+@pytest.mark.heavy
 @slow
 def test_a_replacement_states_all_that_was_paid_for_its_period(house):
     house.set_bank()
@@ -158,6 +160,7 @@ def test_a_replacement_states_all_that_was_paid_for_its_period(house):
     assert house.open_items("number", "set_off", "due") == ["1 45.00 5.00"]
 
 
+@pytest.mark.heavy
 @slow
 def test_a_cancelled_order_expects_no_payment(house):
     house.use([400, 400])
@@ -266,6 +269,7 @@ def test_an_account_that_the_bank_would_refuse_is_named(country, digits, problem
         checked_sepa_iban(f"{country}{check:02}{body}")
 
 
+@pytest.mark.heavy
 @slow
 def test_the_expected_payments_can_be_pasted_below_instalments(house):
     house.use([800])

@@ -183,7 +183,7 @@ def test_a_return_from_version_5_keeps_its_period_until_it_gets_a_target(account
     assert account.due_after(rows[0], f"{rows[1]},,January") == [100, 100, 0]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_instalment_that_comes_back_in_the_next_year_is_collected(tmp_path):
     house = House(tmp_path)
     house.use([400] * 12)

@@ -160,7 +160,7 @@ def test_an_interrupted_run_shows_no_file_and_can_be_repeated(folder: Path, last
     assert collected(folder) == {"M-1": 1200, "M-3": 60}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_lost_journal_is_noticed(folder: Path) -> None:
     send(folder)
     (folder / "sent.json").unlink()
@@ -222,7 +222,7 @@ def test_an_id_that_lost_its_zeros_opens_no_new_account(folder: Path) -> None:
     assert ordered(folder) == {"007": 1200, "B": -20, "C": 60}
 
 
-@pytest.mark.heavy(keep=["False"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("is_same_person", [True, False])
 def test_a_changed_id_is_not_collected_twice(folder: Path, is_same_person: bool) -> None:
     send(folder)
@@ -239,7 +239,7 @@ def test_a_changed_id_is_not_collected_twice(folder: Path, is_same_person: bool)
     assert ordered(folder) == ({} if is_same_person else {"A": -1200, "Z": 1200})
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_restored_folder_asks_once_what_was_sent(folder: Path, tmp_path: Path) -> None:
     restored = tmp_path / "restored"
     gridaccord("backup", folder, "-o", tmp_path / "backup")
@@ -252,7 +252,7 @@ def test_a_restored_folder_asks_once_what_was_sent(folder: Path, tmp_path: Path)
     assert ordered(restored, cancel="debits-0002.xml") == {"A": 1200, "C": 60}
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_returned_instalment_is_not_deducted(folder: Path) -> None:
     rows = "C,2025-02-03,25,first,yes\nC,2025-02-06,-25,returned,\nC,2025-02-17,25,second,yes\n"
     (folder / "payments.csv").write_text(f"customer,date,amount,reference,instalment\n{rows}")

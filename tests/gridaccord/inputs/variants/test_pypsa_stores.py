@@ -22,7 +22,7 @@ def town_with_battery():
     return network
 
 
-@pytest.mark.heavy(keep=["change2-lacks the converters at bus battery-store-without-converters"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("change", "doubt", "code"),
     [
@@ -70,6 +70,7 @@ def test_a_store_that_the_optimum_has_not_built_changes_nothing(size):
     assert ga.Study(network, changes=[cheap]).benefit(workers=1).benefit == pytest.approx(30 * (5 + 55), abs=0.1)
 
 
+@pytest.mark.heavy
 def test_a_charger_is_refused_as_a_converter():
     with pytest.raises(ga.GridAccordError, match="charger is a converter"):
         ga.Study(town_with_battery(), changes=[{"change": "link", "id": "charger", "max_mw": 200}])

@@ -224,6 +224,7 @@ def test_a_doubtful_page_has_no_green_badge_and_begins_with_the_caution(tmp_path
         )
 
 
+@pytest.mark.heavy
 def test_the_first_commands_of_the_manual_have_no_doubt(monkeypatch):
     """`make run`, the invoices of the README and the scenario of the tutorial are strict themselves."""
     monkeypatch.chdir(ROOT)

@@ -16,7 +16,7 @@ def test_wind_at_a_token_cost_is_curtailed():
     assert ga.Study(network).simulate().totals["curtailed_mwh"] == pytest.approx(620)
 
 
-@pytest.mark.heavy(keep=["False"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("plan", [False, True])
 def test_a_network_that_is_not_solved_keeps_its_capacities(plan):
     network = with_dam(with_double_line(town()), [0, 0, 20, 20])

@@ -89,7 +89,7 @@ def test_a_case_may_have_only_demand_that_bids():
     assert ga.Study(market({"b": 0}, units)).simulate().prices["b"].tolist() == pytest.approx([10])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_study_from_frames_is_swept_over_pricing_rules():
     def free(_):
         return ga.Settlement(0.0)

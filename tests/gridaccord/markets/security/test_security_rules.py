@@ -94,7 +94,7 @@ def test_the_load_is_a_reference_that_does_not_depend_on_the_first_bus(pocket):
     assert parts["congestion"].tolist() == pytest.approx([10_000 - mean, 30 - mean])
 
 
-@pytest.mark.heavy(keep=["{'violation_price': 2000, 'monitored': ['one']}-0-2030"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("keys", "shed_mw", "price"),
     [

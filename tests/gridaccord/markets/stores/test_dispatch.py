@@ -218,9 +218,9 @@ class Tripling(ga.Strategy):
     "keys",
     [
         {},
-        pytest.param({"strategies": [{"units": ["grid"], "class": Tripling()}]}, marks=pytest.mark.slow),
-        pytest.param({"commitment": True}, marks=pytest.mark.slow),
-        pytest.param({"day_ahead": True}, marks=pytest.mark.slow),
+        pytest.param({"strategies": [{"units": ["grid"], "class": Tripling()}]}, marks=pytest.mark.heavy),
+        pytest.param({"commitment": True}, marks=pytest.mark.heavy),
+        pytest.param({"day_ahead": True}, marks=pytest.mark.heavy),
     ],
 )
 def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
@@ -326,7 +326,7 @@ def test_doubtful_devices_are_named():
         ga.Study(tables, stores=[battery, battery]).simulate()
 
 
-@pytest.mark.heavy(keep=["0.0037-commitment"])
+@pytest.mark.heavy
 @in_each_mode
 @pytest.mark.parametrize("power_mw", [0.0037, 3.7])
 def test_stores_may_need_their_full_power_from_midnight_on(keys, power_mw):

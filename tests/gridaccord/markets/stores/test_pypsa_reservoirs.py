@@ -54,7 +54,7 @@ def dam_between_two_dry_steps(size=1.0, order=slice(None)):
     return network
 
 
-@pytest.mark.heavy(keep=["order0-1.0123456789-None"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 1])
 @pytest.mark.parametrize("size", [1, 1.0123456789, 0.98765432])
 @pytest.mark.parametrize("order", [slice(None), slice(None, None, -1)])
@@ -65,7 +65,7 @@ def test_a_cyclic_reservoir_has_one_water_value_at_both_ends(order, size, part_d
     assert result.totals["total_cost"] == pytest.approx(12 * size * (120 * 50 + 10 * 70), abs=0.02)
 
 
-@pytest.mark.heavy(keep=["360000000.0-3600-None"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 1])
 @pytest.mark.parametrize(("level_wh", "excess"), [(360e6, 120 * (100 - 70)), (540e6, 60 * (70 - 50))])
 def test_the_error_covers_a_poor_level_of_a_cycle(level_wh, excess, part_days, monkeypatch, tmp_path):
@@ -88,6 +88,7 @@ def test_a_store_that_must_end_full_does_not_sell_in_a_shortage(part_days):
     assert result.benefit == pytest.approx(0, abs=1)
 
 
+@pytest.mark.heavy
 def test_a_shortage_of_energy_has_the_price_of_lost_load_in_all_its_hours():
     """The dam covers six of eight hours. In each of them, one more MWh of demand means one more MWh shed."""
     result = ga.Study(with_dam(town(periods=8), 30)).simulate()
@@ -115,6 +116,7 @@ def cyclic_seasons():
     return network
 
 
+@pytest.mark.heavy
 def test_a_case_in_csv_files_keeps_its_cyclic_stores(tmp_path):
     write_csv_folder(ga.Study(with_dam(town(), [0, 0, 80, 80])).case, tmp_path)
     assert cost_and_shed(ga.Study(tmp_path)) == (240 * 50, 0)
@@ -139,6 +141,7 @@ def test_a_run_closes_the_cycle_but_one_of_an_earlier_release_keeps_its_case(tmp
     assert (case.refilled, case.stores[0].initial_mwh, case.stores[0].cyclic) == (set(), 0, False)
 
 
+@pytest.mark.heavy
 def test_hydrogen_is_storage_in_adequacy():
     network = town([20, 80, 130, 130])
     network.add("Generator", "gas", bus="town", p_nom=100, marginal_cost=50)

@@ -22,7 +22,7 @@ def test_quadratic_costs_are_refined_after_strategies():
     assert [study.simulate().lmp.iloc[0, 0], rows(study)[0]["lmp_mean"]] == pytest.approx([110, 110], abs=1e-3)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_an_environment_begins_at_any_interval_and_can_be_copied():
     study = ga.Study(BEHIND_LINE, stores=[BATTERY])
     environment = study.environment(["gas", "battery-b"], strategies={"coal": Markup(1)})

@@ -120,7 +120,7 @@ def test_couple_says_where_the_intervals_before_a_failure_are(tmp_path):
     assert len(rows(tmp_path / "out" / "intervals.csv")) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_results_and_the_ac_check_have_the_taps_and_the_reactive_power(tmp_path):
     case = saved(tmp_path, controlled_lane(), demand__far=[0.002])
     result = ga.Study(case, voltage=True, day_ahead=True).simulate(ac=True)

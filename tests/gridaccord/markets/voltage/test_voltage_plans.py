@@ -47,7 +47,7 @@ def test_a_dear_engine_starts_only_for_the_hour_in_which_the_voltage_needs_it(ke
     assert result.totals["shed_mwh"] == result.totals.get("quick_starts", 0) == 0
 
 
-@pytest.mark.parametrize("losses", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("losses", [False, pytest.param(True, marks=pytest.mark.heavy)])
 def test_a_roof_sells_only_what_the_voltage_of_each_hour_allows(losses):
     case = lane_case(sunny_lane(), demand__far=[0.002] * 2, demand_mvar__far=[0, 0.004])
     result = ga.Study(case, voltage=True, day_ahead=True, losses=losses).simulate()

@@ -88,7 +88,7 @@ def test_a_restart_keeps_the_set_points_and_a_stop_has_one_alert(city, monkeypat
     assert (gas_mw()[-1], alerts("alpha"), alerts("beta")) == (60, [], [])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_gateway_without_a_valid_certificate_has_one_alert_whose_remedy_works(city):
     sleep_until(0, 5)
     shutil.copy("beta/tls/gateway.pem", "leaked.pem")
@@ -105,7 +105,7 @@ def test_a_gateway_without_a_valid_certificate_has_one_alert_whose_remedy_works(
     assert (gas_mw()[-1], alerts("alpha"), alerts("beta")) == (60, [], [])
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_the_recovery_of_a_region_waits_for_the_hub_only_if_that_may_lack_a_quorum(city):
     time.sleep(2)
     for name in ("city", "beta", "gamma"):

@@ -100,6 +100,7 @@ def test_a_region_dies_in_the_rounds_returns_during_the_day_and_joins_the_next(t
         live.until(lambda: not live.alerts())
 
 
+@pytest.mark.heavy
 def test_a_region_plans_in_time_although_the_hub_stands_still(tmp_path):
     with pilot(tmp_path, CALM) as live:
         live.kill("upland", Program.NODE)
@@ -124,6 +125,7 @@ def test_a_late_first_start_plans_the_rest_of_the_day_and_then_the_next(tmp_path
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
 
 
+@pytest.mark.heavy
 def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned(tmp_path, monkeypatch):
     diagnostics = []
     report = DayPlanning._report

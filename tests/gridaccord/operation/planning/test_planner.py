@@ -60,6 +60,7 @@ def test_a_full_battery_in_a_new_forecast_saves_the_starts(tmp_path):
     assert not checks.commitments.failures
 
 
+@pytest.mark.heavy
 def test_states_follow_schedules_and_devices_and_a_missed_plan_is_shown(tmp_path):
     running = {"load-square": Curve(-M, ()), "unit-engine": Curve(700_000, ()), "storage-bat": Curve(-100_000, ())}
     with pilot(tmp_path, series([1] * 8)) as live:
@@ -112,6 +113,7 @@ def test_the_plan_has_the_announced_changes_of_both_regions_and_is_verified(tmp_
     assert checks.unchecked[1:] == []
 
 
+@pytest.mark.heavy
 def test_a_town_that_knows_only_its_load_buys_at_the_recent_price_or_not_at_all(tmp_path):
     write(tmp_path / "own", ONLY_LOAD | {"commitment/reserves.csv": RESERVE["commitment/reserves.csv"]})
     with pilot(tmp_path, series([1] * 4)) as live:

@@ -67,6 +67,7 @@ def amend(live, monkeypatch, hour, files, regions):
         assert ran.code == 0, ran.err
 
 
+@pytest.mark.heavy
 def test_a_plan_follows_a_rebuilt_tie_line_and_ends_when_a_region_leaves(tmp_path, monkeypatch):
     """The town needs 1.3, 1 and 1.3 MW. Its line carries only 0.4 MW in the second hour, and then the upland leaves.
 
@@ -147,6 +148,7 @@ def test_a_battery_expects_the_trade_with_a_newcomer_that_replaces_a_region(tmp_
     assert raised("forecast-lacks-regions", uninformed.diagnostics).subjects == ("tie-sea",)
 
 
+@pytest.mark.heavy
 def test_a_battery_knows_that_a_region_leaves_after_the_look_ahead(tmp_path, monkeypatch):
     """The forecast still has the line. Hydro is gone after an hour, so the battery charges, and later returns 90 %."""
     with pilot(tmp_path, DAY | series([1, 1, 0.6])) as live:

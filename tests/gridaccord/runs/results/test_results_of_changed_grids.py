@@ -127,6 +127,7 @@ def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
         assert [failure for check in checks.checks for failure in check.failures] == []
 
 
+@pytest.mark.heavy
 def test_a_warning_states_the_losses_that_an_excluded_region_does_not_buy(tmp_path: Path) -> None:
     """The grid loses 112 MW, and the schedules leave 96 MW for that. The neighbours miss some losses too."""
     made = RunMaker.of(2, secure=True)

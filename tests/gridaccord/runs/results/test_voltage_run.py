@@ -163,6 +163,7 @@ def test_a_limit_that_cannot_be_met_is_verified_as_a_last_resort(tmp_path):
     assert "only with exceeded limits on voltages" in ran.out
 
 
+@pytest.mark.heavy
 def test_a_run_states_its_taps_and_set_points_and_the_verification_finds_false_ones(tmp_path):
     grid = lane(far_mw=0.08).grid
     data = replace(

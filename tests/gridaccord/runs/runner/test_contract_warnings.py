@@ -41,7 +41,7 @@ def congested(folder, **keys):
     return scenario_file(folder, organizations=1, **{"intervals": 2, "devices": {"meters": 20}} | settings)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_each_contract_that_does_not_pay_as_written_gets_a_warning(tmp_path, capsys):
     contracts = [
         contract("sound", "withdrawn_wh * rate"),

@@ -79,6 +79,7 @@ def test_a_run_follows_reactive_profiles_without_telling_the_hub(tmp_path, keys)
     assert not any(ended.summaries for ended in read_run(result.folder).hub.ended)
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 def test_the_tables_and_the_ac_check_of_a_run_have_its_controls_and_its_real_demand(tmp_path):
     case = saved(tmp_path, controlled_lane(), demand__far=[0.004], demand_mvar__far=[0.004])

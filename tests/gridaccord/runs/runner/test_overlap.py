@@ -79,6 +79,7 @@ def test_audits_follow_the_chains_while_they_trade(tmp_path, monkeypatch):
     assert all(proof.blocks == proof.height for proof in result.verification.chains)
 
 
+@pytest.mark.heavy
 def test_readings_leave_the_block_after_a_schedule_to_the_next_offers(tmp_path, monkeypatch):
     deliver, blocks_since = NodeCalls.deliver, []
 

@@ -201,7 +201,7 @@ def logged_misfits(folder: Path) -> set[tuple[str, str, str | None]]:
     return {(one["region"], one["place"], one["blame"]) for one in found}
 
 
-@pytest.mark.heavy(keep=["False-6"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(("overlap", "hours"), [(False, 6), (True, 7)])
 def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy(overlap, hours, tmp_path):
     """With an overlap, the readings of the fourth hour are due one gate later."""

@@ -147,7 +147,7 @@ def test_each_validator_executes_its_own_blocks(watched):
     assert len(set(map(id, watched.results))) == len(watched.results)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_results_say_that_computing_takes_no_time_and_have_no_rates(watched):
     performance = watched.result.tables["performance"].to_pandas()
     assert set(performance["network"]) == {"simulated"}

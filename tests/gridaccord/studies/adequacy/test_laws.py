@@ -36,7 +36,7 @@ def meshed_regions(seed):
     return case
 
 
-@pytest.mark.heavy(keep=["8"])
+@pytest.mark.heavy
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", range(30))
 def test_each_region_keeps_its_shortages_under_other_names_and_never_has_more_than_alone(seed):

@@ -170,7 +170,7 @@ def test_less_shed_demand_is_named_with_its_price():
     assert raised("benefit-assumption", result.diagnostics) == result.notes[1]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_both_studies_have_one_value_of_lost_load():
     south_needs(20, 180)
     assert valued(SUN | {"marginal_cost": 9000}).benefit == near(10 * 1000)

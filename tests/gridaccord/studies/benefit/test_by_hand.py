@@ -107,6 +107,7 @@ def test_a_store_earns_the_spread():
     assert result.assets.loc["hill", ["energy_mwh", "utilization", "earnings"]].tolist() == near([5, 0.5, 5 * 30])
 
 
+@pytest.mark.heavy
 def test_weather_years_and_an_investment():
     """In the calm year, coal replaces 90 MWh of gas. Student's t for two values is 12.706."""
     scenario(LINK)
@@ -136,6 +137,7 @@ def test_a_project_without_effect_is_called_so():
     assert raised("no-saving", result.diagnostics) == result.doubt
 
 
+@pytest.mark.heavy
 def test_weather_years_of_different_lengths_cast_doubt():
     Path("grid/series.csv").write_text(FILES["grid/series.csv"] + "\n2030-01-01T02:00Z,50,100\n")
     Path("windy.csv").write_text(FILES["windy.csv"] + "\n2030-01-01T02:00Z,80\n")
@@ -157,6 +159,7 @@ def test_defaults_that_follow_the_case_are_equal_in_both_studies(tmp_path):
     assert pd.read_csv(pair.base.scenario.regions)["region"].nunique() == 2
 
 
+@pytest.mark.heavy
 def test_a_study_resumes_and_mistakes_are_named():
     scenario(LINK)
     assert re.search(r"benefit +3,100 ± 1 EUR in 2 h\n", command().out)
@@ -204,6 +207,7 @@ def test_flexible_demand_is_no_saving_of_a_battery():
     assert result.effects.loc["co2_t", "change"] == pytest.approx(696, abs=1)
 
 
+@pytest.mark.heavy
 def test_compare_lists_a_default_and_an_edited_file():
     scenario(LINK, devices={})
     assert gridaccord("study", "grid", "-o", "base").code == 0

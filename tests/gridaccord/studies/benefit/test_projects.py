@@ -79,6 +79,7 @@ def test_each_year_is_discounted_in_its_own_year():
     assert "net present value  about -20 million EUR, over 20 years at 4 %" in benefit_lines(result)
 
 
+@pytest.mark.heavy
 def test_a_battery_on_typical_days():
     network = two_countries(HOURS.append(HOURS + pd.Timedelta(days=182)), [50, 150, 50, 130], [200, 200, 165, 165])
     result = ga.Study(network, changes=[BATTERY]).benefit(workers=1)
@@ -123,6 +124,7 @@ def test_a_cable_has_its_losses_and_its_cost_in_both_directions(triangle):
         saving(triangle, cable | {"to_bus": "nowhere"})
 
 
+@pytest.mark.heavy
 def test_a_project_that_is_taken_out(triangle, tmp_path):
     scenario = tmp_path / "study.yaml"
     keys = {"name": "out", "case": "grid", "devices": {"flexible_share": 0}}
@@ -169,6 +171,7 @@ def test_the_use_of_a_line_follows_its_dynamic_rating(triangle):
     assert result.assets.loc["ac", ["utilization", "full_hours"]].tolist() == pytest.approx([700 / 800, 1])
 
 
+@pytest.mark.heavy
 def test_maps_and_uses_follow_the_series_of_the_direction_that_flows(triangle, tmp_path_factory):
     """Both elements point from c to a. The line carries 60 and 40 MW back. The link sends 20 MW back, then rests."""
     (triangle / "branches.csv").write_text(TRIANGLE["branches"].replace("ac,a,c", "ca,c,a"))

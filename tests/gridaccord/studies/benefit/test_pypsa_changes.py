@@ -24,6 +24,7 @@ def test_a_change_means_all_circuits_of_a_line(change, imported_mw):
     assert cost_and_shed(study) == (4 * (10 * imported_mw + 60 * (100 - imported_mw)), 0)
 
 
+@pytest.mark.heavy
 def test_the_benefit_and_the_use_of_a_line_count_all_its_circuits():
     study = ga.Study(with_double_line(town()), changes=[{"change": "line", "id": "double", "rating_mw": 80}])
     result = study.benefit(workers=1)

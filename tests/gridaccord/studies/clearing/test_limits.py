@@ -56,7 +56,7 @@ def test_a_roof_that_offers_30_w_too_much_is_curtailed(tmp_path):
     assert sum(found["curtailed_mwh"].values()) == pytest.approx(30e-6)
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_store_may_fill_a_line_as_planned(tmp_path):
     """The plan stays 1 kW away from the limit, which costs 70 per MWh in up to four hours."""
     case = written(
@@ -188,7 +188,7 @@ def test_a_run_with_a_full_lane_keeps_its_trade(tmp_path):
     assert intervals["objective_eur_per_h"].tolist() == [19.15, 19.1]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_run_in_groups_keeps_an_interface_and_produces_its_losses(tmp_path):
     case = two_hours(tmp_path / "grid")
     (case / "buses.csv").write_text("id,area,demand_mw\nn,north,0\nm,middle,1\ns,south,150\n")

@@ -88,7 +88,7 @@ def test_stores_keep_their_energy_and_their_value(keys):
     pd.testing.assert_frame_equal(divided.dispatch.filter(like="load"), whole.dispatch.filter(like="load"))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("has_windows", [False, True])
 def test_parts_follow_the_undivided_plan_and_repeat_no_work(has_windows, monkeypatch):
     if has_windows:
@@ -123,7 +123,7 @@ def test_a_store_that_ends_a_part_fuller_than_planned_keeps_its_energy():
     assert_energy_is_kept(result)
 
 
-@pytest.mark.heavy(keep=["{}"])
+@pytest.mark.heavy
 @pytest.mark.parametrize("keys", [{}, {"pricing": "zonal"}, {"day_ahead": True}], ids=str)
 def test_a_unit_rests_and_ramps_across_seams(keys):
     """Coal stops at once, and rests for 40 hours. It starts at 20 MW, and gains 4 MW a step until the line is full."""

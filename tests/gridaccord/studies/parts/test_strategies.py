@@ -41,7 +41,7 @@ def test_an_environment_is_refused():
         ga.Study(towns(), part_days=3).environment()
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_random_offers_neither_repeat_nor_depend_on_the_parts():
     studies = (ga.Study(towns([120] * 36), part_days=days) for days in (2, 3))
     prices, others = (study.simulate({"gas": Gambler}, workers=1).prices["e"] for study in studies)

@@ -40,7 +40,7 @@ def gains(consumers: float = 0, producers: float = 0, stores: float = 0, rent: f
     return pytest.approx(expected, abs=0.01)
 
 
-@pytest.mark.parametrize("keys", [{}, pytest.param({"day_ahead": True}, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("keys", [{}, pytest.param({"day_ahead": True}, marks=pytest.mark.heavy)])
 def test_gains_of_a_stronger_tie_line(keys: dict[str, Any]) -> None:
     """Each cell has the first and the second hour.
 
@@ -117,7 +117,7 @@ def test_adequacy_changes_by_the_paired_samples() -> None:
     assert gridaccord("report", "base", "--json").json["adequacy"]["eens_mwh"] == base["eens_mwh"]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_sweep_stands_for_its_rows() -> None:
     scenario = example_folder("five_buses") / "day.yaml"
     Path("ties.yaml").write_text(f"name: ties\nscenario: {scenario}\nparameters:\n  study.tie_line_scale: [1, 1.5]\n")
@@ -135,7 +135,7 @@ def test_a_sweep_stands_for_its_rows() -> None:
     assert gridaccord("report", f"ties/{table['folder'][0]}").code == 0
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_other_loads_and_the_adequacy_of_another_grid_get_warnings():
     two_towns().simulate(output="base", workers=1)
     two_towns(east_mw=(60, 90)).simulate(output="variant", workers=1)

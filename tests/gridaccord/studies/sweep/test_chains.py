@@ -171,7 +171,7 @@ def test_sigterm_ends_a_sweep_without_a_traceback_and_leaves_no_files(monkeypatc
     assert not [*Path("work").iterdir()]
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_a_failed_run_is_a_row_and_is_left_out_of_the_charts():
     write_sweep({"faults": [[], [{"kind": "kill_validators", "validators": "alpha", "interval": 0}]]})
     with pytest.warns(SweepWarning, match="1 of 2 combinations failed"):

@@ -27,6 +27,7 @@ def test_starts_count_in_the_cost_and_no_unit_makes_a_loss(tmp_path):
     assert found["profit_unit-gas"] == pytest.approx(0, abs=1e-3)
 
 
+@pytest.mark.heavy
 def test_the_plan_knows_the_ties_of_the_study(tmp_path):
     folder = case_folder(
         tmp_path,

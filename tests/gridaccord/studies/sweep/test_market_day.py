@@ -38,7 +38,7 @@ def test_every_interval_is_the_central_optimum() -> None:
     assert [one.hours for one in day().intervals] == [1.0] * HOURS
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
     case = read_case(JANUARY)
     study = CaseStudy(case, Settings(relax_minimum=True))
@@ -53,7 +53,7 @@ def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
         assert ours.operation.curtailed_mw == pytest.approx(sum(power.mw for power in theirs.curtailed))
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 def test_it_is_the_same_each_time_and_the_seed_does_not_move_batteries() -> None:
     again = run_day(
         Scenario(name="other", case=JANUARY, intervals=HOURS, seed=1, batteries=SITES).model_copy(

@@ -31,7 +31,7 @@ def assert_noticed(check, seed, changes, pattern):
     assert re.search(pattern, "\n".join(check(days, result)))
 
 
-@pytest.mark.heavy(keep=["demand_served-dispatch-load-a-0-but shed_mwh is"])
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("check", "frame", "column", "value", "pattern"),
     [
@@ -87,6 +87,7 @@ def test_shedding_beside_an_idle_unit_is_noticed():
         assert_noticed(properties.demand_served, OUTAGE, changes, f"interval {days.count - 1}, .* while {unit.name}")
 
 
+@pytest.mark.heavy
 def test_a_refund_for_an_outage_is_noticed():
     """The unit buys its position back at 900, but pays nothing."""
     days = random_days(OUTAGE)
