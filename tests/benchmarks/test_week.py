@@ -62,7 +62,6 @@ def test_the_ends_of_the_full_line_share_its_rent(calm):
     assert [books.neutral_eur for books in calm.books.values()] == pytest.approx([0, half_eur, half_eur], abs=0.1)
 
 
-@pytest.mark.heavy
 def test_money_at_the_wrong_owner_of_one_region_fails(bad):
     coast = bad.books["coast"]
     incomes_eur = {"coast": coast.incomes_eur["coast"] + 2, "exchange": coast.incomes_eur["exchange"] - 2}
@@ -106,6 +105,7 @@ def test_money_at_the_wrong_owner_passes_only_if_alerts_name_its_amount(bad, rea
     assert wronged(upland=20, town=-20) == []
 
 
+@pytest.mark.heavy
 def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
     town = calm.books["town"]
     upland = calm.books["upland"]

@@ -10,7 +10,11 @@ from tests.docs.pages import WALKS, needs_processes, walk
 
 pytestmark = pytest.mark.slow
 
-CASES = [pytest.param(pages, marks=pytest.mark.processes if needs_processes(pages) else ()) for pages in WALKS]
+MARKS = {"guides/faults": pytest.mark.heavy}  # Its commands repeat the simulations of the tests with other seeds.
+CASES = [
+    pytest.param(pages, marks=pytest.mark.processes if needs_processes(pages) else MARKS.get(pages[0], ()))
+    for pages in WALKS
+]
 
 
 @pytest.mark.parametrize("pages", CASES, ids=lambda pages: pages[0])

@@ -54,7 +54,6 @@ def amend(pilot, parts):
     return "".join(ran.err for ran in results)
 
 
-@pytest.mark.heavy
 @simulated()
 def test_an_exporter_is_paid_for_the_deviation_of_a_new_boiler(tmp_path):
     """The boiler and its customer take 150 instead of 100 MW. An interval then costs 30 instead of 20 EUR."""
@@ -87,7 +86,6 @@ def heat_per_100_wh(pilot, start_s):
     return site.by_carrier(100).get("heat")
 
 
-@pytest.mark.heavy
 @simulated()
 def test_each_interval_keeps_the_efficiency_of_its_terms(tmp_path):
     opens_s = opening_in(20)

@@ -38,7 +38,7 @@ def test_a_head_is_named_only_beyond_its_reactive_limits(tmp_path, limits_mvar, 
     assert sizes_mvar == pytest.approx([excess_mvar] if excess_mvar else [], abs=0.001)
 
 
-@pytest.mark.heavy
+@pytest.mark.slow
 def test_a_run_without_other_incidents_names_a_head_beyond_its_limits(tmp_path):
     """The end takes 1 Mvar, and the lane loses 0.1."""
     market = lane(tmp_path, 1, 0.9)

@@ -171,7 +171,6 @@ def test_the_use_of_a_line_follows_its_dynamic_rating(triangle):
     assert result.assets.loc["ac", ["utilization", "full_hours"]].tolist() == pytest.approx([700 / 800, 1])
 
 
-@pytest.mark.heavy
 def test_maps_and_uses_follow_the_series_of_the_direction_that_flows(triangle, tmp_path_factory):
     """Both elements point from c to a. The line carries 60 and 40 MW back. The link sends 20 MW back, then rests."""
     (triangle / "branches.csv").write_text(TRIANGLE["branches"].replace("ac,a,c", "ca,c,a"))
