@@ -26,9 +26,8 @@ from topology.errors import GridError
 from topology.grid import Case
 from topology.series import Actual, Series
 
-_FORMAT = Format("case", 3)
-"""Format 1 is that of release 0.6.0. It has warnings as plain text, without their codes.
-Format 2 is that of release 0.7.0, whose markets dropped a guessed lower limit of the voltage."""
+_FORMAT = Format("case", 2)
+"""Format 1 is that of release 0.6.0. It has warnings as plain text, without their codes."""
 _RECORDS = {name: kind for name, kind in vars(grid).items() if is_dataclass(kind) or hasattr(kind, "_fields")}
 _WRAPPERS: dict[str, Callable[[Any], object]] = {kind.__name__: kind for kind in (dict, list, set, frozenset, Use)}
 
@@ -55,8 +54,6 @@ def read_case_archive(path: Path) -> Case:
         raise GridError(str(path), "", "the file is missing or damaged", "restore it") from None
     if version < 2:
         case = as_before_0_7(case)
-    if version < 3:
-        case = replace(case, grid=replace(case.grid, drops_guessed_minimums=True))
     if actual:
         name, (series, warnings) = actual
         case = replace(case, actual=Actual(name, lambda: (series, [*map(restored, warnings)])))

@@ -386,8 +386,8 @@ class Grid:
     """True in runs of releases before 0.7.0, whose markets applied ratings that are not `Ratings.plausible`."""
     drops_negative_resistance: bool = field(default=False, compare=False)
     """True for runs and chains before protocol version 6, whose losses count a negative resistance as zero."""
-    drops_guessed_minimums: bool = field(default=False, compare=False, kw_only=True)
-    """True for runs and chains before protocol version 7, whose feeders do not try to keep a guessed lower voltage."""
+    buses_without_guess: frozenset[str] | None = field(default=None, compare=False, kw_only=True)
+    """A feeder with one of these buses does not try to keep a guessed minimum voltage. With None, no feeder tries."""
     varying_demand_mw: tuple[tuple[str, float], ...] = field(default=(), compare=False)
     """With `security`: the buses with a store or a series of demand, each with its mean demand."""
 

@@ -74,7 +74,6 @@ BEFORE = {
     Rule.DELIVERABLE_RESERVE: "Each award is paid in full.",
     Rule.OWN_COMPENSATION: "They pay it by their schedules. The difference changes what the exporters are paid.",
     Rule.NEGATIVE_RESISTANCE: "A negative resistance counts as zero, until new terms or a grid change state it again.",
-    Rule.GUESSED_MINIMUMS: "It keeps only 0.75 pu there, until new terms state its grid again.",
     Rule.NEW_SITES: "Shared charges, deviations and certificates take a new converter or bus for a bus of electricity.",
     Rule.PAYING_BIDS: "Flexible demand pays only the suspension price, so the neutral account can lose money.",
     Rule.FEEDER_TIES: "They follow only the fallback exchange. With any other flow, the run's check of voltages fails.",

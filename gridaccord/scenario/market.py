@@ -90,6 +90,8 @@ class Choices:
     is_before_0_7: bool = True
     """True if a release before 0.7.0 began the run. Its feeders keep guessed lower limits of the voltage,
     and its batteries lose their costs when they become stores."""
+    is_before_0_8: bool = True
+    """True if a release before 0.8.0 began the run. The feeders of 0.7.0 ignore guessed lower limits of the voltage."""
 
 
 def market_of(
@@ -121,6 +123,8 @@ def market_of(
     if choices and choices.is_before_0_7:
         case = replace(case, reactive=replace(case.reactive, keeps_guessed_minimums=True), store_costs={})
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage, monitoring_of(scenario))
+    if scenario.voltage and not (choices and choices.is_before_0_8):
+        case = replace(case, grid=replace(case.grid, buses_without_guess=_buses_without_guess(scenario, case)))
     given_series = case.table
     if is_moved := needs_store_time(scenario, case, has_chains=on_chains or for_chains):
         case, intervals = in_store_time(scenario, case, intervals or _intervals(scenario, case))
@@ -148,6 +152,18 @@ def market_of(
     market = market if choices else market.focused()
     market = market if is_before_0_6 else market.briefed(choices.strategy_forecast if choices else None)
     return market.with_fleets(market.parameters.stores)
+
+
+def _buses_without_guess(scenario: Scenario, case: Case) -> frozenset[str]:
+    """Return the buses that serve demand at another time or place.
+
+    A feeder gives up a guessed minimum voltage when it sheds its own demand. It would not notice that the guess leaves
+    a car empty tomorrow, or a house behind a heat pump cold.
+    """
+    buses = {store.bus for store in stores_of(scenario, case)}
+    buses |= {site.bus for site in battery_sites(scenario.households)}
+    buses |= {converter.from_bus for converter in case.grid.converters}
+    return frozenset(buses | {bus for link in case.grid.links for bus in (link.from_bus, link.to_bus)})
 
 
 def _expected_stores(real: ScenarioMarket, ahead: ScenarioMarket) -> tuple[StoreSite, ...]:

@@ -91,7 +91,9 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
     netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
     dependent = {bus for bus, model in data.loads.items() if model.current_q or model.impedance_q} & inside
-    unkept = "" if data.keeps_guessed_minimums else " (the market sheds no demand for an assumed minimum)"
+    unkept = "" if data.keeps_guessed_minimums else " (the market does not keep an assumed minimum)"
+    if any(feeder.guessed_minimum_pu is not None for feeder in network.feeders):
+        unkept = " (the market sheds no demand for an assumed minimum)"
     checked = checked_heads(grid, data, network.feeders, network)
     weak = [head for head in _weak_heads(grid, data, network.feeders) if head not in checked]
     checks = (
@@ -248,7 +250,8 @@ def _feeder(
     checked_pu = np.array([data.bus(real_bus.get(bus.id, bus.id)).min_voltage_pu for bus in buses])
     guessed_pu = np.where(checked_pu > limits_pu[1], checked_pu, 0.0)
     guessed_pu[0] = 0.0  # The head has its set point.
-    has_guess = guessed_pu.any() and not grid.drops_guessed_minimums
+    exempt = grid.buses_without_guess
+    has_guess = guessed_pu.any() and exempt is not None and exempt.isdisjoint(circuit.bus_ids[1:])
     load_model = load_model_of(buses, data)
     return Feeder(
         bus_ids=circuit.bus_ids,

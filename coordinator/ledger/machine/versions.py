@@ -22,7 +22,7 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
 VERSION_1, VERSION_2, VERSION_3 = 1, 2, 3
-SUPPORTED_VERSIONS = (1, 2, 3, 4, 5, 6, 7)
+SUPPORTED_VERSIONS = (1, 2, 3, 4, 5, 6)
 NEWEST_VERSION = SUPPORTED_VERSIONS[-1]
 """The version with which new chains start."""
 
@@ -117,8 +117,6 @@ class Rule(Enum):
     ROUNDED_ROWS = 6, "A certificate allows for the rounding of published rows, which matters on weak lines."
     COVERED_POSITIONS = 6, "A contract that replaces the market's price also replaces that of day-ahead positions."
     SHARED_BY_DEMAND = 6, "The demand of all regions shares planned uplift, reserve and the surplus of losses."
-
-    GUESSED_MINIMUMS = 7, "A feeder of new terms keeps 0.95 pu where it states no minimum, unless that sheds demand."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -167,7 +167,7 @@ def prepare(
                 load_buses=_extra_load_buses(market, case),
                 identities=market.identities,
                 ratings_w=_raised_ratings_w(market, case) | anchor_ratings_w(market),
-                case=case,
+                case=replace(case, grid=replace(case.grid, buses_without_guess=market.case.grid.buses_without_guess)),
             )
     parts = [_part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()]
     daily = DailyPlans(folder, market) if is_daily else None

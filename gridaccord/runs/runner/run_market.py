@@ -23,9 +23,9 @@ from topology.region_files import read_region
 
 _CASE = "case.npz"
 _FILE = "market.json"
-_FORMAT = Format("market", 5)
+_FORMAT = Format("market", 6)
 """Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`,
-format 4 `is_before_0_6`, and format 5 `is_before_0_7`."""
+format 4 `is_before_0_6`, format 5 `is_before_0_7`, and format 6 `is_before_0_8`."""
 _CHOICES = TypeAdapter(Choices)
 
 
@@ -39,6 +39,7 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
         market.is_before_0_5,
         is_before_0_6=False,
         is_before_0_7=False,
+        is_before_0_8=False,
         strategy_forecast=market.parameters.strategy_forecast,
     )
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())

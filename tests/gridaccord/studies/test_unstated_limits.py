@@ -8,11 +8,9 @@ import pytest
 import gridaccord as ga
 from coordinator.market.direct.overloads import overloads
 from gridaccord.scenario.market import Choices, market_of
-from gridaccord_base.stamps import Format
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from tests.topology.imports.pandapower_files import frame
-from topology.case_archive import case_archive, read_case_archive
 from topology.case_files import read_case
 from topology.csv_folder.writing import write_csv_folder
 
@@ -91,13 +89,24 @@ def test_a_stated_minimum_near_the_collapse_is_no_guess(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_stored_case_of_release_0_7_has_no_guessed_minimum(tmp_path, monkeypatch):
-    case = with_local_unit(tmp_path).case
-    with monkeypatch.context() as patch:
-        patch.setattr("topology.case_archive._FORMAT", Format("case", 2))
-        (tmp_path / "case.npz").write_bytes(case_archive(case, with_actual=False))
-    stored = read_case_archive(tmp_path / "case.npz")
-    assert not ga.Study(stored, voltage=True).simulate().dispatch["chp"].any()
+@pytest.mark.parametrize("is_before_0_8", [False, True])
+def test_a_run_of_release_0_7_has_no_guessed_minimum(tmp_path, is_before_0_8):
+    study = with_local_unit(tmp_path)
+    choices = Choices("matpower", {}, None, is_before_0_7=False, is_before_0_8=is_before_0_8)
+    market = market_of(study.scenario, study.case, choices=choices, with_plans=False)
+    (stored,) = market.network_of(market.case.grid).feeders
+    assert (stored.guessed_minimum_pu is None) == is_before_0_8
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keys", [{}, {"day_ahead": True}], ids=str)
+def test_a_guessed_minimum_does_not_keep_a_battery_from_charging(tmp_path, keys):
+    """At 0.95 pu, the line has room for only 3 of the battery's 8 MWh."""
+    feeder(tmp_path, demand_mw=4)
+    battery = {"name": "cars", "bus": "end", "power_mw": 4, "energy_mwh": 8, "initial": 0, "min_final": 1}
+    result = ga.Study(tmp_path, voltage=True, intervals=4, batteries=[battery], **keys).simulate()
+    assert result.prices["end"].tolist() == pytest.approx([50] * 4, abs=0.01)
+    assert result.stored.iloc[-1].item() == pytest.approx(8, abs=1e-3)
 
 
 @pytest.mark.heavy

@@ -265,20 +265,12 @@ def _own_regions(terms: Consortium, member: str, files: Sequence[Path]) -> dict[
 
 def _region_part(home: Path, terms: Consortium, own: RegionFile, path: Path, views: Views) -> RegionPart:
     secret = _secret(home, own.region)
-
-    def lacks(rule: Rule) -> bool:
-        return not all(rule.applies(views[chain.name]) for chain in terms.chains if chain.name in views)
-
+    # Nodes of earlier releases cannot read a grid with a negative resistance.
+    is_signed = all(
+        Rule.NEGATIVE_RESISTANCE.applies(views[chain.name]) for chain in terms.chains if chain.name in views
+    )
     try:
-        # Nodes of earlier releases cannot read a grid with a negative resistance, or with guessed minimums.
-        return prepare_region(
-            terms,
-            own,
-            path.parent,
-            secret,
-            drops_negative_resistance=lacks(Rule.NEGATIVE_RESISTANCE),
-            drops_guessed_minimums=lacks(Rule.GUESSED_MINIMUMS),
-        )
+        return prepare_region(terms, own, path.parent, secret, drops_negative_resistance=not is_signed)
     except (ConfigurationError, GridError) as error:
         raise ConfigurationError(f"{path}: {error}") from None
 

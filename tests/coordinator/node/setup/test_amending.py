@@ -12,7 +12,6 @@ from coordinator.node.setup.founding import folders
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.exchange import read_parts
 from coordinator.node.setup.founding.outlines import read_outlines
-from coordinator.node.setup.founding.own_region import prepare_region
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_files import read_terms
@@ -242,24 +241,3 @@ def test_new_terms_have_a_negative_resistance_only_from_version_6_on(grown, monk
     Founding(grown.folder, grown.grid, losses=True, **LATER).prepare_all()
     _, private = read_parts(grown.folder / "alpha", grown.parts)
     assert (private["north"].market.grid.network.resistance.min() < 0) == (version == 6)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("version", [6, 7])
-def test_new_terms_have_a_guessed_minimum_only_from_version_7_on(grown, monkeypatch, version):
-    monkeypatch.setattr("coordinator.ledger.machine.versions.in_force", lambda _, since: since <= version)
-    grown.grid["buses"].append({"id": "end", "area": "north", "demand_mw": 1})
-    grown.grid["branches"].append(grown.grid["branches"][0] | {"id": "spur", "to_bus": "end"})
-    for bus in ("north-in", "north-out"):
-        grown.grid["units"].append({"id": bus, "bus": bus, "min_mw": 0, "max_mw": 0})
-    founding = Founding(grown.folder, grown.grid, voltage=True, **LATER)
-    (grown.folder / "north/ac").mkdir()
-    (grown.folder / "north/ac/units.csv").write_text("id,voltage_pu\nplant-of-north,1\nnorth-in,1\nnorth-out,1")
-    parts = []
-    monkeypatch.setattr(
-        "coordinator.node.setup.founding.exchange.prepare_region",
-        lambda *given, **named: parts.append(prepare_region(*given, **named)) or parts[-1],
-    )
-    assert founding.prepare("alpha").code == 0
-    (feeder,) = (feeder for feeder in parts[0].private.market.grid.network.feeders if "end" in feeder.bus_ids)
-    assert ("guessed_minimum_pu" in feeder.columns()) == (version == 7)
