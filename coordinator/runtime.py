@@ -25,6 +25,8 @@ class Runtime:
     is_simulated = False
     syncs_files = True
     """Without syncs, a write survives a killed process, but not a power failure."""
+    journal_mode = "wal"
+    """SQLite's mode for the files of nodes. Only with a write-ahead log can threads read while another one writes."""
     random: Random = SystemRandom()
 
     def time_s(self) -> float:

@@ -82,6 +82,8 @@ BEFORE = {
     Rule.COVERED_POSITIONS: "It replaces only the real-time price. The owner keeps the gain or loss of its position.",
     Rule.SHARED_BY_DEMAND: "Each region shares its own amounts by all withdrawals, also those of stores, and outside a "
     "reserve's area. It refunds only a positive surplus of real time.",
+    Rule.BOUND_FILES: "It binds only the equivalents, and the tie-lines of new terms. Ratings are taken on trust.",
+    Rule.FIRST_WINDOW: "With one hub, it publishes every offer below the value of lost load.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
     Rule.DEVIATIONS: "A deviation is a deficit or a surplus of the region that makes up for it.",

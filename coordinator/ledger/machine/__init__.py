@@ -13,6 +13,7 @@ meter_log        installations, exchanges, rollovers, corrections and removals o
 readings         the checks that meter readings must pass
 gateway_batches  batches that a gateway signs once, so that validators need not verify each device
 misconduct       evidence against validators, and the penalty
+file_digests     the digests by which a chain binds files, such as a grid
 handlers         the transactions that every chain has
 block_readings   checks the batches of readings whose hashes are in a block
 genesis_section  reads a module's section of a genesis document

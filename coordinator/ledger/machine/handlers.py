@@ -8,6 +8,7 @@ version      switches to the next protocol version
 participants registers participants, or replaces lost keys
 frozen       freezes or unfreezes a participant
 limit        changes a limit for meter readings, such as late_limit_s
+file         binds a file in the folders of the chain's nodes
 mint, burn, credit_limit    do the same as the transactions with these names, but for an asset that the validators issue
                             together (its issuer is `quorum`). The validators can burn only money in the account
                             `quorum`. A participant must first transfer the money there.
@@ -27,6 +28,7 @@ from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, BATCH_READINGS_MAX
 from coordinator.ledger.formats.records import PARAMETER
 from coordinator.ledger.machine import accounts, meter_log, misconduct, registry
+from coordinator.ledger.machine.file_digests import FILE, bind_file
 from coordinator.ledger.machine.gateway_batches import allows_gateway_batches
 from coordinator.ledger.machine.readings import READING_LIMITS, reading_rules
 from coordinator.ledger.machine.state import Module
@@ -220,13 +222,14 @@ CORE = Module(
         READINGS: _readings,
         meter_log.METER_EVENTS: _meter_events,
     },
-    since={meter_log.METER_EVENTS: Rule.METER_EVENTS.since},
+    since={meter_log.METER_EVENTS: Rule.METER_EVENTS.since, FILE: Rule.BOUND_FILES.since},
     changes={
         registry.VALIDATORS: _change_validators,
         VERSION: _change_version,
         PARTICIPANTS: _change_participants,
         FROZEN: _change_frozen,
         LIMIT: _change_limit,
+        FILE: bind_file,
         "mint": _mint,
         "burn": _burn,
         "credit_limit": _credit_limit,

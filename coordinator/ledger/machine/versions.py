@@ -22,7 +22,7 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
 VERSION_1, VERSION_2, VERSION_3 = 1, 2, 3
-SUPPORTED_VERSIONS = (1, 2, 3, 4, 5, 6)
+SUPPORTED_VERSIONS = (1, 2, 3, 4, 5, 6, 7)
 NEWEST_VERSION = SUPPORTED_VERSIONS[-1]
 """The version with which new chains start."""
 
@@ -117,6 +117,9 @@ class Rule(Enum):
     ROUNDED_ROWS = 6, "A certificate allows for the rounding of published rows, which matters on weak lines."
     COVERED_POSITIONS = 6, "A contract that replaces the market's price also replaces that of day-ahead positions."
     SHARED_BY_DEMAND = 6, "The demand of all regions shares planned uplift, reserve and the surplus of losses."
+
+    BOUND_FILES = 7, "A chain holds a digest of each file that decides its results, such as a grid with its ratings."
+    FIRST_WINDOW = 7, "Without earlier prices, a region first publishes only the offers near its own price."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

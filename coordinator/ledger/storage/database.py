@@ -195,7 +195,7 @@ def make_durable(connection: sqlite3.Connection, path: Path) -> None:
         _demand(connection, path, "fullfsync", "ON", 1)  # See `files.sync_file`.
     else:
         _demand(connection, path, "synchronous", "OFF", 0)
-    _demand(connection, path, "journal_mode", "WAL", "wal")
+    _demand(connection, path, "journal_mode", runtime().journal_mode.upper(), runtime().journal_mode)
 
 
 def open_sqlite(path: Path, options: str = "mode=rwc") -> sqlite3.Connection:

@@ -58,13 +58,14 @@ def audit(
     chain_id: bytes | None = None,
     progress: Callable[[AuditReport], None] = lambda report: None,
     grows: Callable[[], bool] | None = None,
+    on_block: Callable[[Block, Applied], None] = lambda block, applied: None,
 ) -> AuditReport:
     """Verify a ledger file. Raises StoreError if there is no file. All other errors are in the report.
 
     `modules` lists all available ledger modules. The genesis document determines which of them the chain uses.
     `chain_id` is the expected chain. Without it, the audit accepts a ledger of any chain.
     `grows` is called after the last block. As long as it returns True, the audit looks for more blocks.
-    Nobody may prune the ledger meanwhile.
+    Nobody may prune the ledger meanwhile. `on_block` gets each block that the audit has executed and checked.
     """
     if not path.is_file():
         raise StoreError(f"{path}: there is no ledger file; check the path. A node has its ledgers in chains/NAME")
@@ -76,7 +77,7 @@ def audit(
     with closing(connection):
         # In this SQL transaction, the audit sees the ledger as it was at the first read, even if a node keeps writing.
         connection.execute("BEGIN")
-        report = _Auditor(AuditedFile(path, connection, progress), modules, scheme, chain_id, grows).run()
+        report = _Auditor(AuditedFile(path, connection, progress), modules, scheme, chain_id, grows, on_block).run()
     if report.valid:
         progress(report)
     return report
@@ -92,8 +93,10 @@ class _Auditor:
         scheme: Scheme,
         chain_id: bytes | None,
         grows: Callable[[], bool] | None,
+        on_block: Callable[[Block, Applied], None],
     ) -> None:
         self._file = file
+        self._on_block = on_block
         self._modules = modules
         self._scheme = scheme
         self._expected = chain_id
@@ -167,6 +170,7 @@ class _Auditor:
             with named("readings", height, "root"):
                 read, pruned = self._batches.check(before, block, applied)
             self._file.count(applied.receipts, read, pruned, certified)
+            self._on_block(block, applied)
         if uncertified is not None:
             reason = "neither this block nor a later one is finalized; the ledger is cut short"
             raise Failure("certificates", uncertified, "certificate", reason)
