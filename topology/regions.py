@@ -81,7 +81,7 @@ class Interconnection:
     def region_count(self) -> int:
         return len(self.region_names)
 
-    @property
+    @cached_property
     def tie_names(self) -> tuple[str, ...]:
         """The name of each tie-line: `tie-<id>` (see `tie_name`)."""
         return tuple(map(tie_name, self.tie_ids))

@@ -269,7 +269,7 @@ class _Coupling:
         connected = [offer for offer in request.offers[self._number] if offer.bus in sites]
         steps = step_table(connected, self._grid, known.rules)
         with self._blaming():
-            heard = yield agent.commit(interval, steps, known.window)
+            heard = yield agent.commit(interval, steps, replace(known.window, reveals_first=True))
             commitments = self._in_order(heard, {name: one.commit(interval) for name, one in absent})
             hub.start(interval, commitments, silent=[one.index for _, one in absent])
             for number in range(1, DEFAULT_ROUND_LIMIT + 1):

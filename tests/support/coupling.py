@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from coordinator.market.clearing import Clearing, Problem
@@ -129,7 +129,9 @@ class MessageByMessage:
         hour = interval(number)
         tables = dict(zip((region.index for region in self.regions), self.tables, strict=True))
         self._round = 1
-        commitments = self._from_all("OfferCommitment", lambda r: r.commit(hour, tables[r.index], STANDARD_WINDOW))
+        # Tests change single offers in the messages, so all offers must be there.
+        window = replace(STANDARD_WINDOW, reveals_first=True)
+        commitments = self._from_all("OfferCommitment", lambda r: r.commit(hour, tables[r.index], window))
         self.hub.start(hour, commitments)
         for self._round in range(1, rounds + 1):
             result = self.send("CouplingResult", HUB, self.hub.clear(self._from_all("Submission", RegionAgent.submit)))

@@ -12,7 +12,7 @@ from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Plan, Unit
 from coordinator.market.clearing import Clearing
-from coordinator.market.coupling.interval_state import RegionLimits
+from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.session import CouplingSession
@@ -181,7 +181,9 @@ def _depends_on_offers(session: CouplingSession) -> bool:
 
 def _coupled(session: CouplingSession, number: int, steps: Sequence[StepTable]) -> list[Rehearsed]:
     """Couple one interval, and return the part of each region."""
-    outcome = session.couple(pb.Interval(start_s=number, duration_s=1), steps)
+    outcome = session.couple(
+        pb.Interval(start_s=number, duration_s=1), steps, window=PublicationWindow(reveals_first=True)
+    )
     coupled = zip(session.cut.regions, session.regions, outcome.clearings, strict=True)
     parts = [Rehearsed.of(grid, session.public, agent, clearing) for grid, agent, clearing in coupled]
     return [parts[0].part_of(member) for member in session.cut.members] if session.cut.joined else parts

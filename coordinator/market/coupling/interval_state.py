@@ -11,8 +11,10 @@ from coordinator.ledger.formats.merkle import MerkleTree, SaltTree
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.public import ActiveFlowgate
 from coordinator.market.offers import StepKind, StepTable
+from coordinator.market.sites import values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import DcNetwork
 
 MARGINAL_MICRO = 1_000.0
 """The smallest half-width to which a window can shrink, in micro-units per MWh.
@@ -32,6 +34,11 @@ class PublicationWindow:
 
     half_width_micro_per_mwh: int = 3_000_000
     largest_share: float = 0.3
+    reveals_first: bool = False
+    """Whether a region without earlier prices publishes every offer, instead of those near its own price.
+
+    Chains without `Rule.FIRST_WINDOW` do so. So do the rehearsals of a day, whose offers the plan reveals anyway.
+    """
 
     def reach(self, steps: StepTable, reference: FloatArray) -> float:
         """Return how far the window extends above and below the last LMP, in micro-units per MWh."""
@@ -42,6 +49,25 @@ class PublicationWindow:
         if allowed >= len(distance):
             return widest
         return min(widest, max(float(distance[allowed]) - 0.5, MARGINAL_MICRO))
+
+
+def merit_order_prices(network: DcNetwork, steps: StepTable, *, with_penalties: bool = False) -> FloatArray:
+    """Return a price for each site: that at which the region's own offers would meet its demand for the carrier.
+
+    Lines, trade and converters are ignored. The price only chooses the first offers to publish. A region that lacks
+    power expects its dearest offer, or `with_penalties`, the value of lost load.
+    """
+    carriers = np.array(network.carriers)
+    price = np.zeros(network.bus_count)
+    by_price = np.argsort(steps.price_micro_per_mwh, kind="stable")
+    for buses in (np.flatnonzero(carriers == carrier) for carrier in {*network.carriers}):
+        order = by_price[np.isin(steps.bus[by_price], buses)]
+        prices = steps.price_micro_per_mwh[order]
+        allowed = prices if with_penalties else prices[steps.kind[order] == StepKind.OFFER]
+        if len(allowed):
+            marginal = np.searchsorted(np.cumsum(steps.width_w[order])[:-1], steps.withdrawal_w[buses].sum())
+            price[buses] = np.clip(prices[marginal], allowed[0], allowed[-1])
+    return values_at_sites(network, price)
 
 
 @dataclass

@@ -28,6 +28,7 @@ from coordinator.market.coupling.interval_state import (
     PublicationWindow,
     RegionLimits,
     RoundResult,
+    merit_order_prices,
 )
 from coordinator.market.coupling.public import (
     WATCH_MARGIN,
@@ -159,7 +160,7 @@ class OfferingRegion:
     def expect_prices(self, price: FloatArray | None) -> None:
         """Set the expected price at each of the region's sites, in micro-units per MWh.
 
-        In the first round, the region publishes the offers near these prices. With None, it publishes every offer.
+        In the first round, the region publishes the offers near these prices. With None, it expects its own.
         """
         self._last_price = price
 
@@ -168,6 +169,8 @@ class OfferingRegion:
 
         `window` selects the steps that the region publishes first.
         """
+        if self._last_price is None and not window.reveals_first:
+            self._last_price = merit_order_prices(self._region.network, steps)
         if self._last_price is None:
             reference = np.zeros(len(self._region.network.site_ids))
             reach = self._rules.value_of_lost_load_micro_per_mwh - 0.5

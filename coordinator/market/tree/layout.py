@@ -207,6 +207,7 @@ class GroupNetwork:
         ends = np.stack([whole.tie_from[ties], whole.tie_to[ties]], axis=1)
         own = integers(position.get(bus, -1) for bus in ends.ravel().tolist()).reshape(-1, 2)
         far = ends[own < 0]
+        self.far_buses: IntArray = far
         own[own < 0] = self.size + np.arange(len(outer))
         member_of = np.full(whole.region_count, len(members))
         for place, member in enumerate(members):

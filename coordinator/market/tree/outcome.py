@@ -17,13 +17,16 @@ from topology.regions import Interconnection
 
 
 def whole_outcome(whole: Interconnection, hubs: Sequence[GroupHub], link_end_price: IntArray) -> PublicOutcome:
-    """Return the outcome of the whole grid. The last hub is the top. A flowgate's `row` stays that of its group."""
+    """Return the outcome of the whole grid, with 0 where no hub knows it. A flowgate keeps its group's `row`."""
     angle, price = np.zeros((2, len(whole.boundary_ids)), dtype=np.int64)
     shadow, violation_w = np.zeros((2, len(whole.tie_ids)), dtype=np.int64)
+    link_w = np.zeros(len(whole.link_ids), dtype=np.int64)
     gates, gate_prices = [], []
     for hub in hubs:
         network, shared = hub.network, hub.shared
-        angle[network.buses], price[network.buses] = shared.angle[: network.size], shared.price[: network.size]
+        buses = np.append(network.buses, network.far_buses)
+        angle[buses], price[buses] = shared.angle, shared.price
+        link_w = np.where(link_w, link_w, by_link_w(network, shared.link_w))
         shadow[network.ties], violation_w[network.ties] = shared.tie_shadow_price, shared.tie_violation_w
         for gate, gate_price in hub.own_gates():
             if gate.owner == TIE:
@@ -33,6 +36,6 @@ def whole_outcome(whole: Interconnection, hubs: Sequence[GroupHub], link_end_pri
                 slope[network.ties[: len(gate.tie_slope)]] = gate.tie_slope
                 gates.append(replace(gate, owner=int(network.members[gate.owner].regions[0]), tie_slope=slope))
             gate_prices.append(gate_price)
-    top, link_w = hubs[-1].shared, by_link_w(hubs[-1].network, hubs[-1].shared.link_w)
+    top = hubs[-1].shared
     outcome = PublicOutcome(angle, price, shadow, violation_w, link_w, link_end_price, (*gates,), integers(gate_prices))
     return replace(outcome, sum_price=top.sum_price, sum_violation_w=top.sum_violation_w)

@@ -9,7 +9,12 @@ import numpy as np
 
 from coordinator.market.certificate import Certificate, TieTerms, certify_region, highest_price_micro_per_mwh
 from coordinator.market.clearing import Clearing, Problem
-from coordinator.market.coupling.interval_state import MARGINAL_MICRO, IntervalState, PublicationWindow
+from coordinator.market.coupling.interval_state import (
+    MARGINAL_MICRO,
+    IntervalState,
+    PublicationWindow,
+    merit_order_prices,
+)
 from coordinator.market.coupling.public import WATCH_MARGIN, loaded_lines, objection_margin
 from coordinator.market.coupling.region import OfferingRegion
 from coordinator.market.coupling.rows.own_losses import ZoneLosses
@@ -83,10 +88,8 @@ class MemberRegion(OfferingRegion):
         """Return the commitment to these offer steps. Without earlier prices, the region expects those of autarky."""
         if self._losses is not None:
             self._losses.begin()
-        if self._last_price is None and steps.count:
-            order = np.argsort(steps.price_micro_per_mwh, kind="stable")
-            marginal = np.searchsorted(np.cumsum(steps.width_w[order])[:-1], steps.withdrawal_w.sum())
-            self.expect_prices(np.full(len(steps.withdrawal_w), float(steps.price_micro_per_mwh[order[marginal]])))
+        if self._last_price is None:
+            self.expect_prices(merit_order_prices(self._region.network, steps, with_penalties=True))
         return super().commit(interval, steps, window)
 
     def watch(self, lines: IntArray) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from coordinator.market.errors import FixedPointRangeError
@@ -156,3 +158,12 @@ def test_a_second_commitment_for_an_interval_has_fresh_salts() -> None:
 
     theatre = MessageByMessage(market(20))
     assert committed_salts(market(20), theatre) != committed_salts(market(21), theatre)
+
+
+def test_the_first_interval_publishes_only_the_offers_near_the_own_price() -> None:
+    offers = [generator(f"g{bus}-{n}", bus, (10 * MW, 10 * n + bus)) for bus in (0, 1) for n in range(1, 11)]
+    market = small_market([(0, 1, 0.1)], "AB", offers, {0: 45 * MW, 1: 42 * MW})
+    windows = (STANDARD_WINDOW, replace(STANDARD_WINDOW, reveals_first=True))
+    near, whole = (couple(open_session(market), market, 0, one).outcome for one in windows)
+    assert (near.agreement.published_steps, whole.agreement.published_steps) == (2, 20)
+    assert near.agreement.objective == whole.agreement.objective
