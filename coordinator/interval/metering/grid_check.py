@@ -146,7 +146,9 @@ class GridCheck:
 
     def _ties(self, registers: Mapping[str, tuple[Register, ...]]) -> Iterator[Place]:
         public, own = self.public, self.public.boundary_of(self.grid.index)
-        for tie, name in enumerate(public.tie_names):
+        regions = public.boundary_region[np.stack([public.tie_from, public.tie_to])]
+        for tie in np.flatnonzero((regions == self.grid.index).any(axis=0)):
+            name = public.tie_names[tie]
             for end in (public.tie_from[tie], public.tie_to[tie]):
                 if own.start <= end < own.stop:
                     bus, susceptance = self.grid.boundary[end - own.start], public.tie_susceptance_w_per_rad[tie]

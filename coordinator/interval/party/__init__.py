@@ -4,6 +4,7 @@ Nothing here does I/O. The node passes in final blocks, and collects signatures 
 
 transcript      collects the statements that the hub has accepted in the current interval
 following       the attempt and protocol step that the hub has reached, and the seed of its prices
+verdicts        what somebody who repeats the checks of a hub has found
 fallback        decides how much an excluded region exports or imports
 dispatch        converts offers to a market problem, and the solution to a schedule
 changed_public  the public network after regions have changed their grids

@@ -13,6 +13,7 @@ from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import Beacon, follow_attempt, has_passed
 from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.verdicts import Verdicts
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.topics import HUB_STEPS, Step, Topic
@@ -25,7 +26,7 @@ from gridaccord_base.errors import GridAccordError
 
 
 class HubDuty:
-    """One validator's part in the hub's decisions on intervals."""
+    """One validator's part in the hub's decisions on intervals. It is also the `HubWatch` of a single hub."""
 
     def __init__(
         self, known: HubKnowledge, transcript: Transcript, read_terms: Callable[[bytes], PublicNetwork] | None = None
@@ -39,7 +40,8 @@ class HubDuty:
         self._transcript = transcript
         self._first = known
         self._summaries: Summaries = ()
-        self._party = HubParty(known)
+        self.verdicts = Verdicts()
+        self._party = HubParty(known, self.verdicts)
         self._attempt: Topic | None = None
         self._beacon = Beacon(transcript)
         self._judged: dict[tuple[Topic, bytes], bool] = {}
@@ -67,6 +69,9 @@ class HubDuty:
             self._beacon.follow(books, running)
         attempt = follow_attempt(self._attempt, running)
         if attempt is not None and attempt != self._attempt and running is not None:
+            # A statement that ends an attempt, such as an exclusion, still belongs to that attempt.
+            if (topic := self._party.awaits) is not None and topic in self._transcript.hub_messages:
+                self._party.on_hub_message(topic, self._transcript.hub_messages[topic])
             if not self._use_terms(books.grid_files(running.interval.start_s)):
                 return
             self._attempt, self._judged = attempt, {}
@@ -91,7 +96,7 @@ class HubDuty:
             return False
         self._files = files
         self._summaries = ()
-        self._party = HubParty(self._first)
+        self._party = HubParty(self._first, self.verdicts)
         return True
 
     def _use(self, summaries: Summaries, *, meters_ties: bool) -> None:
@@ -99,7 +104,7 @@ class HubDuty:
         if (summaries, meters_ties) != (self._summaries, self._first.meters_ties):
             self._first = replace(self._first, meters_ties=meters_ties)
             public, self._summaries = changed_public(self._first.public, summaries), summaries
-            self._party = HubParty(replace(self._first, public=public.network, unusable=public.unusable))
+            self._party = HubParty(replace(self._first, public=public.network, unusable=public.unusable), self.verdicts)
 
     def _follow(self, books: HubIntervals, running: Running | None) -> None:
         party, transcript = self._party, self._transcript

@@ -23,6 +23,7 @@ from coordinator.interval.chain.hub_state import FOLLOWING
 from coordinator.interval.party.fallback import stand_in
 from coordinator.interval.party.region_party import UNUSABLE
 from coordinator.interval.party.sold_flows import at_real_time_prices, fits_grid
+from coordinator.interval.party.verdicts import Refutation, Verdicts, difference
 from coordinator.interval.statements.decisions import (
     ROUNDED_FLOWS,
     ROUNDING_MAX,
@@ -40,6 +41,7 @@ from coordinator.interval.statements.decisions import (
 from coordinator.interval.statements.positions import Border, Sales, for_flows, for_positions, with_refunds
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import RegionalTransfer, settle
 from coordinator.market.coupling.excluded_region import ExcludedRegion
@@ -86,7 +88,9 @@ class GateClosure:
 class HubParty:
     """One validator's computations for the hub."""
 
-    def __init__(self, known: HubKnowledge) -> None:
+    def __init__(self, known: HubKnowledge, verdicts: Verdicts | None = None) -> None:
+        """`verdicts` gets the findings about the hub's final statements."""
+        self._verdicts = verdicts or Verdicts()
         self._known = known
         self._public = known.public
         self._ties_out: tuple[str, ...] = ()
@@ -96,6 +100,7 @@ class HubParty:
         self._silent = NOBODY_SILENT
         self._refunds_micro: dict[str, Sequence[int]] = {}
         self._spare_collateral: Mapping[int, int] = {}
+        self._least_spare: Mapping[int, int] = {}
         self._result = b""
         self._messages: list[bytes] = []
         self._stand_in_messages: dict[int, bytes] = {}
@@ -120,6 +125,7 @@ class HubParty:
         self._messages, self._awaits, self._blame, self.fault = [], topic, None, ""
         self._proposed, self._sales = None, sales
         self._checked = None
+        self._least_spare = {}
         self.outcome = None
         try:
             if ties_out != self._ties_out:
@@ -131,6 +137,7 @@ class HubParty:
 
     def follow_collateral(self, spare: Mapping[int, int]) -> None:
         """Note the sum that each region may now owe beyond its reservation."""
+        self._least_spare = {number: min(now, self._least_spare.get(number, now)) for number, now in spare.items()}
         if spare != self._spare_collateral:
             self._spare_collateral = spare
             self._proposed = None
@@ -345,13 +352,35 @@ class HubParty:
     # Statements of the hub.
 
     def on_hub_message(self, topic: Topic, message: HubMessage) -> None:
-        """Process a statement of the hub. If that fails, abstain until the next attempt."""
+        """Check and process a final statement of the hub. If that fails, abstain until the next attempt."""
         if self._hub is None or topic != self._awaits:
             return
+        is_result = isinstance(message, Computed) and self._blame is None
+        reason = "" if is_result else self._difference(topic, message)
         try:
             self._follow(self._hub, topic, message)
         except UNUSABLE as error:
+            reason = str(error)
             self.abstain(f"{topic}: {error}")
+        if reason:
+            self._verdicts.refuted = Refutation(topic, reason)
+        elif isinstance(message, Agreed):
+            self._verdicts.agreed.append(topic.interval)
+
+    def _difference(self, topic: Topic, message: HubMessage) -> str:
+        """Return how a final decision differs from this validator's own, or an empty string."""
+
+        def compared() -> str:
+            own = self.propose(topic)
+            return difference(message, None if own is None else decode_hub_message(own))
+
+        if not compared():
+            return ""
+        # Free collateral may have changed since the signatures. The chain itself checks that of an agreement.
+        named = message.regions if isinstance(message, Blamed) else ()
+        lowest = {number: self._least_spare.get(number, 0) for number in named}
+        self.follow_collateral(dict.fromkeys(self._coupled_numbers, INT64_MAX) | lowest)
+        return compared()
 
     def _follow(self, hub: Hub, topic: Topic, message: HubMessage) -> None:
         self._awaits = None

@@ -9,8 +9,12 @@ from __future__ import annotations
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.versions import Rule
 
+HUB_SILENCE = "hub_silence_s"
+"""A parameter for a region with a stepper, to which no delivery is ever near. Such a region gives up if it gets no
+block of the hub for this long. Without the parameter, it waits."""
 _SHORTEST_CLOSURE_S = 10
 """A gate that closes later than this leaves no time both to wait for others and to clear alone before delivery."""
 
@@ -22,6 +26,19 @@ class Patience:
         self._number = number
         self._seen: tuple[Interval, Topic | None] | None = None
         self._since_s = 0
+        self._last_heard: tuple[Interval, int] | None = None
+        self._heard_s = 0
+
+    def has_lost_hub(self, on_hub: HubIntervals, here: RegionIntervals, hub_height: int, now_s: int) -> bool:
+        """Return whether the hub's ledger has stayed at this height for `HUB_SILENCE` since the last gate closed."""
+        silence_s = parameter(here.context.view, HUB_SILENCE) or ""
+        if not silence_s.isdecimal() or here.gate is None:
+            return False
+        if (here.gate, hub_height) != self._last_heard:
+            self._last_heard = here.gate, hub_height
+            self._heard_s = now_s
+        has_begun = on_hub.running is not None and on_hub.running.interval == here.gate
+        return not has_begun and now_s - self._heard_s >= int(silence_s)
 
     def has_run_out(self, on_hub: HubIntervals, here: RegionIntervals, gate: Interval, now_s: int) -> bool:
         """Return whether to clear the interval `gate` alone. Call this after each block, once the offers are final."""

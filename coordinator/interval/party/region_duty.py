@@ -34,6 +34,7 @@ from coordinator.interval.party.rounding import is_same
 from coordinator.interval.party.suspended_market import schedule_without_offers
 from coordinator.interval.party.suspension_terms import can_suspend, open_ties, suspension_prices
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.verdicts import Verdicts
 from coordinator.interval.statements.grids import GridChange, Summaries
 from coordinator.interval.statements.schedules import Metered, Schedule, TieMeters
 from coordinator.interval.statements.signed import digest_of
@@ -80,12 +81,15 @@ class RegionDuty:
         transcript: Transcript,
         number: int | None = None,
         read_terms: Callable[[bytes], RegionKnowledge] | None = None,
+        verdicts: Verdicts | None = None,
     ) -> None:
         """`transcript` holds the statements that the hub has finalized since the last interval ended.
 
         `number` is the region's place among the hub's members. Without groups, that is its place in the grid.
         `read_terms` returns the knowledge under later terms, given the digest of their files.
+        With `verdicts`, the region follows only those agreements that they confirm.
         """
+        self._verdicts = verdicts
         self.known = known
         """The knowledge under the terms of the last closed gate, without the operator's changes."""
         self._read_terms = read_terms
@@ -238,6 +242,7 @@ class RegionDuty:
             silent,
             is_zero_a_price=prices_every_interval(on_hub, here),
             refunds_micro=here.refunds_micro(interval),
+            reveals_first=not here.applies(Rule.FIRST_WINDOW, interval),
         )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
@@ -308,6 +313,8 @@ class RegionDuty:
         if gate is not None and (scheduled is None or scheduled.interval != gate):
             is_over = on_hub.last is not None and on_hub.last >= gate
             gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
+            gives_up |= self._patience.has_lost_hub(on_hub, here, self._transcript.now.height, now_s)
+            gives_up |= self._verdicts is not None and self._verdicts.refutes(gate)
             is_alone = gives_up or sits_out(on_hub, here, gate) or self._number not in on_hub.members(gate.start_s)
             alone = self._schedule_alone(here, gate, on_hub) if is_alone or self._terms_fault else None
             if alone is not None:
@@ -323,6 +330,8 @@ class RegionDuty:
 
     def _coupled_schedule(self, topic: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bytes | None:
         """Return the agreed schedule. If a region is excluded, it says so, because that region's power may flow on."""
+        if self._verdicts is not None and not self._verdicts.confirms(topic.interval):
+            return None
         message = self._party.message(topic)
         running = on_hub.running
         has_losses = self.known.grid.network.resistance is not None
@@ -487,6 +496,8 @@ class RegionDuty:
 
         A positive amount is paid to the region.
         """
+        if self._verdicts is not None and self._verdicts.is_disputed:
+            return {}
         pending = [one for one in Exchanges(on_hub).in_progress() if self._number in one.pending]
         amounts = {Topic(one.interval, Step.ACCEPT): one.amounts[self._number] for one in pending}
         topic = due_repayment(on_hub, self._number)

@@ -109,13 +109,15 @@ class RegionParty:
         *,
         is_zero_a_price: bool = False,
         refunds_micro: Sequence[int] = (),
+        reveals_first: bool = False,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
         `last_prices` are the prices of the previous interval, by resource. In the first round, the region publishes the
         offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
-        The region gives `refunds_micro` for reserve that it cannot deliver.
+        The region gives `refunds_micro` for reserve that it cannot deliver. `PublicationWindow` explains
+        `reveals_first`.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -126,7 +128,8 @@ class RegionParty:
             self._offered = offered(offers, resources, known.grid.network, known.rules)
             self._unoffered = {name: resources[name] for name in unoffered}
             agent.expect_prices(known_prices(last_prices, resources, known.grid.network.site_ids))
-            commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, known.window)
+            window = replace(known.window, reveals_first=reveals_first)
+            commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:
             self._abstain(topic, error)
             return

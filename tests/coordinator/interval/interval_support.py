@@ -102,6 +102,8 @@ class IntervalNet:
         on_hub["ties"] = [
             {"name": n, "from": names[a], "to": names[b], "limit_w": 10**9} for n, a, b in self.tie_ends()
         ]
+        links = self.cut.interconnection.joining_links.items()
+        on_hub["links"] = [{"name": name, "from": near, "to": far} for name, (near, far) in links]
         if self.price_seed:
             on_hub["price_seed"] = self.price_seed
         if self.tie_meters is not None:

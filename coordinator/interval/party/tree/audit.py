@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from itertools import groupby
 
@@ -11,14 +11,16 @@ import numpy as np
 from coordinator.interval.party.tree.group_duty import group_agreement
 from coordinator.interval.party.tree.round import Round
 from coordinator.interval.party.tree.top_duty import top_agreement
+from coordinator.interval.party.verdicts import difference
 from coordinator.interval.statements.decisions import Agreed, Transfer
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.wire import HUB, expect, integers
+from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.tree.hub import GroupHub
 from coordinator.market.tree.outcome import whole_outcome
-from coordinator.market.tree.proof import Exchange, verify_tree
+from coordinator.market.tree.proof import Exchange, composed
 from coordinator.market.tree.public import PublicTree
 from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import IntArray
@@ -39,7 +41,7 @@ class HubAgreement:
         expect(ended.is_accepted, HUB, "not every member has accepted the result")
         is_top = ended.known.name == ended.known.tree.top
         due = top_agreement(ended) if is_top else group_agreement(ended, _received(agreed))
-        expect(agreed == due, HUB, "the agreement differs from the one that the votes give")
+        expect(agreed == due, HUB, difference(agreed, due))
         return HubAgreement(agreed, ended.running.excluded, ended.hub, ended.exchanges)
 
 
@@ -62,23 +64,41 @@ class WholeAgreement:
     curves: tuple[int, ...] = ()
 
 
-def joined(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: int) -> WholeAgreement:
+def check_fit(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], decided: Collection[str]) -> None:
+    """Check that each group has passed on what the hub above has agreed. Raises ProtocolError and CertificateError.
+
+    `decided` are the hubs of which it is known whether they have agreed.
+    """
+    for name in sorted(of_hubs.keys() - {tree.top}):
+        larger, place = tree.places[name]
+        if larger not in decided:
+            continue
+        own = of_hubs[name]
+        expect(larger in of_hubs and place not in of_hubs[larger].excluded, HUB, f"{name} has agreed without {larger}")
+        is_passed_on = of_hubs[larger].agreed.regions[place].amount == _received(own.agreed)
+        expect(is_passed_on, HUB, f"{name} pays its members another amount than the hub above has agreed")
+        upwards = of_hubs[larger].exchanges[place]
+        if composed(own.hub.network, upwards.result, own.exchanges, own.hub.rules).encode() != upwards.certificate:
+            raise CertificateError("tree", name, "its certificate does not follow from those of its members")
+
+
+def joined(
+    tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: int, unseen: Collection[str] = ()
+) -> WholeAgreement:
     """Verify the proof of an interval across all hubs that have agreed. Raises ProtocolError and CertificateError.
 
     The transfer of an excluded group is shown as its regions would share it, although the group keeps the money.
+    If the ledgers of some hubs are `unseen`, the result is right only for the regions directly below the others.
     """
     whole, proof, amounts, left_out = tree.public.interconnection, dict[str, Exchange](), dict[str, int](), list[str]()
     for name, one in of_hubs.items():
         proof |= zip(tree.groups[name], one.exchanges, strict=True)
         amounts |= {transfer.name: transfer.amount for transfer in one.agreed.regions}
         for place, member in enumerate(tree.groups[name]):
-            if place in one.excluded or (member in tree.groups and member not in of_hubs):
+            if place in one.excluded or (member in tree.groups and member not in of_hubs and member not in unseen):
                 left_out.append(member)
-    for name in of_hubs.keys() - {tree.top}:
-        is_passed_on = name not in left_out and amounts.get(name) == _received(of_hubs[name].agreed)
-        expect(is_passed_on, HUB, f"{name} pays its members another amount than the hub above has agreed")
+    check_fit(tree, of_hubs, tree.groups.keys() - unseen)
     hubs = [of_hubs[name].hub for name in tree.groups if name in of_hubs]
-    verify_tree([hub.network for hub in hubs], proof, {hub.name: hub.rules for hub in hubs})
     outcome = whole_outcome(whole, hubs, _link_end_prices(tree, proof))
     inside = [group for member in left_out for group in reversed([*tree.within(member)])]
     for network in (tree.networks[group] for group in inside):
@@ -90,7 +110,9 @@ def joined(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: in
             values[network.buses] = network.interior.values(values[network.outline.boundary], source, bits)
     amounts = {one.region: one.total for one in settle(tree.public, outcome, duration_s).transfers} | amounts
     return WholeAgreement(
-        replace(of_hubs[tree.top].agreed, regions=tuple(Transfer(name, amounts[name]) for name in whole.region_names)),
+        replace(
+            of_hubs[hubs[-1].name].agreed, regions=tuple(Transfer(name, amounts[name]) for name in whole.region_names)
+        ),
         outcome,
         regions_in(tree, left_out),
         tuple(

@@ -23,6 +23,7 @@ from coordinator.interval.party.region_party import UNUSABLE
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.round import GroupKnowledge, Round
 from coordinator.interval.party.tree.rounding import is_same_in_tree
+from coordinator.interval.party.verdicts import Verdicts
 from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed, Transfer
 from coordinator.interval.statements.groups import LARGER_GROUP, Accepted, Results, Submitted, Watched
 from coordinator.interval.statements.signed import digest_of
@@ -104,11 +105,22 @@ class _Step:
         return self._decisions[received]
 
 
+def group_blame(ended: Round) -> Blamed | None:
+    """Return the exclusion that the messages of a group's members call for, or None."""
+    return _Step(ended, ended.known.tree.public.topology_id).blamed
+
+
 class GroupDuty:
     """One validator's part in a group. It is used like a `HubDuty`, and also makes statements on the hub above."""
 
-    def __init__(self, known: GroupKnowledge, transcript: Transcript, above: Transcript) -> None:
-        """`transcript` has the statements on the group's chain, and `above` those on the hub above it."""
+    def __init__(
+        self, known: GroupKnowledge, transcript: Transcript, above: Transcript, verdicts: Verdicts | None = None
+    ) -> None:
+        """`transcript` has the statements on the group's chain, and `above` those on the hub above it.
+
+        With `verdicts` about that hub, the group passes on only those agreements that they confirm.
+        """
+        self._verdicts = verdicts
         self._known, self._transcript, self._above = known, transcript, above
         self._place = known.tree.places[known.name][1]
         self._step: _Step | None = None
@@ -160,6 +172,7 @@ class GroupDuty:
         given_up = Blamed(own.taking_part(running), f"the {LARGER_GROUP} has gone on without this group").encode()
         if share is not None and share.interval == running.interval:
             is_ready = step is not None and running.waiting_for is Step.DECISION
+            is_ready &= self._verdicts is None or self._verdicts.confirms(running.interval)
             return (step.agreed(share.amount) if step and is_ready else None) or given_up
         if self._is_left_out(running, above):
             return given_up
@@ -211,6 +224,8 @@ class GroupDuty:
     def _repayment(self, own: HubIntervals, above: HubIntervals) -> tuple[dict[Topic, bytes], dict[Topic, bytes]]:
         """Return the REPAY statement for the own chain. Once that chain has it, return it for the hub above instead."""
         topic, running = due_repayment(above, self._place), own.running
+        if self._verdicts is not None and self._verdicts.is_disputed:
+            return {}, {}
         # A statement about a later interval would remove those of the current one from the transcripts.
         if topic is None or (running is not None and running.interval < topic.interval):
             return {}, {}

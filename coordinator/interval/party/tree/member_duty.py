@@ -11,6 +11,7 @@ from coordinator.interval.party.region_duty import Drafts, RegionDuty
 from coordinator.interval.party.region_party import UNUSABLE, RegionKnowledge, RegionParty
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.rounding import is_same_in_tree
+from coordinator.interval.party.verdicts import Verdicts
 from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, HubMessage
 from coordinator.interval.statements.groups import WATCHED_MAX, Accepted, Results, Submitted, Watched
 from coordinator.interval.statements.topics import Step, Topic
@@ -78,10 +79,12 @@ class MemberDuty(RegionDuty):
 
     _party: MemberParty
 
-    def __init__(self, known: RegionKnowledge, tree: PublicTree, transcript: Transcript) -> None:
+    def __init__(
+        self, known: RegionKnowledge, tree: PublicTree, transcript: Transcript, verdicts: Verdicts | None = None
+    ) -> None:
         """`transcript` has the statements on the chain of the region's group."""
         self._tree = tree
-        super().__init__(known, transcript, tree.places[known.grid.name][1])
+        super().__init__(known, transcript, tree.places[known.grid.name][1], verdicts=verdicts)
 
     def _party_with(self, known: RegionKnowledge) -> MemberParty:
         return MemberParty(known, self._tree)

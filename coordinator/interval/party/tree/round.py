@@ -14,6 +14,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.chain.tree.books import OWN, TreeBooks
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.tree.rounding import is_same_in_tree
 from coordinator.interval.statements.decisions import Blamed, Committed, Computed, Transfer
 from coordinator.interval.statements.groups import (
     WATCHED_MAX,
@@ -142,6 +143,19 @@ class Round:
         hub = self._resumed(self.running.round - 1, self.results.excluded, self.results.ties)
         hub.adopt(self.results.received or None, self.results.members)
         return hub
+
+    def check_results(self) -> None:
+        """Check that the results follow from the submissions. The votes prove an optimum, but not the price rule."""
+        stated = self.results
+        hub = self._resumed(self.running.round - 1, stated.excluded, stated.ties)
+        if isinstance(hub, TopGroup):
+            members = hub.clear_like(stated.members)
+        else:
+            hub.submission()
+            members = hub.divide(stated.received)
+        due = replace(stated, members=tuple(members))
+        is_due = is_same_in_tree(Step.DECISION, Computed(due.encode()).encode(), Computed(stated.encode()).encode())
+        expect(is_due, HUB, "its results differ from those that the submissions give")
 
     @cached_property
     def _votes(self) -> dict[int, Submitted | Accepted]:

@@ -9,7 +9,7 @@ from coordinator.interval.party.region_party import UNUSABLE
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.round import GroupKnowledge, Round
 from coordinator.interval.party.tree.rounding import is_same_in_tree
-from coordinator.interval.statements.decisions import Agreed, Computed, Transfer
+from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, Transfer
 from coordinator.interval.statements.groups import Results
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.topics import Step, Topic
@@ -85,6 +85,15 @@ class TopDuty:
             except (DecodeError, *UNUSABLE):
                 self._judged[digest] = False
         return self._judged[digest]
+
+
+def top_blame(ended: Round) -> Blamed | None:
+    """Return the exclusion that the messages of the top hub's members call for, or None."""
+    try:
+        _decision(ended)
+    except UNUSABLE as error:
+        return ended.blame(error)
+    return None
 
 
 def _decision(ended: Round) -> bytes:
