@@ -46,6 +46,7 @@ from coordinator.node.api.member_alerts import (
     RefusedOffers,
     SilentSeats,
     conviction_alerts,
+    dispute_alerts,
     frozen_alerts,
     terms_alerts,
     uncoupled_alerts,
@@ -253,6 +254,11 @@ class Node:
         return self._hosts
 
     @property
+    def own_copies(self) -> list[ChainHost | FollowedChain]:
+        """The chains of this node, without those that it only reads from another node of its organization."""
+        return [*self._hosts.values(), *(chain for chain in self._followed.values() if not chain.has_own_node)]
+
+    @property
     def seats(self) -> Mapping[str, RegionSeat]:
         """The regions whose intervals this node validates, by name."""
         return self._interregional.seats
@@ -290,6 +296,7 @@ class Node:
                 self._log,
                 self._settings.executes_followed,
                 own_node,
+                self._transport,
             )
         return found
 
@@ -454,7 +461,11 @@ class Node:
 
     def _reload_files(self) -> None:
         self._unusable_files = []
-        for name, reload in (("tls", self._refresh_certificates), ("node.yaml", self._refresh_settings)):
+        for name, reload in (
+            ("tls", self._refresh_certificates),
+            ("node.yaml", self._refresh_settings),
+            ("chains", self._interregional.check_files),
+        ):
             try:
                 reload()
             except (ServiceError, KeyFileError, OSError, ValueError) as error:
@@ -538,7 +549,9 @@ class Node:
                 chain.durable_state.view, own_chains, {key for link in absent for key in link.keys}, self._causes
             )
             yield from terms_alerts(chain.durable_state.view, self._home.chain_folder(chain.genesis.name))
-            yield from frozen_alerts(chain.durable_state) if is_hub(chain.genesis) else ()
+            if is_hub(chain.genesis):
+                yield from frozen_alerts(chain.durable_state)
+                yield from dispute_alerts(self._home.chain_folder(chain.genesis.name))
 
     async def _update_status(self, hosts: Sequence[ChainHost]) -> None:
         serving, failing = health_pb2.HealthCheckResponse.SERVING, health_pb2.HealthCheckResponse.NOT_SERVING

@@ -88,6 +88,7 @@ class Kind(enum.StrEnum):
     UNMATCHED = "unmatched"
     UNBILLED = "unbilled"
     ADJUSTED = "adjusted"
+    FALSE_HUB = "false_hub"
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,7 @@ from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.api.causes import Causes, Suspended
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.transport import Obstacle
+from coordinator.node.setup.home import DISPUTE
 from coordinator.node.setup.interval_files import missing_terms, terms_folder
 from coordinator.node.setup.members import validator_of
 
@@ -198,6 +199,17 @@ def _is_off(books: HubIntervals, region: str, absent: Collection[bytes]) -> bool
         return False
     validators = books.escrow.chains.validators(entry.chain_id, entry.epoch)
     return sum(key not in absent for key in validators.public_keys) < validators.quorum
+
+
+def dispute_alerts(hub: Path) -> Iterator[Alert]:
+    """Yield an alert from the first false statement of a hub until the operator ends the dispute."""
+    try:
+        first, _, _ = (hub / DISPUTE).read_text(encoding="utf-8", errors="replace").partition("\n")
+    except FileNotFoundError:
+        return
+    effect = "This node has refused it, and consents to no claim of that hub"
+    remedy = f"show `gridaccord audit` to the other members, and delete {hub / DISPUTE} once the dispute is settled"
+    yield Alert(Kind.FALSE_HUB, f"chain {hub.name}: {first}. {effect}: {remedy}", hub.name)
 
 
 def frozen_alerts(hub: LedgerState) -> Iterator[Alert]:

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 import grpc
+from cachetools import FIFOCache
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.registration import is_hub, region_section
 from coordinator.ledger.errors import InvalidReadings, InvalidTransaction
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of
+from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries
@@ -22,9 +25,10 @@ from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import IN_PARTS
-from coordinator.node.network.transport import Transport
+from coordinator.node.network.traffic import BLOCK
+from coordinator.node.network.transport import CUT, Transport
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
-from coordinator.node.setup.home import NodeSettings
+from coordinator.node.setup.home import NodeSettings, PeerSettings
 from coordinator.node.setup.identity import Identity
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import percentile
@@ -32,6 +36,7 @@ from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER_SERVICE, LEDGER_SERVICE = "gridaccord.v1.Peer", "gridaccord.v1.Ledger"
+_DELAYED_BLOCKS_MAX = 256
 _CLOCKS_S = 10
 """Validators accept a block whose time is this far from their own."""
 
@@ -69,8 +74,9 @@ class LedgerService:
         self._uncleared = uncleared
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
         self._recent = {chain_id: RecentResults() for chain_id, host in hosts.items() if is_hub(host.genesis)}
+        self._final_s = FIFOCache[tuple[bytes, int], float](_DELAYED_BLOCKS_MAX)
         for chain_id, recent in self._recent.items():
-            hosts[chain_id].followers.append(recent.add)
+            hosts[chain_id].followers += (recent.add, self._note_finality)
 
     async def _host(self, chain_id: bytes, context: Any) -> ChainHost:
         """Return the chain's host, or abort the call with UNAVAILABLE if this node does not validate the chain.
@@ -252,14 +258,36 @@ class LedgerService:
         await self._private(request.chain_id, context)
         height = max(1, request.from_height)
         recent = self._recent.get(request.chain_id) if request.with_results else None
+        follower = self._follower(context) if request.with_results else None
         while True:
             coming = host.new_block
             while height <= host.durable_state.header.height:
                 await self._private(request.chain_id, context)
                 reply = None if recent is None else recent.reply(height)
-                yield reply or await self._read(request.chain_id, context, "block", height, b"")
+                reply = reply or await self._read(request.chain_id, context, "block", height, b"")
+                if follower is not None:
+                    await self._cross_link(follower, request.chain_id, height, context)
+                    self._transport.traffic.count(request.chain_id, BLOCK, reply.ByteSize())
+                yield reply
                 height += 1
             await coming.wait()
+
+    def _follower(self, context: Any) -> PeerSettings | None:
+        """Return the peer that makes a call, or None for any other caller."""
+        link = self._transport.links.get(self._identify(context.auth_context()).keys[0])
+        return None if link is None else link.peer
+
+    async def _cross_link(self, peer: PeerSettings, chain_id: bytes, height: int, context: Any) -> None:
+        """Hold a block back until the simulated delay has passed since its finality. A cut link ends the call."""
+        delay_s = self._transport.delay_to_s(peer)
+        if delay_s == math.inf:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, CUT)
+        if delay_s and (final_s := self._final_s.get((chain_id, height))) is not None:
+            await asyncio.sleep(final_s + delay_s - runtime().monotonic_s())
+
+    def _note_finality(self, finalized: Sequence[Finalized]) -> None:
+        for final in finalized:
+            self._final_s[final.block.header.chain_id, final.block.header.height] = runtime().monotonic_s()
 
 
 def _has_key(host: ChainHost, caller: Identity) -> bool:

@@ -12,6 +12,7 @@ own_transactions    transactions that the node signs itself
 registering         registers regions on the hub
 turns               decides which node submits a proof or statement first
 relay               carries proofs between the hub and a region
+binding             binds the grid files that a chain's genesis does not
 signature_exchange  collects validators' signatures on statements
 statement_signer    decides when a validator asks for signatures, and when it submits a statement
 mailbox             the signature messages that wait for an engine

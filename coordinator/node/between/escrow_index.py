@@ -21,6 +21,7 @@ from coordinator.escrow.protocol.types import (
 from coordinator.ledger.formats.receipt import Receipt as BlockReceipt
 from coordinator.ledger.storage.database import open_sqlite
 from coordinator.ledger.storage.store import Store
+from coordinator.runtime import runtime
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("escrow-index")
@@ -47,7 +48,7 @@ class EscrowIndex:
         _FORMAT.stamp_database(self._connection, path)
         path.chmod(0o600)
         for statement in (
-            "PRAGMA journal_mode = WAL",
+            f"PRAGMA journal_mode = {runtime().journal_mode}",
             "PRAGMA synchronous = OFF",
             "PRAGMA cache_size = 16",
             "CREATE TABLE IF NOT EXISTS events (kind INTEGER, sid BLOB, height INTEGER, place INTEGER, number INTEGER,"

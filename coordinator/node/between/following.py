@@ -11,6 +11,7 @@ If another node of the organization validates the chain with the same key, that 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from dataclasses import replace
@@ -25,6 +26,7 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.consensus.validators import max_faulty
 from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block
 from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.machine.state import LedgerState
@@ -32,6 +34,8 @@ from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.followed_ledger import Claim, FollowedLedger, check_finality
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client
+from coordinator.node.network.traffic import TRANSACTION
+from coordinator.node.network.transport import Transport
 from coordinator.node.network.waiting import Notice, first_error, first_of
 from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
 from coordinator.node.setup.home import PeerSettings
@@ -157,12 +161,17 @@ class FollowedChain:
         log: Log,
         executes: bool = False,
         own_node: PeerSettings | None = None,
+        transport: Transport | None = None,
     ) -> None:
         """`peers` are all known nodes. Blocks are read from those that validate the chain.
 
         With `executes`, the node executes every block, even if a source sends its results. `own_node` has this
-        node's key and validates the chain. It replaces all other sources.
+        node's key and validates the chain. It replaces all other sources. `transport` counts the node's messages,
+        and has its simulated delays.
         """
+        self._transport = transport
+        self.on_submission: list[Callable[[SignedTransaction], None]] = []
+        """Called with each transaction that the node passes to the chain's validators."""
         self.has_own_node = own_node is not None
         self._executes = executes
         self.genesis = genesis
@@ -253,11 +262,14 @@ class FollowedChain:
         free = 1 + max_faulty(len(committee(self.durable_state.view, CURRENT).members))
         free -= sum(peer.is_active for peer in self._peers.values())
         for peer in sorted(candidates, key=lambda peer: peer.tried_at):
-            if free > 0 and not peer.is_active and peer.rests_until <= now:
+            if free > 0 and not peer.is_active and peer.rests_until <= now and self._delay_s(peer) < math.inf:
                 free -= 1
                 peer.tried_at = now
                 peer.is_active = True
                 tasks.create_task(self._follow(peer))
+
+    def _delay_s(self, peer: _Peer) -> float:
+        return 0.0 if self._transport is None else self._transport.delay_to_s(peer.settings)
 
     def _seated(self) -> list[_Peer]:
         """Return the peers that validate the chain in this epoch or the next, according to the ledger on this node."""
@@ -410,11 +422,22 @@ class FollowedChain:
 
     async def submit(self, transaction: bytes) -> None:
         """Submit a transaction to all current sources. Raises CallFailed if none of them accepts it."""
-        sources = [peer.source for peer in self._peers.values() if peer.source is not None]
-        answers = await asyncio.gather(*(source.submit(transaction) for source in sources), return_exceptions=True)
+        for listener in self.on_submission:
+            listener(decode_transaction(transaction))
+        peers = [peer for peer in self._peers.values() if peer.source is not None and self._delay_s(peer) < math.inf]
+        answers = await asyncio.gather(*(self._submit_to(peer, transaction) for peer in peers), return_exceptions=True)
         if None not in answers:
             reason = str(answers[0]) if answers else "none of its validators can be reached"
             raise CallFailed(f"chain {self.genesis.name}: {reason}")
+
+    async def _submit_to(self, peer: _Peer, transaction: bytes) -> None:
+        if self._transport is not None:
+            self._transport.traffic.count(self.genesis.chain_id, TRANSACTION, len(transaction))
+        if 0 < self._delay_s(peer) < math.inf:
+            await asyncio.sleep(self._delay_s(peer))
+        if peer.source is None:
+            raise CallFailed(f"{peer.name} is no longer connected")
+        await peer.source.submit(transaction)
 
     async def submit_unsigned(self, kind: str, content: bytes) -> Outcome:
         """Let the own node sign and submit a transaction. Return once it is final and on this node's disk.

@@ -19,10 +19,13 @@ from coordinator.interval.party.tree.group_duty import GroupDuty
 from coordinator.interval.party.tree.member_duty import MemberDuty
 from coordinator.interval.party.tree.round import GroupKnowledge
 from coordinator.interval.party.tree.top_duty import TopDuty
+from coordinator.interval.party.tree.watch import TreeWatch
+from coordinator.interval.party.verdicts import HubWatch
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.tree.public import PublicTree
 from coordinator.node.between.accepted_loss import accepted_loss_ms
+from coordinator.node.between.binding import Binder
 from coordinator.node.between.differences import Difference
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
@@ -94,6 +97,7 @@ class Interregional:
         self._engines: dict[bytes, IntervalEngine] = {}
         self._reconcilers: dict[bytes, Reconciler] = {}
         self._grid = PublicFiles()
+        self._binders: list[Binder] = []
 
     async def open(self) -> None:
         """Open the ledgers and create an interval engine for each hub. The chains must be open already.
@@ -114,31 +118,41 @@ class Interregional:
     def _create_engine(self, hub: Side) -> IntervalEngine:
         """Create the engine of a hub. Raises ConfigurationError if the grid's files are missing or do not match."""
         view, genesis = hub.host.durable_state.view, hub.host.genesis
-        public, tree = self._grid.read(self._home.chain_folder(genesis.name), view)
-        public_under = partial(read_terms, self._home.chain_folder(genesis.name), view)
-        seats, transcript = [], Transcript()
-        for region in self._members[genesis.chain_id]:
-            host = self._hosts.get(region.chain_id)
-            if host is not None and has_intervals(host.genesis) and not is_hub(host.genesis):
-                state, folder = host.durable_state.view, self._home.chain_folder(host.genesis.name)
-                under = partial(_knowledge_under, state, folder, public_under)
-                first = first_files(state)
-                known = under(first) if first else region_knowledge(state, public, folder)
-                own = (
-                    RegionDuty(known, transcript, None, under) if tree is None else MemberDuty(known, tree, transcript)
-                )
-                witness = Witness(state, known.grid, known.public.interconnection, own.grid_in)
-                seats.append(RegionSeat(self._side(region.chain_id), own, witness))
+        folder = self._home.chain_folder(genesis.name)
+        public, tree = self._grid.read(folder, view)
+        public_under = partial(read_terms, folder, view)
+        members = (self._hosts.get(member.chain_id) for member in self._members[genesis.chain_id])
+        regions = [host for host in members if host and has_intervals(host.genesis) and not is_hub(host.genesis)]
+        is_validator = genesis.chain_id in self._hosts
+        transcript = Transcript()
         duty: Duty | None = None
-        above = self._above(genesis) if genesis.chain_id in self._hosts else None
-        if tree is not None and above is not None:
-            duty = GroupDuty(GroupKnowledge(tree, genesis.name), transcript, above.transcript)
-        elif genesis.chain_id in self._hosts:
-            duty = (
-                HubDuty(hub_knowledge(view, public), transcript, public_under)
-                if tree is None
-                else TopDuty(GroupKnowledge(tree, genesis.name), transcript)
-            )
+        watch: HubWatch | None = None
+        above = None
+        if tree is None:
+            watch = HubDuty(hub_knowledge(view, public), transcript, public_under)
+            duty = watch if is_validator else None
+        else:
+            group = GroupKnowledge(tree, genesis.name)
+            watch = TreeWatch(group, transcript) if regions else None
+            if is_validator and (above := self._above(genesis, tree)):
+                duty = GroupDuty(group, transcript, above.transcript, above.verdicts)
+            elif is_validator:
+                duty = TopDuty(group, transcript)
+        blocks = self._blocks(hub, transcript, watch)
+        self._binders.append(Binder(hub, hub.host, folder, self._name))
+        seats = []
+        for host in regions:
+            state, folder = host.durable_state.view, self._home.chain_folder(host.genesis.name)
+            under = partial(_knowledge_under, host, folder, public_under)
+            first = first_files(state)
+            known = under(first) if first else region_knowledge(state, public, folder)
+            if tree is None:
+                own = RegionDuty(known, transcript, None, under, blocks.verdicts)
+            else:
+                own = MemberDuty(known, tree, transcript, blocks.verdicts)
+            witness = Witness(state, known.grid, known.public.interconnection, own.grid_in)
+            seats.append(RegionSeat(self._side(host.genesis.chain_id), own, witness))
+            self._binders.append(Binder(seats[-1].side, hub.host, folder, self._name))
         return IntervalEngine(
             self._name,
             self._signer,
@@ -151,15 +165,31 @@ class Interregional:
             self._absent,
             above,
             self._scheme,
+            blocks,
         )
 
-    def _above(self, hub: Genesis) -> HubBlocks | None:
+    def _blocks(self, hub: Side, transcript: Transcript, watch: HubWatch | None) -> HubBlocks:
+        """Return the blocks of a hub. If the organization's own node validates the hub, that node checks them."""
+        is_checked_there = isinstance(hub.host, FollowedChain) and hub.host.has_own_node
+        folder = self._home.chain_folder(hub.host.genesis.name)
+        return HubBlocks(hub, transcript, None if is_checked_there else watch, folder)
+
+    def check_files(self) -> None:
+        """Raise ConfigurationError if a file has changed that one of the chains binds."""
+        for binder in self._binders:
+            binder.check()
+
+    def _above(self, hub: Genesis, tree: PublicTree) -> HubBlocks | None:
         """Return the hub above a group, or None for the top hub. Raises ConfigurationError if the node lacks it."""
         section = member_section(hub)
         if section is not None and section.hub_chain_id not in self._members:
             remedy = "list that hub under `chains` or `follows` in node.yaml"
             raise ConfigurationError(f"chain {hub.name}: its validators must read the hub above this group; {remedy}")
-        return None if section is None else HubBlocks(self._side(section.hub_chain_id), Transcript())
+        if section is None:
+            return None
+        side = self._side(section.hub_chain_id)
+        transcript = Transcript()
+        return self._blocks(side, transcript, TreeWatch(GroupKnowledge(tree, side.host.genesis.name), transcript))
 
     @property
     def seats(self) -> dict[str, RegionSeat]:
@@ -194,6 +224,8 @@ class Interregional:
                         tasks.create_task(_relay_when_current(relay, reconciler))
             for engine in self._engines.values():
                 tasks.create_task(engine.run())
+            for binder in self._binders:
+                tasks.create_task(binder.run())
             for host in self._hosts.values():
                 own = OwnTransactions(host, self._signer, self._name)
                 tasks.create_task(Invoicing(host, own.submit, self._name, self._log).run())
@@ -249,9 +281,9 @@ async def _relay_when_current(relay: Relay, reconciler: Reconciler) -> None:
 
 
 def _knowledge_under(
-    region: View, folder: Path, public_under: Callable[[bytes], PublicNetwork], files: bytes
+    region: ChainHost, folder: Path, public_under: Callable[[bytes], PublicNetwork], files: bytes
 ) -> RegionKnowledge:
-    return region_knowledge(region, public_under(files), folder, files)
+    return region_knowledge(region.durable_state.view, public_under(files), folder, files)
 
 
 def _settles(genesis: Genesis) -> bool:

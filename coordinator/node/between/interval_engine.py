@@ -160,15 +160,17 @@ class IntervalEngine:
         absent: Absent = frozenset,
         above: HubBlocks | None = None,
         scheme: Scheme | None = None,
+        blocks: HubBlocks | None = None,
     ) -> None:
         """`duty` computes the hub's statements; it is None if this node does not validate the hub.
 
         `transcript` collects the statements about the current interval from the hub's blocks. The engine adds each new
         block to the transcript, and `HubDuty` and `RegionDuty` read from it. A `GroupDuty` also needs the hub `above`.
+        `blocks` are those of the hub, if the node checks them.
         """
         self.mailbox = Mailbox()
         self._me = me
-        self._hub, self._above = HubBlocks(hub, transcript), above
+        self._hub, self._above = blocks or HubBlocks(hub, transcript), above
         self._duty = duty
         self.seats = tuple(seats)
         self._post = post
@@ -243,7 +245,7 @@ class IntervalEngine:
             is_new = True
             for statement in statements:
                 self._pass_ties(statement)
-            if isinstance(duty, HubDuty | TopDuty):
+            if isinstance(duty, HubDuty | TopDuty) and duty is not self._hub.watch:
                 duty.follow(self._hub.state.view)
         if isinstance(duty, GroupDuty):
             self._follow_group(duty, is_new)

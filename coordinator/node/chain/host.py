@@ -177,6 +177,8 @@ class ChainHost:
         self._woke_at = self.final_at
         """The time (`monotonic_s`) at which the chain stopped being idle, or infinity while it is idle."""
         self._wake_up: asyncio.TimerHandle | None = None
+        self.on_submission: list[Callable[[SignedTransaction], None]] = []
+        """Called with each transaction that this node takes from a client, or makes itself."""
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState
@@ -389,6 +391,8 @@ class ChainHost:
         signed = decode_transaction(encoded)
         if self._admit(signed):
             self._spread(encoded)
+        for listener in self.on_submission:
+            listener(signed)
         self._report_waiting()
         return signed.digest(self.genesis.chain_id)
 

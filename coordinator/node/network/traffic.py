@@ -6,6 +6,8 @@ from collections import Counter
 
 TRANSACTION, READINGS = "transaction", "readings"
 """The kinds of messages beside those of consensus."""
+BLOCK = "block"
+"""A final block for a node that follows the chain."""
 Channel = tuple[bytes, str]
 """The id of a chain, and a kind of message."""
 

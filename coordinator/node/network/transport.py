@@ -46,7 +46,7 @@ _OBSTACLE_S = 4 * _LAST_DELAY_S
 """A node that still runs dials again within this time."""
 _NONCE_SIZE = 32
 _DELAYED_FRAMES_MAX = 4_096
-_CUT = "the scenario has cut this link"
+CUT = "the scenario has cut this link"
 _LACKS_KEYS = "the certificate of {} lacks the keys that node.yaml has for this peer"
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", STREAM_MESSAGE_BYTES),
@@ -204,10 +204,14 @@ class Transport:
         self._delays_s = delays_s
         for link in self.links.values():
             if self._delay_s(link) == math.inf:
-                link.end(_CUT)
+                link.end(CUT)
 
     def _delay_s(self, link: Link) -> float:
-        return self._delays_s.get(link.peer.organization, 0.0)
+        return self.delay_to_s(link.peer)
+
+    def delay_to_s(self, peer: PeerSettings) -> float:
+        """Return the simulated delay of the link to a peer. It is infinite if the link is cut."""
+        return self._delays_s.get(peer.organization, 0.0)
 
     async def stop(self) -> None:
         """Close all streams."""
@@ -378,7 +382,7 @@ class Transport:
     async def _converse(self, link: Link, identity: Identity, read: Read, write: Write) -> None:
         """Send and receive messages until the stream ends. A new stream replaces an old one."""
         if self._delay_s(link) == math.inf:
-            raise ConnectionError(_CUT)
+            raise ConnectionError(CUT)
         before = link.session
         link.session = session = asyncio.current_task()
         if before is not None:

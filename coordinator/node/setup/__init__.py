@@ -13,6 +13,7 @@ credential_files   reads a TLS key and its certificates, and notices their renew
 home               the folder of a node
 authorities        the certificate authorities that a node trusts, and their revocation lists
 certificates       issues, renews and revokes the certificates in a node's folder
+bound_files        compares the files of a chain with the digests on its ledger
 interval_files     reads the grid files in a node's folder
 roles              the role of a chain: hub, group or region
 timing             derives the deadlines of a market from the length of its intervals

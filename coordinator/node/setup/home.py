@@ -43,6 +43,9 @@ INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalent
 """The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""
 GROUPS = "groups.json"
 LATER_TERMS = "terms"
+RUN_FACTS = "run.json"
+DISPUTE = "dispute.txt"
+"""In a hub's folder: the false statement that the node has found. The operator deletes the file to end the dispute."""
 LAST_BACKUP = "last-backup.txt"
 Key = Annotated[str, Field(pattern=KEY_FORM)]
 """An Ed25519 public key."""

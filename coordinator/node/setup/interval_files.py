@@ -1,8 +1,8 @@
-"""Reads the grid files in a node's folder, and checks them against the genesis documents.
+"""Reads the grid files in a node's folder, and checks them against the ledgers.
 
 chains/<hub>/interconnection.json      tie-lines, links and boundary buses: public, the same for all
 chains/<hub>/equivalents/<number>.bin  each region's boundary equivalent: public, as the regions publish it
-chains/<hub>/groups.json               in a tree, the members and the boundary equivalent of each group: public
+chains/<hub>/groups.json               in a tree, each group's members, and all equivalents in place of those files
 chains/<region>/grid.json              the region's own grid: only for its validators
 chains/<region>/region.secret          disguises the region's buses and offers in messages: only for its validators
 chains/<chain>/terms/<digest>/         the same grid files under later terms; the region's secret stays
@@ -13,7 +13,11 @@ from __future__ import annotations
 import hashlib
 import json
 import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any, ClassVar
+from weakref import WeakValueDictionary
 
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -21,6 +25,7 @@ from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.party.hub_party import HubKnowledge
 from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.view import View
@@ -29,16 +34,19 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.public import PublicTree
+from coordinator.node.setup.bound_files import FileChanged, checked_files, stored_file
 from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, LATER_TERMS, SECRET
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.stamps import Format, FormatError
 from topology.errors import GridError
 from topology.region_files import check_same_cut, encode_interconnection, read_interconnection, read_region
+from topology.regions import RegionGrid
 
 SECRET_BYTES = 32
 FIRST_TERMS = "first_terms"
 """A parameter in the genesis of a region that joins later: the digest of the grid files with which it begins."""
-_GROUPS_FORMAT = Format("groups")
+_GROUPS_FORMAT = Format("groups", 2)
+"""Format 2 also has the equivalents of the regions. A file for each would fill the folders of a large tree."""
 
 
 def has_intervals(genesis: Genesis) -> bool:
@@ -52,8 +60,8 @@ def read_public(hub: Path, topology: bytes) -> PublicNetwork:
     public = _public_in(hub)
     if public.topology_id != topology:
         expected = topology.hex()[:16]
-        raise ConfigurationError(
-            f"{hub}: the grid files have topology id {public.topology_id.hex()[:16]},"
+        raise FileChanged(
+            f"{hub}: the grid files in {EQUIVALENTS}/ have topology id {public.topology_id.hex()[:16]},"
             f" but the genesis file expects {expected}; copy the files again"
         )
     return public
@@ -62,6 +70,9 @@ def read_public(hub: Path, topology: bytes) -> PublicNetwork:
 def _public_in(folder: Path) -> PublicNetwork:
     try:
         interconnection = read_interconnection(folder / INTERCONNECTION)
+        if (folder / GROUPS).exists() and not (folder / EQUIVALENTS).exists():
+            with _groups_in(folder) as content:
+                return PublicNetwork(interconnection, [*map(bytes.fromhex, content["regions"])])
         count = interconnection.region_count
         equivalents = [(folder / EQUIVALENTS / f"{number}.bin").read_bytes() for number in range(count)]
         return PublicNetwork(interconnection, equivalents)
@@ -92,13 +103,14 @@ def missing_terms(files: bytes) -> str:
 def read_terms(hub: Path, view: View, files: bytes) -> PublicNetwork:
     """Read the public grid of some terms, given the hub's folder and state. Raises ConfigurationError."""
     if not files:
+        checked_files(hub, bound_digests(view))
         return read_public(hub, HubIntervals.of(view).parameters.topology)
     folder = terms_folder(hub, files)
     if not folder.is_dir():
         raise ConfigurationError(f"{folder}: the grid of the new terms is missing; {missing_terms(files)}")
     public = _public_in(folder)
     if files_digest(public) != files:
-        raise ConfigurationError(f"{folder}: these are not the files of the new terms; run `gridaccord amend` again")
+        raise FileChanged(f"{folder}: these are not the files of the new terms; run `gridaccord amend` again")
     return public
 
 
@@ -118,20 +130,35 @@ def grid_file(folder: Path, region: View, files: bytes) -> Path:
     return terms_folder(folder, b"" if files == first_files(region) else files) / GRID
 
 
-def write_groups(tree: PublicTree, hub: Path) -> None:
-    """Write the groups of a tree into a hub's folder."""
+def read_own_grid(folder: Path, region: View, files: bytes, public: PublicNetwork) -> RegionGrid:
+    """Read a region's grid under the terms to which `public` belongs. Raises FileChanged and GridError."""
+    checked_files(folder, bound_digests(region))
+    file = grid_file(folder, region, files)
+    grid = read_region(file)
+    check_same_cut(grid, public.interconnection, str(file))
+    return grid
+
+
+def encode_groups(tree: PublicTree) -> bytes:
+    """Return the file with the groups of a tree."""
     groups = [
         {"name": name, "members": [*members], "equivalent": tree.equivalents.get(name, b"").hex()}
         for name, members in tree.groups.items()
     ]
-    (hub / GROUPS).write_text(json.dumps(_GROUPS_FORMAT.stamped({"groups": groups})), encoding="utf-8")
+    regions = [equivalent.hex() for equivalent in tree.public.equivalents]
+    return json.dumps(_GROUPS_FORMAT.stamped({"groups": groups, "regions": regions})).encode()
 
 
-def _read_groups(hub: Path, public: PublicNetwork, asset: str) -> PublicTree:
+def write_groups(tree: PublicTree, hub: Path) -> None:
+    """Write the groups of a tree into a hub's folder."""
+    (hub / GROUPS).write_bytes(encode_groups(tree))
+
+
+@contextmanager
+def _groups_in(hub: Path) -> Iterator[dict[str, Any]]:
+    """Read the file with the groups. Any error about its content becomes a ConfigurationError."""
     try:
-        groups = _GROUPS_FORMAT.read_json(hub / GROUPS)["groups"]
-        equivalents = {one["name"]: bytes.fromhex(one["equivalent"]) for one in groups if one["equivalent"]}
-        return PublicTree(public, {one["name"]: one["members"] for one in groups}, asset, equivalents)
+        yield _GROUPS_FORMAT.read_json(hub / GROUPS)
     except FormatError as error:
         raise ConfigurationError(str(error)) from None
     except (OSError, LookupError, TypeError, ValueError) as error:
@@ -140,25 +167,33 @@ def _read_groups(hub: Path, public: PublicNetwork, asset: str) -> PublicTree:
         ) from None
 
 
-class PublicFiles:
-    """Reads the public files for the hubs of a node. All hubs of a tree have the same, so it reads them only once."""
+def _read_groups(hub: Path, public: PublicNetwork, asset: str) -> PublicTree:
+    with _groups_in(hub) as content:
+        groups = content["groups"]
+        equivalents = {one["name"]: bytes.fromhex(one["equivalent"]) for one in groups if one["equivalent"]}
+        return PublicTree(public, {one["name"]: one["members"] for one in groups}, asset, equivalents)
 
-    def __init__(self) -> None:
-        self._known: dict[bytes, tuple[PublicNetwork, PublicTree | None]] = {}
+
+class PublicFiles:
+    """Reads the public files of hubs. All hubs of a tree have the same, so a process derives each tree only once."""
+
+    _trees: ClassVar = WeakValueDictionary[tuple[object, ...], PublicTree]()
 
     def read(self, hub: Path, view: View) -> tuple[PublicNetwork, PublicTree | None]:
         """Return the public grid and its groups, given a hub's folder and state. Raises ConfigurationError."""
         books = HubIntervals.of(view)
         parameters, place = books.parameters, books.tree
-        if parameters.topology not in self._known:
-            public = read_public(hub, parameters.topology)
-            self._known[parameters.topology] = public, _read_groups(hub, public, parameters.asset) if place else None
-        public, tree = self._known[parameters.topology]
-        network = tree and tree.networks.get(hub.name)
+        if place is None:
+            return read_terms(hub, view, b""), None
+        checked_files(hub, bound_digests(view))
+        key = parameters.topology, parameters.asset, stored_file(hub, INTERCONNECTION), stored_file(hub, GROUPS)
+        tree = self._trees.get(key) or _read_groups(hub, read_public(hub, parameters.topology), parameters.asset)
+        self._trees[key] = tree
+        network = tree.networks.get(hub.name)
         found = network and (network.public.topology_id, tuple(one.name for one in network.members))
-        if found != (place and (place.topology, parameters.regions)):
+        if found != (place.topology, parameters.regions):
             raise ConfigurationError(f"{hub}: the groups differ from those of the genesis file; copy {GROUPS} again")
-        return public, tree
+        return tree.public, tree
 
 
 def hub_knowledge(view: View, public: PublicNetwork) -> HubKnowledge:
@@ -178,17 +213,16 @@ def region_knowledge(view: View, public: PublicNetwork, folder: Path, files: byt
     `files` is the digest of later terms, to which `public` belongs.
     """
     parameters = RegionIntervals.of(view).parameters
-    file = grid_file(folder, view, files)
     if not files and parameters.topology != public.topology_id:
         raise ConfigurationError(
             f"{folder}: the region and the hub have different topologies in their genesis files; copy both files again"
         )
+    secret = _secret(folder / SECRET)
     try:
-        grid = read_region(file)
-        check_same_cut(grid, public.interconnection, str(file))
+        grid = read_own_grid(folder, view, files, public)
     except GridError as error:
         raise ConfigurationError(str(error)) from None
-    return RegionKnowledge(grid, public, MarketRules(), _secret(folder / SECRET), parameters.asset, PublicationWindow())
+    return RegionKnowledge(grid, public, MarketRules(), secret, parameters.asset, PublicationWindow())
 
 
 def _secret(path: Path) -> bytes:

@@ -170,6 +170,11 @@ class PublicMarket:
             "links": [{"name": link, "owner": owner} for link, regions in links.items() if name in regions],
         }
 
+    def officers(self, region: str) -> set[str]:
+        """Return the participants to which the settings give a task in a region."""
+        accredited = self.settings.suspects.accredited if self.settings.suspects else ()
+        return {self.settings.owners.get(region, self.first), self._stepper(region), *accredited}
+
     def _stepper(self, region: str) -> str:
         given = self.settings.stepper
         return (given.get(region, "") if isinstance(given, dict) else given) or ""

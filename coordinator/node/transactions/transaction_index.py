@@ -8,6 +8,7 @@ from pathlib import Path
 from coordinator.ledger.formats.receipt import END_OF_BLOCK, Receipt
 from coordinator.ledger.storage.database import open_sqlite
 from coordinator.ledger.storage.store import Store
+from coordinator.runtime import runtime
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("transaction-index")
@@ -24,7 +25,7 @@ class TransactionIndex:
         _FORMAT.stamp_database(self._connection, path)
         path.chmod(0o600)
         for statement in (
-            "PRAGMA journal_mode = WAL",
+            f"PRAGMA journal_mode = {runtime().journal_mode}",
             "PRAGMA synchronous = OFF",
             "PRAGMA cache_size = 16",
             "CREATE TABLE IF NOT EXISTS places (digest BLOB PRIMARY KEY, height INTEGER, place INTEGER) WITHOUT ROWID",

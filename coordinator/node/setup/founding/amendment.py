@@ -18,6 +18,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.sites import changed_sites
 from coordinator.interval.statements.changes import MarketTerms, NewEnds, TieLine
 from coordinator.interval.statements.sites import NewSites
+from coordinator.ledger.machine.file_digests import FILE_PREFIX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.versions import Rule
@@ -252,6 +253,8 @@ def _kept_keys(chain: ConsortiumChain, wanted: Mapping[str, Any], genesis: Genes
     if any(participant_of(view, one.name) is None for one in chain.participants):
         yield "participants"
     for place, value in differences(dict(wanted), dict(genesis.content)):
+        if place.startswith(f"parameters.{FILE_PREFIX}"):
+            continue
         keys = {part.partition("[")[0] for part in place.split(".")}
         if value not in (None, [], {}, "") and keys.isdisjoint((*_FOLLOW_THE_TERMS, *_OF_GENESIS, *_CHECKED_APART)):
             yield place.partition("[")[0].rpartition(".")[2]

@@ -7,8 +7,10 @@ document of a region also needs that region's private part, so only its validato
 from __future__ import annotations
 
 import hashlib
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import cached_property
 from typing import Any
 
 from pydantic import Field
@@ -19,15 +21,18 @@ from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.escrow.ledger.region_section import OPENERS_MAX
 from coordinator.interval.chain.region.books import IN_TREE
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
+from coordinator.ledger.machine.versions import Rule
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
+from coordinator.node.setup.bound_files import genesis_parameters
 from coordinator.node.setup.founding.differences import canonical
 from coordinator.node.setup.founding.joining import fitted_grid, join_grids
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines
 from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
 from coordinator.node.setup.founding.running import Running
 from coordinator.node.setup.founding.terms import Consortium, ConsortiumChain
-from coordinator.node.setup.home import ChainSettings, NodeSettings
+from coordinator.node.setup.home import GROUPS, INTERCONNECTION, ChainSettings, NodeSettings
+from coordinator.node.setup.interval_files import encode_groups
 from coordinator.node.setup.interval_genesis import OwnMarket, PublicMarket
 from coordinator.node.setup.members import Member, validator_of
 from coordinator.node.setup.modules import MODULES
@@ -92,6 +97,15 @@ class Documents:
         self._members = {member.name: member for member in charter.members}
         self._private = private
         self._amend = amend
+        self._below = {hub.name: self._terms.members_of(hub) for hub in self._terms.chains if hub.is_hub}
+        self._followers = {hub.name: self._terms.followers(hub) for hub in self._terms.chains if hub.is_hub}
+        self._seats_of = defaultdict[str, list[ConsortiumChain]](list)
+        self._followed_by = defaultdict[str, list[ConsortiumChain]](list)
+        for chain in self._terms.chains:
+            for name in self._terms.seats(chain):
+                self._seats_of[name].append(chain)
+            for name in self._followers.get(chain.name, ()):
+                self._followed_by[name].append(chain)
         self.market = charter.public_market()
         """None if the consortium has no market."""
         self.tree = self._public_tree()
@@ -100,8 +114,8 @@ class Documents:
         """The private grids by region, with the numbers of the interconnection."""
         self.genesis = dict(existing or {})
         """The documents by chain."""
-        self._add_documents()
         self._grid_files = self._all_grid_files()
+        self._add_documents()
 
     def _public_tree(self) -> PublicTree | None:
         if self.market is None or self.charter.group_equivalents is None:
@@ -127,7 +141,7 @@ class Documents:
             chain, above = waiting.pop(0)
             if chain.name not in self.genesis and (chain.role is not ChainRole.REGION or chain.name in self._private):
                 self.genesis[chain.name] = checked_genesis(self.content(chain, above))
-            waiting += ((member, self.genesis[chain.name]) for member in self._terms.members_of(chain))
+            waiting += ((member, self.genesis[chain.name]) for member in self._below.get(chain.name, ()))
 
     def with_books(self, chain: ConsortiumChain) -> ConsortiumChain:
         """Return a chain of the terms, with its private keys if it is a region."""
@@ -140,8 +154,9 @@ class Documents:
             salt = self._private[chain.name].salt
         chain = self.with_books(chain)
         in_tree = {IN_TREE: "true"} if self.tree is not None and chain.role is ChainRole.REGION else {}
-        named = {name: member.participant_key for name, member in self._members.items()}
-        named |= {validator_of(name): self._members[name].validator_key for name in self._terms.followers(chain)}
+        bound = self._grid_files.get(chain.name, {}) if self.charter.version >= Rule.BOUND_FILES.since else {}
+        named = {name: self._members[name].participant_key for name in self._parties(chain)}
+        named |= {validator_of(name): self._members[name].validator_key for name in self._followers.get(chain.name, ())}
         content = {
             "format": FORMAT,
             "name": chain.name,
@@ -159,10 +174,34 @@ class Documents:
             "devices": [device.model_dump() for device in chain.devices],
             "assets": [asset.model_dump() for asset in chain.assets],
             "accounts": [account.model_dump() for account in chain.accounts],
-            "parameters": {"salt": salt, **chain.parameters, **in_tree},
+            "parameters": {"salt": salt, **chain.parameters, **in_tree, **genesis_parameters(bound)},
             "modules": self._sections(chain, above),
         }
         return self._amend(chain.name, content) if self._amend else content
+
+    def _parties(self, chain: ConsortiumChain) -> list[str]:
+        """Return the organizations that a chain registers as participants."""
+        if not self._terms.neighbours_only:
+            return [*self._members]
+        names = {*self._terms.seats(chain), *self._followers.get(chain.name, ()), *chain.readers, *chain.openers}
+        names.update(asset.issuer for asset in chain.assets)
+        names.update(account.owner for account in chain.accounts)
+        names.update(name for device in chain.devices for name in (device.owner, device.account))
+        for member in self._below.get(chain.name, ()):
+            names.update(member.openers, self.market.officers(member.name) if self.market else ())
+        if self.market is not None and (own := self.own_markets.get(chain.name)):
+            names.update(self.market.officers(chain.name))
+            names.update(resource.get(role, "") for resource in own.resources for role in ("owner", "agent"))
+        return sorted(name for name in names if name in self._members)
+
+    def _peers(self, organization: str) -> list[Member]:
+        """Return the members that a node talks to. Followers of one hub have nothing to tell each other."""
+        if not self._terms.neighbours_only:
+            return [member for name, member in self._members.items() if name != organization]
+        seats = self._seats_of[organization]
+        names = {name for chain in (*seats, *self._followed_by[organization]) for name in self._terms.seats(chain)}
+        names.update(name for hub in seats for name in self._followers.get(hub.name, ()))
+        return [self._members[name] for name in sorted(names - {organization})]
 
     def _sections(self, chain: ConsortiumChain, above: Genesis | None) -> Sections:
         terms = self._terms
@@ -172,7 +211,7 @@ class Documents:
         if chain.is_hub:
             sections |= hub_sections(chain.escrow or self._windows(chain))
         if self.market is not None and chain.is_hub:
-            flat = self.market.hub_sections()
+            flat = self._flat_sections
             sections |= flat if self.tree is None else tree_sections(flat, self.tree, chain.name)
             sections |= terms.day_ahead.hub_sections(self.market) if terms.day_ahead else {}
         elif self.market is not None and chain.role is ChainRole.REGION:
@@ -180,13 +219,19 @@ class Documents:
             sections |= {DAY_AHEAD.name: {}} if terms.day_ahead else {}
         return sections
 
+    @cached_property
+    def _flat_sections(self) -> Sections:
+        return {} if self.market is None else self.market.hub_sections()
+
     def _windows(self, hub: ConsortiumChain) -> Windows:
-        paces = [chain.pace for chain in self._terms.members_of(hub)]
+        paces = [chain.pace for chain in self._below[hub.name]]
         slowest = max(paces, key=lambda pace: (pace.delay_ms, pace.minimum_interval_ms), default=hub.pace)
         return windows(len(self._terms.seats(hub)), hub.pace, slowest)
 
     def _all_grid_files(self) -> dict[str, dict[str, bytes]]:
         public = {} if self.market is None else self.market.files()
+        if self.tree is not None:
+            public = {INTERCONNECTION: public[INTERCONNECTION], GROUPS: encode_groups(self.tree)}
         of_hubs = {chain.name: public for chain in self._terms.chains if chain.is_hub}
         return of_hubs | {name: own.files() for name, own in self.own_markets.items()}
 
@@ -200,8 +245,8 @@ class Documents:
     def settings(self, organization: str) -> NodeSettings:
         """Return the settings of a member's node."""
         own = self._members[organization]
-        seats = [chain for chain in self._terms.chains if organization in self._terms.seats(chain)]
-        follows = [hub for hub in self._terms.chains if organization in self._terms.followers(hub)]
+        seats = self._seats_of[organization]
+        follows = self._followed_by[organization]
         return NodeSettings(
             name=organization,
             organization=organization,
@@ -210,7 +255,7 @@ class Documents:
             parties=own.parties,
             chains=tuple(ChainSettings(name=chain.name, pace=chain.pace, readers=chain.readers) for chain in seats),
             follows=tuple(ChainSettings(name=chain.name, pace=chain.pace) for chain in follows),
-            peers=tuple(other.peer for other in self._members.values() if other is not own),
+            peers=tuple(other.peer for other in self._peers(organization)),
         )
 
     def files(self, organization: str) -> dict[str, bytes]:
@@ -219,11 +264,11 @@ class Documents:
         seats = {chain.name for chain in settings.chains}
         own = seats | {chain.name for chain in settings.follows}
         files = {}
-        for chain in (one for one in self._terms.chains if one.name in own):
+        for chain in (*self._seats_of[organization], *self._followed_by[organization]):
             folder = f"chains/{chain.name}"
             files[f"{folder}/{GENESIS}"] = self.genesis[chain.name].encoded
             files |= {f"{folder}/{name}": data for name, data in self._grid_files.get(chain.name, {}).items()}
-            below = [one for one in self._terms.members_of(chain) if one.name not in own and chain.name in seats]
+            below = [one for one in self._below.get(chain.name, ()) if one.name not in own and chain.name in seats]
             # Validators of a hub register its members. A group's document is public, but a region's is not.
             files |= {f"chains/{one.name}/{GENESIS}": self.genesis[one.name].encoded for one in below if one.is_hub}
             if outlines := [self.outline(one) for one in below if not one.is_hub]:

@@ -17,8 +17,7 @@ from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
 from coordinator.node.setup.founding.outlines import OUTLINES, encode_outlines, read_outlines
-from coordinator.node.setup.home import INTERCONNECTION, Home
-from coordinator.node.setup.interval_files import write_groups
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_genesis import write_files
 from coordinator.node.setup.members import Member, certify_self, write_settings
 from gridaccord_base.errors import ConfigurationError
@@ -30,9 +29,6 @@ _LEDGER = "ledger.sqlite"
 def write_home(home: Path, documents: Documents, organization: str) -> None:
     """Write the chains and the settings of a member. The settings come last, because a node needs them."""
     write_files(home, documents.files(organization))
-    if documents.tree is not None:
-        for public in home.glob(f"chains/*/{INTERCONNECTION}"):
-            write_groups(documents.tree, public.parent)
     write_settings(home / _SETTINGS, documents.settings(organization))
 
 

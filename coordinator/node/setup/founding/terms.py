@@ -102,6 +102,9 @@ class Consortium(Strict):
     """Lets regions decide a day ahead which units run. It needs `intervals`. `{}` takes the defaults."""
     tree: bool = False
     """Whether the hub couples as a tree even without groups, so that feeders go upward as offer curves."""
+    neighbours_only: bool = False
+    """Whether a node knows only the peers with which it shares a chain, and a chain only the organizations with a part
+    in it. This suits hundreds of organizations. Otherwise, all know all."""
 
     @field_validator("intervals", mode="before")
     @classmethod
