@@ -21,13 +21,17 @@ from actors.validators.node_thread import NodeThread
 from actors.validators.running_node import RunningNode
 from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.node.node import allow_files
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import Home, NodeSettings
 from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 
 _NEEDS_RAY = "this fault needs separate processes; run the scenario on Ray"
-_FILES_PER_CHAIN = 20
-"""A validator keeps its journal open, and several connections to its ledger, its indexes and its readings."""
+_OTHER_FILES = 100
+_OPEN_FILES = {"wal": (23, 8), "delete": (12, 3)}
+"""The open files of a validated and of a followed chain, by SQLite's journal mode.
+
+A validator keeps its journal open, and several connections to its ledger, its indexes and its readings.
+"""
 
 
 class LocalBackend:
@@ -48,14 +52,14 @@ class LocalBackend:
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start the nodes, and create the gateways and fleets. Return the gateways by region."""
         here = [name for name, home in homes.items() if not elsewhere(home)]
-        check_quorum(homes, here)
         homes, loads = {name: home.absolute() for name, home in homes.items()}, {one.region: one.load for one in parts}
         self._division = division = Division.of(homes, loads, 1, self._cluster.processes)
+        check_quorum(homes, here, by_chain=division.has_committees)
         division.write(self._cluster, {})
         start_node: type[RunningNode] = NodeThread
         if runtime().is_simulated:
             start_node = NodeTask
-            allow_files(_FILES_PER_CHAIN * len(homes) * len(Home(parts[0].home).settings.chains))
+            _allow_files_of([Home(home).settings for home in homes.values()])
         for name, number in division.processes:
             if name in here:
                 log = self._logs / f"{name}.log"
@@ -72,7 +76,8 @@ class LocalBackend:
         return self._division.first_regions
 
     def _nodes_of(self, organization: str) -> list[RunningNode]:
-        return [node for (name, _), node in self._nodes.items() if name == organization]
+        processes = ((organization, number) for number in range(len(self._division.groups)))
+        return [self._nodes[process] for process in processes if process in self._nodes]
 
     async def kill_validators(self, organization: str) -> None:
         """Raise ConfigurationError, because only Ray can do this."""
@@ -110,6 +115,23 @@ class LocalBackend:
         reunite(self._division.homes)
         if self._failures:
             raise self._failures[0]
+
+
+def _allow_files_of(nodes: Sequence[NodeSettings]) -> None:
+    """Make room for the files of simulated nodes. Raises ConfigurationError.
+
+    Write-ahead logs let other programs read the ledgers meanwhile. If files are scarce, the nodes do without them.
+    """
+
+    def needed() -> int:
+        validated, followed = _OPEN_FILES[runtime().journal_mode]
+        return _OTHER_FILES + sum(1 + validated * len(node.chains) + followed * len(node.follows) for node in nodes)
+
+    try:
+        allow_files(needed())
+    except ConfigurationError:
+        runtime().journal_mode = "delete"
+        allow_files(needed())
 
 
 def _fleets(part: Part) -> list[LocalFleet]:

@@ -17,7 +17,7 @@ from ray.util.placement_group import PlacementGroup, placement_group, remove_pla
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from actors.cluster.connection import alive_nodes, connect, is_own_cluster, take_back_signals
-from actors.cluster.machines.homes import check_quorum, elsewhere, process_homes, set_hosts
+from actors.cluster.machines.homes import check_quorum, elsewhere, process_homes, set_hosts, validated_chains
 from actors.cluster.machines.load import FleetId, chain_loads, fleet_groups, gateway_groups, load_of
 from actors.cluster.machines.machine import LOG, Machine, MachineLost
 from actors.cluster.machines.placement import choose_hosts, place_processes, share_machines
@@ -153,7 +153,8 @@ class RayBackend:
         """Divide the chains among processes, choose their machines, and write their addresses into their folders."""
         cluster, room = self._cluster, {host: int(count / _VALIDATOR_CPUS) for host, count in cpus.items()}
         first_homes = {name: next(iter(process_homes(home)), home) for name, home in homes.items()}
-        first_hosts = choose_hosts(cluster, first_homes, room, own)
+        chains_of = {name: validated_chains(home) for name, home in homes.items()}
+        first_hosts = choose_hosts(cluster, first_homes, room, own, chains_of)
         shares = share_machines(cluster, first_hosts, cpus)
         fewest = min(filter(None, (sum(share.values()) for share in shares.values())), default=0)
         self._division = division = Division.of(homes, loads, fewest, cluster.processes)
@@ -173,7 +174,8 @@ class RayBackend:
         """Raise ServiceError if a chain has too few validators. A process is of no use without the one with the hub."""
         homes = self._division.homes
         for number in range(len(self._division.groups)):
-            check_quorum(homes, [name for name in homes if (name, number) in usable and (name, 0) in usable])
+            names = [name for name in homes if (name, number) in usable and (name, 0) in usable]
+            check_quorum(homes, names, by_chain=self._division.has_committees)
 
     async def _start_nodes(self, machine: Machine, is_own: bool) -> None:
         """Start the nodes that belong on a machine. If it is lost, the run continues without them."""

@@ -39,6 +39,16 @@ class Sent(NamedTuple):
     size_bytes: int
 
 
+class Confirmed(NamedTuple):
+    """A transaction that was submitted at this node, and that the node has now seen in a final block."""
+
+    chain: str
+    height: int
+    place: int
+    kind: str
+    submitted_s: float
+
+
 class Usage(NamedTuple):
     """The CPU time of a process in a period, and its largest resident memory so far. A chain of it names it."""
 
@@ -56,6 +66,7 @@ class Period:
     chains: list[ChainWork]
     sent: list[Sent]
     usage: Usage | None
+    confirmed: tuple[Confirmed, ...] = ()
 
 
 _PERIOD = TypeAdapter(Period)

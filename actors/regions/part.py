@@ -43,7 +43,8 @@ class Part:
 
     def within(self, division: Division) -> Part:
         """Return this part with the folders of the processes that its gateway calls."""
-        owner = next(name for name, home in division.homes.items() if home == self.home.absolute())
+        whole = self.home.absolute()
+        owner = next(name for name, home in division.homes.items() if home == whole)
         home = division.home(owner, division.number_of(self.region))
         return replace(self, home=home, hub_home=division.home(owner, 0))
 

@@ -123,7 +123,8 @@ class _SignedSchedule:
 
 
 def _hub_name(home: Home) -> str:
-    return next(chain.name for chain in home.settings.chains if home.genesis(chain.name).has_module(HUB))
+    chains = (*home.settings.chains, *home.settings.follows)
+    return next(chain.name for chain in chains if home.genesis(chain.name).has_module(HUB))
 
 
 class TieFlows:
@@ -179,10 +180,11 @@ class RegionGateway:
         `hub_home` is the folder of its node with the hub, if that is another node.
         """
         self.region, self._hub_home = region, hub_home or home
+        self._home = Home(home)
         self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
         self._delivery = ReadingDelivery(home, self._calls, meter_keys)
-        network = read_region(Home(home).chain_folder(region) / GRID).network
+        network = read_region(self._home.chain_folder(region) / GRID).network
         shares = electric_shares(network)
         section: Any = self._calls.genesis.content["modules"]
         resources = dict(read_resources(section[NAME], NAME))

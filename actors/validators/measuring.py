@@ -1,7 +1,7 @@
 """Writes what a node of a run does to a file, once a second, so that a killed node loses only its last second.
 
-Each line is a `Period` as JSON. The tables `performance` and `messages` of a run add them up. A period also ends
-whenever blocks become final, so its end is the exact time of its blocks.
+Each line is a `Period` as JSON. The tables `performance`, `messages` and `latencies` come from them. A period also
+ends whenever blocks become final, so its end is the exact time of its blocks.
 """
 
 from __future__ import annotations
@@ -16,13 +16,17 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from actors.cluster.measurements import ChainWork, FinalBlock, Period, Sent, Usage, append_periods
+from cachetools import FIFOCache
+
+from actors.cluster.measurements import ChainWork, Confirmed, FinalBlock, Period, Sent, Usage, append_periods
+from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.network.traffic import Channel
 from coordinator.node.node import Node
 from coordinator.runtime import runtime
 
 _PERIOD_S = 1.0
+_WAITING_MAX = 2**16
 _MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 _SIGNATURE = "signature"
 """The signatures of statements have one channel for all chains."""
@@ -43,8 +47,12 @@ class Recorder:
         self._unwritten: list[Period] = []
         # The processes of an organization have different chains. Each keeps its own after a restart.
         self._process = min((host.genesis.name for host in node.hosts.values()), default="")
-        for chain_id, host in node.hosts.items():
-            host.followers.append(partial(self._count, chain_id))
+        self._waiting = FIFOCache[bytes, tuple[str, float]](_WAITING_MAX)
+        """The kind of each submitted transaction and the time of its submission, by its digest."""
+        self._names = {chain.genesis.chain_id: chain.genesis.name for chain in node.own_copies}
+        for chain in node.own_copies:
+            chain.followers.append(partial(self._count, chain.genesis.chain_id))
+            chain.on_submission.append(partial(self._note_submission, chain.genesis.chain_id))
 
     @contextmanager
     def recording(self) -> Iterator[None]:
@@ -56,12 +64,25 @@ class Recorder:
             task.cancel()
         self._write()
 
+    def _note_submission(self, chain_id: bytes, signed: SignedTransaction) -> None:
+        self._waiting.setdefault(signed.digest(chain_id), (signed.transaction.kind, runtime().time_s()))
+
+    def _confirmed(self, chain_id: bytes, finalized: Sequence[Finalized]) -> Iterator[Confirmed]:
+        for receipt in (receipt for entry in finalized for receipt in entry.applied.receipts):
+            if submission := self._waiting.pop(receipt.transaction, None):
+                yield Confirmed(self._names[chain_id], receipt.height, receipt.place, *submission)
+
     def _count(self, chain_id: bytes, finalized: Sequence[Finalized]) -> None:
-        host = self._node.hosts[chain_id]
+        confirmed = tuple(self._confirmed(chain_id, finalized))
+        host = self._node.hosts.get(chain_id)
+        if host is None:
+            if confirmed:
+                self._end_period([], confirmed)
+            return
         samples = host.metrics.finality_samples
         finality_s = [round(seconds, 5) for seconds in samples.since(self._samples[chain_id])]
         self._samples[chain_id] = samples.count
-        self._end_period([ChainWork(host.genesis.name, [*map(_contents, finalized)], finality_s)])
+        self._end_period([ChainWork(host.genesis.name, [*map(_contents, finalized)], finality_s)], confirmed)
         if runtime().is_simulated:
             self._flush()  # A virtual second can cover a whole run.
 
@@ -78,10 +99,11 @@ class Recorder:
         append_periods(self._file, self._unwritten)
         self._unwritten.clear()
 
-    def _end_period(self, work: list[ChainWork]) -> None:
+    def _end_period(self, work: list[ChainWork], confirmed: tuple[Confirmed, ...] = ()) -> None:
         start_s = self._start_s
         self._start_s = runtime().time_s()
-        self._unwritten.append(Period(start_s, self._start_s, work, list(self._new_messages()), self._new_usage()))
+        sent = list(self._new_messages())
+        self._unwritten.append(Period(start_s, self._start_s, work, sent, self._new_usage(), confirmed))
 
     def _new_messages(self) -> Iterator[Sent]:
         traffic = self._node.traffic
@@ -90,9 +112,8 @@ class Recorder:
         self._messages += messages
         self._size_bytes += size_bytes
         for (chain_id, kind), count in messages.items():
-            host = self._node.hosts.get(chain_id)
-            chain = host.genesis.name if host else None
-            yield Sent(chain, kind if host else _SIGNATURE, count, size_bytes[chain_id, kind])
+            chain = self._names.get(chain_id)
+            yield Sent(chain, kind if chain else _SIGNATURE, count, size_bytes[chain_id, kind])
 
     def _new_usage(self) -> Usage | None:
         if not self._has_process:

@@ -61,8 +61,8 @@ class RunningNode(ABC):
         return self._node.is_serving
 
     def heights(self) -> dict[str, int]:
-        """Return the height of the last stored block of each chain that the node validates."""
-        return {host.genesis.name: host.durable_state.header.height for host in self._node.hosts.values()}
+        """Return the height of the last stored block of each chain that the node validates, or follows at others."""
+        return {chain.genesis.name: chain.durable_state.header.height for chain in self._node.own_copies}
 
     def equivocate(self) -> None:
         """Make the node's validators break the protocol from now on, on every chain."""
@@ -78,8 +78,8 @@ class RunningNode(ABC):
         self._loop.call_soon_threadsafe(self._falsify, region, factor, from_s)
 
     def _falsify(self, region: str, factor: float, from_s: int) -> None:
-        seat = self._node.seats[region]
-        seat.billing = FalseBilling(seat.billing, factor, from_s)  # type: ignore[assignment]
+        if seat := self._node.seats.get(region):
+            seat.billing = FalseBilling(seat.billing, factor, from_s)  # type: ignore[assignment]
 
     def impair(self, delays_s: Mapping[str, float]) -> None:
         """Delay the node's messages to these organizations. An infinite delay cuts the link."""

@@ -39,7 +39,7 @@ class ValidatorHost:
         return self._node.is_serving
 
     def heights(self) -> dict[str, int]:
-        """Return the height of the last stored block of each chain that the node validates."""
+        """Return the height of the last stored block of each chain that the node validates, or follows at others."""
         return self._node.heights()
 
     def equivocate(self) -> None:

@@ -7,6 +7,7 @@ would not know its latest votes, and could contradict them.
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -62,9 +63,19 @@ def mark_returned(home: Path) -> None:
     sync_folder(home / _FILE)
 
 
-def check_quorum(homes: Mapping[str, Path], usable: Collection[str]) -> None:
-    """Raise ServiceError if too few nodes can start."""
-    if len(usable) < quorum(len(homes)):
+def validated_chains(home: Path) -> set[str]:
+    """Return the chains on which an organization has a seat."""
+    return {chain.name for chain in Home(home).settings.chains}
+
+
+def check_quorum(homes: Mapping[str, Path], usable: Collection[str], *, by_chain: bool = False) -> None:
+    """Raise ServiceError if too few nodes can start. Count `by_chain` if the nodes validate different chains."""
+    if len(usable) == len(homes):
+        return
+    chains_of = {name: validated_chains(home) if by_chain else {"all"} for name, home in homes.items()}
+    seats = Counter(chain for chains in chains_of.values() for chain in chains)
+    starting = Counter(chain for name in usable for chain in chains_of[name])
+    if any(starting[chain] < quorum(count) for chain, count in seats.items()):
         places = {name: elsewhere(home) or "its machine was lost" for name, home in homes.items() if name not in usable}
         lacking = ", ".join(f"{name} ({place})" for name, place in places.items())
         raise ServiceError(f"cannot reach the files of {lacking}; resume on a Ray cluster that has these machines")

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from actors.cluster.machines.disk import remove_folder
-from actors.cluster.machines.homes import PROCESSES, elsewhere, process_homes
+from actors.cluster.machines.homes import PROCESSES, elsewhere, process_homes, validated_chains
 from actors.cluster.machines.load import chain_groups
 from actors.cluster.machines.ports import free_ports
 from actors.cluster.settings import Cluster
@@ -40,6 +40,8 @@ class Division:
 
     homes: Mapping[str, Path]
     groups: Sequence[Sequence[str]]
+    has_committees: bool = False
+    """True if the organizations validate different regions. Each organization then has one process."""
 
     @classmethod
     def of(cls, homes: Mapping[str, Path], loads: Mapping[str, int], cpus: float, forced: int | None) -> Division:
@@ -47,6 +49,8 @@ class Division:
 
         While other machines have files of an interrupted run, the division of that run stays.
         """
+        if loads and any(not loads.keys() <= validated_chains(home) for home in homes.values()):
+            return cls(homes, [[*loads]], has_committees=True)
         lent = next((home for home in homes.values() if elsewhere(home)), None)
         if lent is None:
             reunite(homes)
@@ -68,7 +72,9 @@ class Division:
 
     @property
     def first_regions(self) -> list[str]:
-        """One region of each group."""
+        """Regions whose nodes together have all chains: one of each group, or with committees, all."""
+        if self.has_committees:
+            return [*self.groups[0]]
         return [regions[0] for regions in self.groups if regions]
 
     def number_of(self, region: str) -> int:
