@@ -1,8 +1,7 @@
 """Finds and reads the ledgers in the folder of a run or of a node.
 
-Everything is read from the folder of one organization. In a run, it must have the hub's chain and the chain of every
-region, from genesis on. If several organizations have them, one with the latest states is read.
-The folder of a node may lack some regions.
+A run must have a copy of every chain, from genesis on. Among several copies, one with the latest state is read.
+The folder of a node may lack some regions, and the hubs of a tree that are not their own.
 """
 
 from __future__ import annotations
@@ -61,6 +60,19 @@ class ChainFile:
     def reading(self) -> AbstractContextManager[Connection]:
         """Open the file and read it as it is now, even if a node writes to it meanwhile."""
         return reading(self.path)
+
+    @property
+    def organization(self) -> str:
+        """The name of the node's folder in which this copy lies."""
+        return self.path.absolute().parents[2].resolve().name
+
+    def state_root(self) -> bytes:
+        """Return the root of the last state. Any transaction changes it."""
+        with self.reading() as connection:
+            row = connection.execute("SELECT header FROM blocks WHERE height = ?", (self.height,)).fetchone()
+        with suppress(DecodeError):  # The audit reports a damaged header.
+            return decode_header(row[0]).state_root
+        return b""
 
     def view(self) -> View:
         """Return the state after the last block, without verification."""
@@ -160,7 +172,7 @@ def read_view(connection: Connection) -> View:
 
 def organizations(run: Path) -> tuple[str, ...]:
     """Return the names of the organizations with ledgers in a run. Raises RunError if there are none."""
-    if _is_home(run):
+    if is_home(run):
         return (run.resolve().name,)
     found = {home.parents[2].name for home in (run / CONSORTIUM).glob(f"*/chains/*/{LEDGER}")}
     if not found:
@@ -169,13 +181,14 @@ def organizations(run: Path) -> tuple[str, ...]:
     return tuple(sorted(found))
 
 
-def _is_home(run: Path) -> bool:
+def is_home(run: Path) -> bool:
+    """Return True for the folder of a node, and False for that of a run."""
     return (run / "chains").is_dir()
 
 
 def chains_folder(run: Path, organization: str) -> Path:
     """Return the folder with an organization's chains."""
-    return run / "chains" if _is_home(run) else run / CONSORTIUM / organization / "chains"
+    return run / "chains" if is_home(run) else run / CONSORTIUM / organization / "chains"
 
 
 def chain_files(run: Path, organization: str) -> dict[str, ChainFile]:
@@ -200,7 +213,10 @@ def chain_file(path: Path) -> ChainFile:
 
 @dataclass(frozen=True, slots=True)
 class CompleteChains:
-    """The hub and all regions in the folder of one organization. Regions are in the order in which hubs list them."""
+    """One copy of each chain. `organization` has that of the hub. Regions are in the order in which hubs list them.
+
+    In the folder of a node, `hub` is the highest hub that the node has, and may be a group.
+    """
 
     organization: str
     hub: ChainFile
@@ -215,56 +231,67 @@ class CompleteChains:
 
     def outcome(self) -> list[bytes]:
         """Return the root of each chain's last state. Any transaction changes it."""
-        roots = []
-        for chain in (self.hub, *self.groups, *self.regions):
-            with chain.reading() as connection:
-                row = connection.execute("SELECT header FROM blocks WHERE height = ?", (chain.height,)).fetchone()
-            roots.append(b"")
-            with suppress(DecodeError):  # The audit reports a damaged header.
-                roots[-1] = decode_header(row[0]).state_root
-        return roots
+        return [chain.state_root() for chain in (self.hub, *self.groups, *self.regions)]
+
+
+def copies_of_chains(run: Path) -> dict[str, list[ChainFile]]:
+    """Return the readable copies of each chain. Raises RunError if one has none.
+
+    The copies of the organizations with the most chains come first.
+    """
+    copies: dict[str, list[ChainFile]] = {}
+    errors: dict[str, RunError] = {}
+    ledgers = ([*chains_folder(run, organization).glob(f"*/{LEDGER}")] for organization in organizations(run))
+    for paths in sorted(ledgers, key=len, reverse=True):
+        for path in paths:
+            try:
+                copy = chain_file(path)
+            except RunError as error:
+                errors.setdefault(path.parent.name, error)
+            else:
+                copies.setdefault(copy.name, []).append(copy)
+    if unreadable := errors.keys() - copies.keys():
+        raise errors[min(unreadable)]
+    return dict(sorted(copies.items()))
 
 
 def complete_chains(run: Path) -> CompleteChains:
-    """Return the chains of the first organization that has reached the same states as the one with the most blocks.
+    """Return the first copy of each chain that has reached the same state as the copy with the most blocks.
 
-    Organizations that lack a chain are skipped. Raises RunError if no organization has every chain. The folder of a
-    node needs only the hub and one region, unless the regions form a tree.
+    Raises RunError if a chain is missing. The folder of a node needs only one region and its hub.
     """
-    reasons, candidates = [], []
-    for organization in organizations(run):
-        try:
-            candidates.append(_complete(organization, chain_files(run, organization), may_lack_regions=_is_home(run)))
-        except RunError as error:
-            reasons.append(f"{organization}: {error}")
-    if not candidates and _is_home(run):
+    chains = {name: _latest(copies) for name, copies in copies_of_chains(run).items()}
+    try:
+        return _complete(chains, may_lack_chains=is_home(run))
+    except RunError as error:
+        if not is_home(run):
+            raise RunError(f"{run}: {error}; add the missing ledgers") from None
         raise RunError(
-            f"{run}: this command needs a node with the hub and a region, or with all chains of a tree ({reasons[0]});"
+            f"{run}: this command needs a node with a region and its hub ({error});"
             " on other nodes, use `gridaccord bills`, `gridaccord trace` and `gridaccord audit`"
-        )
-    if not candidates:
-        raise RunError(f"{run}: no organization has every ledger ({'; '.join(reasons)}); add the missing ledgers")
-    longest = max(candidates, key=lambda candidate: candidate.height)
-    return next(one for one in candidates if one is longest or one.outcome() == longest.outcome())
+        ) from None
 
 
-def _complete(organization: str, chains: dict[str, ChainFile], *, may_lack_regions: bool) -> CompleteChains:
+def _latest(copies: list[ChainFile]) -> ChainFile:
+    longest = max(copies, key=lambda copy: copy.height)
+    return next(copy for copy in copies if copy is longest or copy.state_root() == longest.state_root())
+
+
+def _complete(chains: dict[str, ChainFile], *, may_lack_chains: bool) -> CompleteChains:
     hubs = [chain for chain in chains.values() if has_module(chain, hub_books.NAME)]
-    hub = next((chain for chain in hubs if not has_module(chain, ESCROW_GROUP.name)), None)
-    if hub is None:
+    members = dict(pair for hub in hubs for pair in _members(HubIntervals.of(hub.view())))
+    highest = [hub for hub in hubs if not has_module(hub, ESCROW_GROUP.name)]
+    highest += (hub for hub in hubs if may_lack_chains and hub.name not in members)
+    if not highest:
         raise RunError("it has no ledger of the hub")
-    books, groups = HubIntervals.of(hub.view()), tuple(chain for chain in hubs if chain is not hub)
-    names = books.parameters.regions
-    if books.tree is not None:
-        members = [pair for one in hubs for pair in _members(HubIntervals.of(one.view()))]
-        names = tuple(name for name, is_group in members if not is_group)
-        if lacking := next((name for name, is_group in members if is_group and name not in chains), None):
-            raise RunError(f"it has no ledger of the group {lacking}")
-    missing = [name for name in names if name not in chains or not has_module(chains[name], region.NAME)]
-    regions = tuple(chains[name] for name in names if name not in missing)
-    if missing and not (may_lack_regions and regions and books.tree is None):
-        raise RunError(f"it has no ledger of region {missing[0]}, which only the region's validators get")
-    return CompleteChains(organization, hub, regions, groups)
+    regions = {name: chains[name] for name in members if name in chains and has_module(chains[name], region.NAME)}
+    for name, is_group in () if may_lack_chains and regions else members.items():
+        if is_group and name not in chains:
+            raise RunError(f"it has no ledger of the group {name}")
+        if not is_group and name not in regions:
+            raise RunError(f"it has no ledger of region {name}, which only the region's validators get")
+    groups = tuple(hub for hub in hubs if hub is not highest[0])
+    return CompleteChains(highest[0].organization, highest[0], tuple(regions.values()), groups)
 
 
 def _members(hub: HubIntervals) -> list[tuple[str, bool]]:
@@ -274,7 +301,7 @@ def _members(hub: HubIntervals) -> list[tuple[str, bool]]:
 
 def region_files(run: Path) -> tuple[ChainFile, ...]:
     """Return the regions of a run, or those that a node validates. Raises RunError."""
-    if not _is_home(run):
+    if not is_home(run):
         return complete_chains(run).regions
     return tuple(chain for chain in chain_files(run, "").values() if has_module(chain, region.NAME))
 

@@ -15,7 +15,6 @@ from typing import Annotated
 
 import typer
 
-from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.errors import InvalidProof, StoreError
@@ -24,12 +23,11 @@ from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.store import Store, read_genesis
 from coordinator.ledger.verification.audit import AuditReport, Finding
-from coordinator.ledger.verification.audit import audit as audit_ledger
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.between.differences import Difference
-from coordinator.node.setup.modules import MODULES
 from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
+from gridaccord.ledgers.market_audit import MarketAudit
 from gridaccord.ledgers.reconciliation import differences_of, hub_ledger
 from gridaccord.ledgers.run_ledgers import chain_file, is_region
 from gridaccord.terminal import echo
@@ -75,6 +73,7 @@ def audit(
 ) -> None:
     """Verify a ledger's certificates, hashes, roots and invariants, and compare its bills, readings and hub.
 
+    The ledger of a hub also proves the joint optimum.
     An error message names the table, the height and the field in which the error was found.
     """
     is_node = not (path / LEDGER_FILE).exists() and (path / "chains").is_dir()
@@ -84,11 +83,12 @@ def audit(
     if is_node and (chain_id is not None or checkpoint is not None):
         raise ConfigurationError(f"--chain-id and --checkpoint are for one chain; give {path / 'chains' / 'NAME'}")
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
+    market = MarketAudit()
     documents = {}
     findings = []
     for file in files:
         started = time.monotonic()
-        report = _audit_file(file, read_chain_id(chain_id), trusted, bills=bills, quiet=quiet)
+        report = _audit_file(market, file, read_chain_id(chain_id), trusted, bills=bills, quiet=quiet)
         books = _compare_books(file) if report.valid else _Books()
         if proven := [one for one in books.differences if one.is_proven]:
             report = replace(report, finding=Finding("blocks", None, "settlements", proven[0].text))
@@ -103,9 +103,13 @@ def audit(
             _show(report, books, seconds, trusted=chain_id is not None or trusted is not None)
         if report.finding is not None:
             findings.append(f"{file.parent.name}: {report.finding}" if is_node else str(report.finding))
+    optimum = market.optimum()
+    findings += optimum.failures if optimum and not findings else ()
     if as_json:
         document = {"valid": not findings, "chains": documents} if is_node else documents[files[0].parent.name]
-        echo(json.dumps(document, indent=2, allow_nan=False))
+        echo(json.dumps(document | {"joint_optimum": optimum and asdict(optimum)}, indent=2, allow_nan=False))
+    elif optimum:
+        echo(f"{'optimum':<12}  {optimum.claim}")
     for finding in () if as_json else findings:
         echo(f"error: {finding}", err=True)
     if findings:
@@ -113,9 +117,15 @@ def audit(
 
 
 def _audit_file(
-    file: Path, chain_id: bytes | None, trusted: TrustedCheckpoint | None, *, bills: bool, quiet: bool
+    market: MarketAudit,
+    file: Path,
+    chain_id: bytes | None,
+    trusted: TrustedCheckpoint | None,
+    *,
+    bills: bool,
+    quiet: bool,
 ) -> AuditReport:
-    report = audit_ledger(file, MODULES, Ed25519Scheme(), chain_id=chain_id, progress=audit_progress(quiet=quiet))
+    report = market.audit(file, chain_id, audit_progress(quiet=quiet))
     if trusted is not None and report.valid:
         report = replace(report, finding=_other_history(file, trusted))
     if bills and report.valid and is_region(file):

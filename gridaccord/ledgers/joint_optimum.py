@@ -1,0 +1,169 @@
+"""Proves the joint optimum from the ledgers of hubs. It needs no ledger, grid or offer of any region.
+
+Each region's quorum signs its cost and its part of the duality gap, at the hub's boundary prices and angles. Tie-lines
+and links add their parts. By weak duality, no dispatch of the same offers is cheaper by more than the sum of the parts.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.party.hub_duty import HubDuty
+from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.tree.audit import HubAgreement, check_fit
+from coordinator.interval.party.tree.round import GroupKnowledge
+from coordinator.interval.party.tree.watch import TreeWatch
+from coordinator.interval.party.verdicts import Refutation
+from coordinator.interval.statements.decisions import Agreed, decode_hub_message
+from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.formats.block import Block
+from coordinator.ledger.machine.file_digests import bound_digests
+from coordinator.ledger.machine.state import Applied
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.verification.audit_report import Finding
+from coordinator.market.errors import CertificateError, ProtocolError
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.home import INTERCONNECTION
+from coordinator.node.setup.interval_files import PublicFiles, hub_knowledge, read_terms, terms_folder
+from gridaccord_base.text import printable, some_of
+
+
+class HubReplay:
+    """Repeats the checks of a hub's validators on its final blocks, as the nodes of its members do."""
+
+    def __init__(self, folder: Path, view: View) -> None:
+        """`view` is any state of the hub. Raises ConfigurationError if a grid file is missing or has changed."""
+        self.name = folder.name
+        self.parameters = HubIntervals.of(view).parameters
+        self._view = view
+        self._folder = folder
+        self._transcript = Transcript()
+        public, self.tree = PublicFiles().read(self._folder, view)
+        self.watch: HubDuty | TreeWatch
+        if self.tree is None:
+            terms = partial(read_terms, self._folder, view)
+            self.watch = HubDuty(hub_knowledge(view, public), self._transcript, terms)
+        else:
+            self.watch = TreeWatch(GroupKnowledge(self.tree, self.name), self._transcript, every_round=True)
+        self.finding: Finding | None = None
+        """The first false statement."""
+        self.ended: set[Interval] = set()
+        self.uncoupled: set[Interval] = set()
+        self.gaps_micro_per_h: dict[Interval, int] = {}
+        """The proven distance from the optimum, for each checked agreement."""
+        self.excluded: dict[Interval, list[str]] = {}
+        self.agreements: dict[Interval, HubAgreement] = {}
+        """In a tree, the checked agreements."""
+        self._first_height = 0
+
+    @property
+    def binds_ratings(self) -> bool:
+        return INTERCONNECTION in bound_digests(self._view)
+
+    def add(self, block: Block, applied: Applied) -> None:
+        """Check the next block."""
+        header = block.header
+        self._view = applied.state.view
+        books = HubIntervals.of(self._view)
+        self._first_height = self._first_height or header.height
+        statements = self._transcript.add([(block, applied.receipts)])
+        if books.ended is not None and books.ended.height == header.height:
+            self.ended.add(books.ended.interval)
+            if not books.ended.coupled:
+                self.uncoupled.add(books.ended.interval)
+        if books.recall_height < self._first_height:
+            return  # The ledger begins with a snapshot, and may lack messages of the first interval after it.
+        self.watch.follow(applied.state.view)
+        decisions = (one for one in statements if one.chain_id == header.chain_id and one.topic.step is Step.DECISION)
+        for statement in decisions:
+            if isinstance(agreed := decode_hub_message(statement.message), Agreed):
+                self._add_agreement(books, statement.topic, agreed)
+        if self.finding is None and (refuted := self.watch.verdicts.refuted):
+            self.finding = Finding("blocks", header.height, "statement", printable(str(refuted)))
+
+    def _add_agreement(self, books: HubIntervals, topic: Topic, agreed: Agreed) -> None:
+        interval = topic.interval
+        verdicts = self.watch.verdicts
+        if verdicts.confirms(interval) and books.running is not None:
+            self.gaps_micro_per_h[interval] = agreed.gap_micro_per_h
+            self.excluded[interval] = [books.parameters.regions[number] for number in books.missing(books.running)]
+            if isinstance(self.watch, TreeWatch) and self.watch.agreement is not None:
+                self.agreements[interval] = self.watch.agreement
+        elif not verdicts.refutes(interval) and terms_folder(self._folder, books.grid_files(interval.start_s)).is_dir():
+            fault = self.watch.fault if isinstance(self.watch, HubDuty) else ""
+            verdicts.refuted = Refutation(topic, fault or "the ledger lacks messages on which it rests")
+
+
+@dataclass(frozen=True, slots=True)
+class JointOptimum:
+    """What the ledgers of some hubs prove. `claim` says it in one sentence, and names whom the proof trusts."""
+
+    claim: str
+    failures: tuple[str, ...] = ()
+    """The first false statement of each hub. If there is one, nothing is proven."""
+    proven_intervals: int = 0
+    gap_micro_per_h: int = 0
+    """The largest distance from the optimum."""
+    unchecked_hubs: tuple[str, ...] = ()
+
+
+def joint_optimum(replays: Sequence[HubReplay]) -> JointOptimum:
+    """Return what one hub, or some hubs of one tree, prove together."""
+    failures = [f"{replay.name}: {replay.finding}" for replay in replays if replay.finding] or _misfits(replays)
+    if failures:
+        return JointOptimum("NOT proven: a hub has signed a false statement", tuple(failures))
+    tree = replays[0].tree
+    highest = max(replays, key=lambda replay: tree.levels(replay.name) if tree else 0)
+    checked = {replay.name for replay in replays}
+    unchecked = tuple(name for name in reversed([*tree.groups]) if name not in checked) if tree else ()
+    if not highest.gaps_micro_per_h:
+        return JointOptimum("not checked: the ledger has no whole coupled interval", unchecked_hubs=unchecked)
+    gap_micro_per_h = max(highest.gaps_micro_per_h.values())
+    claim = f"{_optimum(highest, gap_micro_per_h)}{_exceptions(replays)}; {_trust(replays, unchecked)}"
+    return JointOptimum(printable(claim), (), len(highest.gaps_micro_per_h), gap_micro_per_h, unchecked)
+
+
+def _misfits(replays: Sequence[HubReplay]) -> list[str]:
+    """Return the first interval in which a group has passed on something else than the hub above has decided."""
+    tree = replays[0].tree
+    if tree is None:
+        return []
+    for interval in sorted({interval for replay in replays for interval in replay.agreements}):
+        of_hubs = {replay.name: replay.agreements[interval] for replay in replays if interval in replay.agreements}
+        try:
+            check_fit(tree, of_hubs, {*of_hubs, *(replay.name for replay in replays if interval in replay.uncoupled)})
+        except (ProtocolError, CertificateError) as error:
+            return [str(Refutation(Topic(interval, Step.DECISION), str(error)))]
+    return []
+
+
+def _optimum(hub: HubReplay, gap_micro_per_h: int) -> str:
+    total = len(hub.ended.union(hub.gaps_micro_per_h))
+    cents = max(1, math.ceil(100 * gap_micro_per_h / MICRO))
+    optimum = "the joint optimum of the regions' offers"
+    if hub.tree is not None and hub.name != hub.tree.top:
+        optimum = f"the optimum of {hub.name} at the prices from the hub above"
+    return (
+        f"in {len(hub.gaps_micro_per_h):,} of {total:,} interval{'s' * (total > 1)}, the agreed dispatch is within"
+        f" {cents / 100:,.2f} {hub.parameters.asset}/h of {optimum}, and the transfers follow from its prices"
+    )
+
+
+def _exceptions(replays: Sequence[HubReplay]) -> str:
+    left_out = [(interval, name) for one in replays for interval, names in one.excluded.items() for name in names]
+    names = sorted({name for _, name in left_out})
+    return f" ({len(dict(left_out)):,} of them without {some_of(names)})" if names else ""
+
+
+def _trust(replays: Sequence[HubReplay], unchecked: Sequence[str]) -> str:
+    trusted = "each region's quorum about its own part"
+    if not all(replay.binds_ratings for replay in replays):
+        trusted += f", and the ratings in {INTERCONNECTION}, which this ledger does not bind"
+    if unchecked:
+        return f"this trusts {trusted}, and the hubs whose ledgers were not checked: {some_of(unchecked)}"
+    return f"this trusts {trusted}, but no result of a hub"

@@ -1,0 +1,84 @@
+"""Audits the ledgers of one node together with the files beside them, and proves the joint optimum from its hubs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.interval.chain import hub_books
+from coordinator.ledger.formats.block import Block
+from coordinator.ledger.machine.file_digests import bound_digests
+from coordinator.ledger.machine.state import Applied
+from coordinator.ledger.verification.audit import AuditReport, Finding, audit
+from coordinator.node.setup.bound_files import FileChanged, checked_files
+from coordinator.node.setup.modules import MODULES
+from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
+from gridaccord.ledgers.run_ledgers import chain_files, has_module, open_view
+from gridaccord_base.errors import ConfigurationError
+
+
+class MarketAudit:
+    """The audits of some ledgers in one folder."""
+
+    def __init__(self) -> None:
+        self._replays: dict[Path, HubReplay] = {}
+        self._obstacles: dict[Path, ConfigurationError] = {}
+
+    def audit(
+        self, ledger: Path, chain_id: bytes | None = None, progress: Callable[[AuditReport], None] = lambda report: None
+    ) -> AuditReport:
+        """Verify a ledger, the files that it binds, and the statements of a hub. Raises StoreError."""
+        is_first = True
+
+        def on_block(block: Block, applied: Applied) -> None:
+            nonlocal is_first
+            if is_first:
+                self._begin(ledger, applied)
+                is_first = False
+            if ledger in self._replays:
+                self._replays[ledger].add(block, applied)
+
+        report = audit(ledger, MODULES, Ed25519Scheme(), chain_id=chain_id, progress=progress, on_block=on_block)
+        if finding := report.finding or self._changed_file(ledger):
+            self._replays.pop(ledger, None)
+            self._obstacles.pop(ledger, None)
+        elif ledger in self._replays:
+            finding = self._replays[ledger].finding
+        return replace(report, finding=finding)
+
+    def _begin(self, ledger: Path, first: Applied) -> None:
+        """Begin to replay a hub, from a state that the audit has checked."""
+        view = first.state.view
+        if any(view.items(hub_books.PREFIX)):
+            try:
+                self._replays[ledger] = HubReplay(ledger.resolve().parent, view)
+            except ConfigurationError as error:
+                self._obstacles[ledger] = error
+
+    def _changed_file(self, ledger: Path) -> Finding | None:
+        try:
+            with open_view(ledger) as view:
+                checked_files(ledger.parent, bound_digests(view))
+            if isinstance(obstacle := self._obstacles.get(ledger), FileChanged):
+                raise obstacle
+        except FileChanged as error:
+            return Finding("state", None, "file", str(error))
+        return None
+
+    def optimum(self) -> JointOptimum | None:
+        """Return what the audited hubs prove together, or None if there was no sound ledger of a hub."""
+        if self._replays:
+            return joint_optimum([*self._replays.values()])
+        return next((JointOptimum(f"not checked: {error}") for error in self._obstacles.values()), None)
+
+
+def member_proof(home: Path) -> JointOptimum:
+    """Return what a member can prove from the hubs in its own folder. Raises RunError and StoreError."""
+    market = MarketAudit()
+    hubs = [chain for chain in chain_files(home, home.name).values() if has_module(chain, hub_books.NAME)]
+    reports = [market.audit(hub.path) for hub in hubs]
+    if failures := tuple(f"{report.path}: {report.finding}" for report in reports if report.finding):
+        return JointOptimum("NOT proven: a ledger of a hub is not valid", failures)
+    return market.optimum() or JointOptimum("not checked: the folder has no ledger of a hub")
