@@ -6,9 +6,9 @@ import re
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, TypeVar
+from typing import Annotated, TypeVar, cast
+from weakref import WeakValueDictionary
 
 import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
@@ -23,6 +23,8 @@ _VALUES_MAX = 1_000_000
 _DEPTH_MAX = 64
 _BYTES_MAX = 50_000_000
 _Settings = TypeVar("_Settings", bound=BaseModel)
+_IN_USE = WeakValueDictionary[tuple[type, str], BaseModel]()
+"""Settings by their class and text. A node and the gateways of its many regions read the same long `node.yaml`."""
 
 
 class Strict(BaseModel):
@@ -87,19 +89,13 @@ def _repeated_keys(node: yaml.Node | None) -> Iterator[yaml.Node]:
         yield from _repeated_keys(value)
 
 
-@lru_cache(16)
-def _composed(text: str) -> yaml.Node | None:
-    """Return the YAML nodes of a text. The gateways of many regions read the same long `node.yaml`."""
-    document: yaml.Node | None = yaml.compose(text, _Loader)
-    return document
-
-
 def read_settings(
     path: Path, kind: type[_Settings], *, refuse_repeats: bool = False, cached: bool = False
 ) -> _Settings:
     """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting.
 
-    If a key is repeated, its last value counts, unless `refuse_repeats` is given. A `cached` text is parsed once.
+    If a key is repeated, its last value counts, unless `refuse_repeats` is given. A `cached` text is parsed only once
+    while its settings are in use.
     """
     try:
         if path.stat().st_size > _BYTES_MAX:
@@ -109,9 +105,11 @@ def read_settings(
         data = path.read_bytes()
         # Windows PowerShell saves text as UTF-16.
         text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")
+        if cached and (known := _IN_USE.get((kind, text))) is not None:
+            return cast(_Settings, known)
         if _spells_too_many_values(text):
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; check that it is the right file")
-        document = _composed(text) if cached else yaml.compose(text, _Loader)
+        document = yaml.compose(text, _Loader)
         if document is not None and _values(document, {}) > _VALUES_MAX:
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
         for key in _repeated_keys(document) if refuse_repeats else ():
@@ -130,6 +128,9 @@ def read_settings(
     except ValueError as error:
         raise ConfigurationError(f"{path}: has a number that cannot be read: {error}") from None
     try:
-        return kind.model_validate(content)
+        settings = kind.model_validate(content)
     except ValidationError as error:
         raise ConfigurationError(f"{path}: {explain(error, kind, content)}") from None
+    if cached:
+        _IN_USE[kind, text] = settings
+    return settings

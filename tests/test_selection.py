@@ -60,7 +60,7 @@ BEYOND_CI = {
         examples/test_notebooks examples/test_tutorial gridaccord/inputs/series_files/test_scenarios
         gridaccord/runs/runner/test_daily_plans gridaccord/runs/runner/test_examples gridaccord/runs/runner/test_groups
         gridaccord/runs/runner/test_machines gridaccord/runs/runner/test_processes gridaccord/runs/runner/test_runs
-        gridaccord/runs/runner/test_two_stages gridaccord/simulation/test_on_ray
+        gridaccord/runs/runner/test_committees gridaccord/runs/runner/test_two_stages gridaccord/simulation/test_on_ray
         gridaccord/studies/adequacy/test_sampling gridaccord/studies/benefit/test_by_hand
         gridaccord/studies/parts/test_jobs gridaccord/studies/sweep/test_sweeping
     """,

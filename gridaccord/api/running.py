@@ -20,7 +20,7 @@ from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, rea
 from gridaccord.ledgers.errors import RunError
 from gridaccord.locking import locked_folder
 from gridaccord.runs.results.tables import FOLDER
-from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.scenario import Scenario, first_organizations
 from gridaccord.terminal import show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, restored, warning_texts
 from gridaccord_base.errors import ConfigurationError
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from actors.backends.backend import Backend
+    from gridaccord.ledgers.joint_optimum import JointOptimum
     from gridaccord.runs.results.checks.audits import Auditors
     from gridaccord.runs.results.checks.verdict import Verification
     from gridaccord.runs.runner.driver import Run
@@ -52,6 +53,9 @@ class RunResult:
     """The texts of the `diagnostics`, without the notes on defaults."""
     diagnostics: tuple[Diagnostic, ...] = field(default=(), repr=False)
     """How far the result can be trusted: all that was found about its input, its plans and its intervals."""
+    member: Path | None = None
+    """With `committee`, the folder of the member that has made `member_proof` from its own ledgers."""
+    member_proof: JointOptimum | None = None
 
     @property
     def verified(self) -> bool:
@@ -164,8 +168,20 @@ def run(
             _warn(listener, diagnostic)
     warnings = tuple(warning_texts(diagnostics))
     result = RunResult(folder.path, folder.path / REPORT, totals, verification, warnings, diagnostics)
+    if given.committee is not None and verification.passed:
+        # The last validator of a region is the least likely to sit on a hub.
+        result = _with_member_proof(result, folder.home(first_organizations(given.organizations, given.committee)[-1]))
     given.strictness.check(diagnostics, result)
     return result
+
+
+def _with_member_proof(result: RunResult, member: Path) -> RunResult:
+    from gridaccord.ledgers.market_audit import member_proof
+
+    proof = member_proof(member)
+    if proof.failures:
+        raise RunError(f"{proof.failures[0]}; restore the folder of {member.name}")
+    return replace(result, member=member, member_proof=proof)
 
 
 def _warn(listener: RunListener, text: Diagnostic) -> None:
@@ -211,7 +227,7 @@ def drive(
     run_in_loop: Callable[[Coroutine[None, None, None]], None],
 ) -> None:
     """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
-    from gridaccord.ledgers.run_ledgers import chain_files
+    from gridaccord.ledgers.run_ledgers import copies_of_chains
     from gridaccord.runs.runner.driver import Driver
     from gridaccord.runs.runner.events import Events
 
@@ -232,10 +248,10 @@ def drive(
             else:
                 for text in warnings:
                     _warn(listener, text)
-        elif kind == "chains_ready":
-            # The report prefers this organization. Ledgers that are not on this machine are audited afterwards.
+        elif kind == "chains_ready" and not prepared.scenario.cluster.is_simulated:
+            # The report prefers the first copy of each chain. Ledgers on other machines are audited afterwards.
             with suppress(RunError):
-                auditors.follow([*chain_files(prepared.folder.path, min(prepared.scenario.organizations)).values()])
+                auditors.follow([copies[0] for copies in copies_of_chains(prepared.folder.path).values()])
         listener.event(kind, fields)
 
     async def go() -> None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
+import textwrap
 from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
 
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 
 _INTERRUPTED = 130
 _FAULT_VERBS = {"fault": "begins", "recovered": "ends"}
+_CLAIM_WIDTH = 100
 _SMALL_MW = 10
 """If the demand is below this value, progress lines show power to the nearest kilowatt."""
 
@@ -94,6 +97,7 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
             "commitment": commitment,
             "totals": result.totals,
             **verdict(result.verification),
+            "member_proof": result.member_proof and {"member": str(result.member), **asdict(result.member_proof)},
             "security": read_security_summary(result.folder),
             "ac": read_ac_summary(result.folder),
             **diagnostics_json(result.diagnostics),
@@ -102,6 +106,11 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:
         show(result.verification, result.report)
+        if result.member and result.member_proof:
+            echo(f"{'proof':<16} {result.member.name} has the ledger of only one area, and proves from its own folder:")
+            for line in textwrap.wrap(result.member_proof.claim, _CLAIM_WIDTH):
+                echo(f"{'':<16} {line}")
+            echo(f"{'repeat it':<16} {shlex.join(['gridaccord', 'audit', str(result.member)])}")
 
 
 class _Progress(running.RunListener):
@@ -133,12 +142,14 @@ class _Progress(running.RunListener):
         """Print the size of the run and the warnings about its case."""
         regions, asset = [part.region for part in prepared.parts], prepared.scenario.market.asset
         meters = sum(len(part.meter_keys) for part in prepared.parts)
-        validators = len(prepared.scenario.organizations)
+        validators = len(prepared.validators)
         checking = "one organization checks" if validators == 1 else f"{validators} organizations check"
         self.say(
             f"{len(regions)} {'area trades' if len(regions) == 1 else 'areas trade'} electricity, "
             f"{checking} every step, {meters:,} meters sign their readings"
         )
+        if committee := prepared.scenario.committee:
+            self.say(f"each area has a committee of {committee}; a node holds only its own area and the hub")
         self.show_new(prepared.warnings)
         self.say(_commitment_note(prepared.scenario, prepared.folder))
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")

@@ -58,7 +58,8 @@ _ALSO_FEASIBLE = {
 def answer_lines(verification: Verification, tables: Tables, diagnostics: Sequence[Diagnostic]) -> Iterator[str]:
     """Yield the verdict, and the answer to each question."""
     heading = "verified" if verification.passed else "NOT verified"
-    basis = f"from the ledgers alone, {sum(check.checked for check in verification.checks):,} conditions"
+    sources = "the ledgers and from files on trust" if verification.on_trust else "the ledgers alone"
+    basis = f"from {sources}, {sum(check.checked for check in verification.checks):,} conditions"
     if verification.passed and doubts(diagnostics):
         heading = "rules verified"
         basis += ", which do not remove the caution above"

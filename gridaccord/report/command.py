@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
@@ -175,12 +176,20 @@ def create_report(
         forget_decoded()
         counts |= write_performance(run)
         unchecked, unseen = verification.unchecked, verification.unseen
-        write_report(run, unchecked, unseen, is_apart=verification.is_apart, trust=verification.trust)
+        optimum = verification.joint_optimum.claim if verification.joint_optimum else ""
+        trust = "; ".join(filter(None, (verification.trust, verification.on_trust)))
+        write_report(run, unchecked, unseen, is_apart=verification.is_apart, trust=trust, optimum=optimum)
     return verification, counts
 
 
 def write_report(
-    run: Path, unchecked: Sequence[str] = (), unseen: Sequence[str] = (), *, is_apart: bool = False, trust: str = ""
+    run: Path,
+    unchecked: Sequence[str] = (),
+    unseen: Sequence[str] = (),
+    *,
+    is_apart: bool = False,
+    trust: str = "",
+    optimum: str = "",
 ) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
@@ -203,6 +212,7 @@ def write_report(
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     facts |= {"trust:": trust} if trust else {}
+    facts |= {"optimum:": optimum} if optimum else {}
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 
@@ -232,6 +242,8 @@ def verdict(verification: Verification) -> dict[str, object]:
         "unchecked": [*verification.unchecked],
         "unseen_regions": [*verification.unseen],
         "tolerated_faults": verification.tolerated_faults,
+        "joint_optimum": verification.joint_optimum and asdict(verification.joint_optimum),
+        "on_trust": verification.on_trust,
     }
 
 
@@ -249,8 +261,11 @@ def show(verification: Verification, file: Path) -> None:
         echo(line)
     if penalties := outage_penalties(tables):
         echo(f"{'penalties':<16} {penalties:,.2f} {overview.currency} for overloads after secured outages")
-    if verification.trust:
-        echo(f"{'trust':<16} {verification.trust}")
+    # With all regions, the answer "optimal" has compared a central solution, which trusts less.
+    if verification.is_apart and verification.joint_optimum:
+        echo(f"{'optimum':<16} {verification.joint_optimum.claim}")
+    for line in filter(None, (verification.trust, verification.on_trust)):
+        echo(f"{'trust':<16} {line}")
     for line in verification.unchecked:
         echo(f"{'not checked':<16} {line}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()

@@ -27,10 +27,35 @@ TIMEOUT_BELOW_DELAY = Code(
     "raise `delay_ms` of `pace` and `hub_pace` to `cluster.delay_ms`",
     ("timings",),
 )
+FAULT_BEYOND_TIMEOUT = Code(
+    "fault-beyond-timeout",
+    Kind.EVENT,
+    "a fault `delay` makes links slower than validators expect, so the measured times include their timeouts",
+    "raise `delay_ms` of `pace` and `hub_pace`, unless you study the timeouts",
+)
+LINK_WITHOUT_DELAY = Code(
+    "link-without-delay",
+    Kind.SUSPECT_INPUT,
+    "`cluster.delay_ms` lacks a pair of places whose nodes talk to each other, so their messages take no time",
+    "give that pair a delay, or 0",
+    ("timings",),
+)
+ORGANIZATION_WITHOUT_SEAT = Code(
+    "organization-without-seat",
+    Kind.UNUSED_INPUT,
+    "the committees need fewer organizations than the scenario has, so the others run no node",
+    "remove those that are no party of a contract, or raise `committee`",
+)
+REGION_CAN_STOP_HUB = Code(
+    "region-can-stop-hub",
+    Kind.EVENT,
+    "one region holds a third of a hub's seats, because no neutral organization is left",
+    "give more `organizations`, or leave out that key",
+)
 UNUSED_NETWORK_SETTING = Code(
     "unused-network-setting",
     Kind.UNUSED_INPUT,
-    "a delay or a fault concerns messages between organizations, but the run has only one",
+    "a delay, a place or a fault concerns no message between organizations",
     "add organizations, or remove the setting",
 )
 FEEDER_OFFERS_DISCLOSED = Code(

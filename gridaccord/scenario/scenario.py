@@ -202,7 +202,7 @@ class Fault(Strict):
     seconds: Annotated[float, Field(gt=0, le=120)] | None = None
     """Ends a partition or a delay after this time, even if its intervals are not over.
 
-    A partition needs this key if no side has over two thirds of the organizations, because all chains then halt.
+    A partition needs this key if no side has over two thirds of a chain's validators, because that chain then halts.
     """
 
     @property
@@ -329,6 +329,8 @@ _ALPHABET = (
     "alpha bravo charlie delta echo foxtrot golf hotel india juliett kilo lima mike november oscar papa quebec romeo"
     " sierra tango uniform victor whiskey xray yankee zulu"
 )
+DEFAULT_ORGANIZATIONS = ("alpha", "bravo", "charlie", "delta")
+ORGANIZATIONS_MAX = 10_000
 
 
 @dataclass(eq=False)
@@ -386,8 +388,8 @@ class Scenario(Strict):
 
     Without this key, it is the length of the intervals in the case.
     """
-    organizations: Annotated[tuple[Name, ...], Field(min_length=1)] = ("alpha", "bravo", "charlie", "delta")
-    """Organizations that validate the chains. Each runs one process, with a validator for the hub and every region.
+    organizations: Annotated[tuple[Name, ...], Field(min_length=1)] = DEFAULT_ORGANIZATIONS
+    """Organizations that run the nodes. Without `committee`, each validates the hub and every region.
 
     Give their names, or their number: 7 stands for `alpha` to `golf`. Four tolerate one faulty validator. One is much
     faster, but tolerates no fault.
@@ -501,6 +503,12 @@ class Scenario(Strict):
     """Whether a suspect input or an inexact result is an error."""
     accept: AcceptedCodes = ()
     """The codes of diagnostics that `strict` lets pass. `CODE:SUBJECT` accepts a code for one subject."""
+    committee: Annotated[int, Field(ge=1, le=MAX_VALIDATORS)] | None = None
+    """Gives each region this many validators of its own, and each hub as many. A node then has only one region.
+
+    The regions take them from `organizations` in order, and the run adds those that are missing. Further organizations
+    are neutral, and take the seats that would give a region a third of a hub.
+    """
     _held: HeldCase | None = PrivateAttr(None)
 
     @field_validator("organizations", mode="before")
@@ -508,10 +516,20 @@ class Scenario(Strict):
     def _number_as_names(cls, given: object) -> object:
         if type(given) is not int:
             return given
-        if not 1 <= given <= MAX_VALIDATORS:
-            raise ValueError(f"a chain cannot have {given} validators; give 1 to {MAX_VALIDATORS}")
-        names = _ALPHABET.split()
-        return [*names[:given], *(f"organization-{number}" for number in range(len(names) + 1, given + 1))]
+        if not 1 <= given <= ORGANIZATIONS_MAX:
+            remedy = f"give 1 to {MAX_VALIDATORS}, or up to {ORGANIZATIONS_MAX} with `committee`"
+            raise ValueError(f"a chain cannot have {given} validators; {remedy}")
+        return first_organizations((), given)
+
+    @model_validator(mode="after")
+    def _seats_fit(self) -> Scenario:
+        count = len(self.organizations)
+        if self.committee is None and count > MAX_VALIDATORS:
+            remedy = f"give 1 to {MAX_VALIDATORS}, or add `committee`"
+            raise ValueError(f"organizations: a chain cannot have {count} validators; {remedy}")
+        if self.committee is not None and self.cluster.processes not in (None, 1):
+            raise ValueError("with `committee`, a node has only one region to run; leave out `cluster.processes`")
+        return self
 
     @field_validator(*PACE_KEYS)
     @classmethod
@@ -540,9 +558,9 @@ class Scenario(Strict):
 
     @model_validator(mode="after")
     def _every_organization_has_a_host(self) -> Scenario:
-        if self.cluster.hosts and set(self.cluster.hosts) != set(self.organizations):
-            names = ", ".join(self.organizations)
-            raise ValueError(f"cluster.hosts: give an address for each of {names}, or leave this key out")
+        # With `committee`, only the case tells how many organizations there are.
+        if self.committee is None and (problem := self.cluster.misfit(self.organizations)):
+            raise ValueError(problem)
         return self
 
     @model_validator(mode="after")
@@ -784,9 +802,19 @@ def faults_at(faults: Sequence[Fault], interval: int) -> list[Fault]:
     return [fault for fault in faults if fault.interval == interval]
 
 
+def first_organizations(listed: Sequence[str], count: int) -> tuple[str, ...]:
+    """Return this many names: those that are listed, then `alpha` to `zulu`, and then `organization-27` and so on."""
+    names = _ALPHABET.split()
+    numbered = (f"organization-{number}" for number in range(len(names) + 1, count + 1))
+    return tuple(dict.fromkeys((*listed, *names, *numbered)))[:count]
+
+
 def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
     """Return the organization that owns a region's resources, closes the gate for offers, and delivers readings."""
-    return scenario.organizations[list(regions).index(region) % len(scenario.organizations)]
+    number = list(regions).index(region)
+    if scenario.committee is None:
+        return scenario.organizations[number % len(scenario.organizations)]
+    return first_organizations(scenario.organizations, number * scenario.committee + 1)[-1]
 
 
 def tree_of(scenario: Scenario) -> int | Tree | None:

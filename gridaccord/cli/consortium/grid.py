@@ -19,7 +19,7 @@ from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.home import GRID, Home
-from coordinator.node.setup.interval_files import files_of_region, grid_file, read_terms
+from coordinator.node.setup.interval_files import files_of_region, read_own_grid, read_terms
 from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
@@ -125,7 +125,7 @@ class _Region:
         self._books = books = RegionIntervals.of(self._views[self.name])
         files = files_of_region(self._views[hub], self.name, self._views[self.name], books.first_open_s)
         self._public = read_terms(home.chain_folder(hub), self._views[hub], files)
-        self._first = read_region(grid_file(home.chain_folder(self.name), self._views[self.name], files))
+        self._first = read_own_grid(home.chain_folder(self.name), self._views[self.name], files, self._public)
         self._own = without_secret(self._first, self._public, books.parameters.asset)
         self.open_s, self.planned = books.first_open_s, books.grids.planned()
         latest = {one.change.name: one.change for one in self.planned}

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from functools import partial
 from typing import NamedTuple, TypeVar
 
 import numpy as np
@@ -33,9 +32,7 @@ from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.fallback import fixed_injection_w
 from coordinator.interval.party.hub_duty import HubDuty
-from coordinator.interval.party.transcript import Transcript
-from coordinator.interval.party.tree.audit import HubAgreement, joined, regions_in
-from coordinator.interval.party.tree.round import GroupKnowledge, Round
+from coordinator.interval.party.tree.audit import joined, regions_in
 from coordinator.interval.statements.decisions import SUSPENDED, Agreed, Blamed, HubMessage, decode_hub_message
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
@@ -51,9 +48,9 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.interval_files import hub_knowledge, read_terms
 from coordinator.treasury.bank import BANK_PAYMENT
 from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, read_blocks, replay
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.run_grid import RunLedgers
@@ -81,7 +78,8 @@ class Agreement:
     """The final result of a coupling, signed by a quorum of the hub, with its public prices and flows.
 
     `held_w` maps the number of each excluded region to its assumed exports at its boundary buses. `curves` has the
-    numbers of the regions that sent one offer curve, and kept their limits to themselves.
+    numbers of the regions that sent one offer curve, and kept their limits to themselves. If the folder lacks
+    hubs of a tree, the numbers are right only for the `known` regions, and for their tie-lines and links.
     """
 
     topic: Topic
@@ -90,6 +88,11 @@ class Agreement:
     held_w: Mapping[int, IntArray]
     time_ms: int
     curves: tuple[int, ...] = ()
+    known: frozenset[str] | None = None
+
+    def covers(self, *regions: str) -> bool:
+        """Return whether the numbers of any of these regions are known."""
+        return self.known is None or not self.known.isdisjoint(regions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +258,8 @@ class HubHistory:
     view: View | None = None
     """The state after the last block that was executed. `first_positions` are those after the first."""
     suspensions: Suspensions = field(default_factory=Suspensions)
+    optimum: JointOptimum | None = None
+    """What the members' signed messages prove. Ledgers of format 2 have no such proof."""
 
     def follow(self, books: HubIntervals) -> None:
         """Take note of the state after a block."""
@@ -299,14 +304,13 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
     if run.hub.is_format_2:
         _read_format_2(run, record)
         return record
-    transcript = Transcript()
-    duty = HubDuty(hub_knowledge(view, run.public), transcript, partial(read_terms, run.hub.path.parent, view))
-    reader = _HubReader(record, duty, record.parameters.topology)
+    checks = HubReplay(run.hub.path.parent, view)
+    assert isinstance(checks.watch, HubDuty), "this hub is in no tree"
+    reader = _HubReader(record, checks.watch, record.parameters.topology)
     held: dict[int, bytes] = {}
     for entry, applied in replay(run.hub):
         books = HubIntervals.of(applied.state.view)
-        transcript.add([(entry.block, applied.receipts)])
-        duty.follow(applied.state.view)
+        checks.add(entry.block, applied)
         record.follow(books)
         record.suspensions.follow(books, entry)
         known = len(record.ended)
@@ -323,23 +327,27 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
                 ended = replace(ended, last_agreed_w=held_w)
             record.ended[place] = ended
             held |= books.held_injections()
+    record.optimum = joint_optimum([checks])
     return record
 
 
 def _read_tree(run: RunLedgers, tree: PublicTree) -> HubHistory:
     """Return the history as if all regions had one hub. An interval is left out until its groups have decided too."""
-    agreements: dict[Interval, dict[str, HubAgreement]] = {}
-    parts = {chain.name: _read_part(chain, tree, agreements) for chain in (*run.groups, run.hub)}
+    replays = {chain.name: HubReplay(chain.path.parent, chain.view()) for chain in (*run.groups, run.hub)}
+    parts = {chain.name: _read_part(chain, tree, replays[chain.name]) for chain in (*run.groups, run.hub)}
+    unseen = tree.groups.keys() - replays.keys()
     top = parts.pop(run.hub.name)
     record = HubHistory(replace(top.parameters, regions=run.public.interconnection.region_names))
-    record.parts = {HUB: top, **parts}
+    record.parts = {HUB if run.hub.name == tree.top else run.hub.name: top, **parts}
+    record.optimum = joint_optimum([*replays.values()])
     record.messages = sorted(
         (one for part in record.parts.values() for one in part.messages), key=lambda one: one.time_ms
     )
     record.shipments.sent = [one for part in record.parts.values() for one in part.shipments.sent]
     ended_in = {name: {one.interval for one in part.ended} for name, part in parts.items()}
     for ended in top.ended:
-        interval, found = ended.interval, agreements.get(ended.interval, {})
+        interval = ended.interval
+        found = {name: one.agreements[interval] for name, one in replays.items() if interval in one.agreements}
         if not ended.coupled:
             excluded = regions_in(tree, (top.parameters.regions[place] for place in ended.excluded))
             record.ended.append(replace(ended, excluded=excluded))
@@ -350,37 +358,30 @@ def _read_tree(run: RunLedgers, tree: PublicTree) -> HubHistory:
         if any(name in parts and name not in found and interval not in ended_in[name] for name in taking_part):
             continue
         try:
-            whole = joined(tree, found, interval.duration_s)
+            whole = joined(tree, found, interval.duration_s, unseen)
         except (ProtocolError, CertificateError) as error:
             raise RunError(f"{interval}: the agreements of the groups do not fit together: {error}") from None
         last = max(
             (one for one in top.messages if one.topic.interval == interval and one.topic.step is Step.DECISION),
             key=lambda one: one.height,
         )
-        agreement = Agreement(last.topic, whole.agreed, whole.outcome, {}, last.time_ms, whole.curves)
+        known = frozenset(member for name in found for member in tree.groups[name]) if unseen else None
+        agreement = Agreement(last.topic, whole.agreed, whole.outcome, {}, last.time_ms, whole.curves, known)
         record.ended.append(
             replace(ended, excluded=whole.excluded, agreement=agreement, unwatched_ties=whole.unwatched_ties)
         )
     return record
 
 
-def _read_part(chain: ChainFile, tree: PublicTree, agreements: dict[Interval, dict[str, HubAgreement]]) -> HubHistory:
-    """Read the chain of one hub in a tree, and add its checked agreements."""
-    record, transcript = HubHistory(HubIntervals.of(chain.view()).parameters), Transcript()
+def _read_part(chain: ChainFile, tree: PublicTree, checks: HubReplay) -> HubHistory:
+    """Read the chain of one hub in a tree, and check its statements."""
+    record = HubHistory(checks.parameters)
     reader = _HubReader(record, None, record.parameters.topology, HUB_SENDER if chain.name == tree.top else chain.name)
     for entry, applied in replay(chain):
         books = HubIntervals.of(applied.state.view)
-        for statement in transcript.add([(entry.block, applied.receipts)]):
-            agreed, running = transcript.hub_messages.get(statement.topic), books.running
-            if isinstance(agreed, Agreed) and running is not None:
-                try:
-                    checked = HubAgreement.checked(
-                        Round(GroupKnowledge(tree, chain.name), transcript, books, running), agreed
-                    )
-                except (ProtocolError, CertificateError) as error:
-                    place = f"{chain.name}, height {entry.header.height}"
-                    raise RunError(f"{place}: {statement.topic} does not follow from the chain: {error}") from None
-                agreements.setdefault(running.interval, {})[chain.name] = checked
+        checks.add(entry.block, applied)
+        if checks.finding is not None:
+            raise RunError(f"{chain.name}, height {entry.header.height}: {checks.finding.reason}")
         record.follow(books)
         record.suspensions.follow(books, entry)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)

@@ -1,4 +1,4 @@
-"""The tables `performance` and `messages`: how fast a run was, and what it used. No check verifies them.
+"""The tables `performance`, `messages` and `latencies`: how fast a run was, and what it used. No check verifies them.
 
 They cover the time from the opening of the first interval to the last bill, without the pauses of a resumed run.
 """
@@ -12,16 +12,17 @@ from itertools import pairwise
 from operator import itemgetter
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
 import pyarrow.parquet as pq
 
 from actors.cluster.machines.disk import file_sizes
-from actors.cluster.measurements import SUFFIX, FinalBlock, Period, read_periods
+from actors.cluster.measurements import SUFFIX, Confirmed, FinalBlock, Period, read_periods
 from coordinator.node.setup.metrics import percentile
 from gridaccord.runs.results.collect import complete_manifest
 from gridaccord.runs.results.events import Event, milliseconds, read_events
 from gridaccord.runs.results.overview import read_table
-from gridaccord.runs.results.tables import FOLDER, MEASURED, MESSAGES, PERFORMANCE, Cell, Row, write_tables
+from gridaccord.runs.results.tables import FOLDER, LATENCIES, MEASURED, MESSAGES, PERFORMANCE, Cell, Row, write_tables
 from gridaccord.runs.runner.run_folder import RunFolder
 
 _VOTES = ("proposal", "notarize", "finalize")
@@ -43,6 +44,14 @@ class _Tally:
     messages: Counter[str] = field(default_factory=Counter)
     size_bytes: Counter[str] = field(default_factory=Counter)
     disk_bytes: int = 0
+    latencies: dict[tuple[int, int], _Latency] = field(default_factory=dict)
+    """The transactions that this organization got first, by their height and place."""
+
+
+class _Latency(NamedTuple):
+    transaction: Confirmed
+    organization: str
+    seconds: float
 
 
 class _Measurements:
@@ -57,6 +66,7 @@ class _Measurements:
         self._payments_s = payments_s
         self.tallies = defaultdict[tuple[str, str | None], _Tally](_Tally)
         """By organization and chain."""
+        self._first_takers: dict[tuple[str, int, int], _Latency] = {}
         self._cpu_s = defaultdict[str, float](float)
         self._peak_bytes = Counter[tuple[str, str]]()
 
@@ -69,6 +79,8 @@ class _Measurements:
             return
         for work in period.chains:
             self.tallies[organization, work.chain].finality_s += work.finality_s
+        for transaction in period.confirmed:
+            self._add_latency(_Latency(transaction, organization, period.end_s - transaction.submitted_s))
         for sent in period.sent:
             tally = self.tallies[organization, sent.chain]
             tally.messages[sent.kind] += sent.messages
@@ -76,6 +88,21 @@ class _Measurements:
         if usage := period.usage:
             self._cpu_s[organization] += usage.cpu_s
             self._peak_bytes |= Counter({(organization, usage.process): usage.peak_bytes})
+
+    def _add_latency(self, latency: _Latency) -> None:
+        """Keep the earliest submission. A follower passes its transaction to several validators, which measure too."""
+        chain, height, place, _, submitted_s = latency.transaction
+        if other := self._first_takers.get((chain, height, place)):
+            if (other.transaction.submitted_s, -other.seconds) <= (submitted_s, -latency.seconds):
+                return
+            del self.tallies[other.organization, chain].latencies[height, place]
+        self._first_takers[chain, height, place] = latency
+        self.tallies[latency.organization, chain].latencies[height, place] = latency
+
+    def latency_rows(self) -> Iterator[Row]:
+        for transaction, organization, seconds in sorted(self._first_takers.values()):
+            chain, height, place, kind, submitted_s = transaction
+            yield (chain, height, place, kind, organization, round(submitted_s * 1000), seconds)
 
     def _is_trading(self, at_s: float) -> bool:
         return any(start_s <= at_s < end_s + _EVENT_STEP_S for start_s, end_s in self._spans)
@@ -113,6 +140,7 @@ class _Measurements:
             "name": name,
             **_percentiles("finality", [seconds for tally in tallies for seconds in tally.finality_s]),
             **_percentiles("payment", payments_s),
+            **_percentiles("latency", [latency.seconds for tally in tallies for latency in tally.latencies.values()]),
             "trading_s": self._seconds,
             "blocks": blocks,
             "transactions": transactions,
@@ -142,7 +170,7 @@ class _Measurements:
 
 
 def write_performance(run: Path) -> dict[str, int]:
-    """Write both tables, after the other tables of a run. Return their numbers of rows.
+    """Write these tables, after the other tables of a run. Return their numbers of rows.
 
     Only nodes of a run measure themselves, and only since release 0.6.0. Other folders get no tables.
     """
@@ -161,8 +189,9 @@ def write_performance(run: Path) -> dict[str, int]:
     rows = {
         PERFORMANCE.name: _with_stored_disk_use(run, measured.performance_rows()),
         MESSAGES.name: list(measured.message_rows()),
+        LATENCIES.name: list(measured.latency_rows()),
     }
-    counts = write_tables(run / FOLDER, (PERFORMANCE, MESSAGES), rows)
+    counts = write_tables(run / FOLDER, (PERFORMANCE, MESSAGES, LATENCIES), rows)
     complete_manifest(run, counts)
     return counts
 

@@ -1,6 +1,6 @@
 """The ledgers of a run together with its grid.
 
-Everything is read from the folder of one organization: the hub's chain and the chains of regions, from genesis on.
+One copy of each chain is read from genesis on, with the grid files beside it.
 """
 
 from __future__ import annotations
@@ -12,16 +12,19 @@ from pathlib import Path
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import GRID_CHANGE, GRID_EVENT, RegionIntervals
+from coordinator.interval.chain.region import NAME as REGION
 from coordinator.interval.party.own_grid import OwnGrid, Version, without_secret
 from coordinator.interval.statements.grids import Announced, GridChange, Planned, changes_at
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_terms
+from coordinator.node.setup.bound_files import checked_files
+from coordinator.node.setup.home import GRID, INTERCONNECTION
+from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_own_grid, read_terms
 from gridaccord.ledgers.ledger_blocks import read_blocks
-from gridaccord.ledgers.run_ledgers import ChainFile, chains_folder, complete_chains, open_view
+from gridaccord.ledgers.run_ledgers import ChainFile, complete_chains, has_module, open_view
 from gridaccord.runs.results.whole_grid import numbered_together
-from topology.region_files import check_same_cut, read_region
 from topology.regions import RegionGrid
 
 
@@ -36,7 +39,7 @@ class LaterGrids:
 
 @dataclass(frozen=True, slots=True)
 class RunLedgers:
-    """The chains of one organization in a run, and the grid. `regions` are in the order of the interconnection.
+    """The chains of a run or of a node, and the grid. `regions` are in the order of the interconnection.
 
     `public` and `grids` are those of genesis. `changes` has an entry for each region, unless no grid has changed and
     the market has no new terms.
@@ -73,6 +76,19 @@ class RunLedgers:
         branches = [branch for grid in self.grids for branch in grid.network.branch_ids]
         return bool(self.unseen or self.later) or any(len({*ids}) < len(ids) for ids in (sites, branches))
 
+    def unbound(self) -> list[str]:
+        """Return the chains with a grid file that could not be compared with a digest on their ledgers."""
+        later = [terms for terms in HubIntervals.of(self.hub.view()).all_terms() if terms.files]
+        names = []
+        for chain in self.chains:
+            folder = chain.path.parent
+            with open_view(chain.path) as view:
+                used = {folder / (GRID if has_module(chain, REGION) else INTERCONNECTION)}
+                used.update(grid_file(folder, view, terms.files) for terms in later if chain.name in terms.members)
+                if used - {folder / path for path in checked_files(folder, bound_digests(view))}:
+                    names.append(chain.name)
+        return names
+
     def public_in(self, interval: Interval) -> PublicNetwork:
         """Return the public grid of an interval's terms."""
         return next((one.public for one in reversed(self.later) if one.from_s <= interval.start_s), self.public)
@@ -99,16 +115,15 @@ class RunLedgers:
 
 
 def open_run(run: Path) -> RunLedgers:
-    """Return the ledgers and the grid of a run. Raises RunError if no organization has every chain."""
+    """Return the ledgers and the grid of a run. Raises RunError if a chain is missing, and FileChanged."""
     found = complete_chains(run)
-    folder = chains_folder(run, found.organization)
     view, files = found.hub.view(), PublicFiles()
-    parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(folder / found.hub.name, view)
+    parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(found.hub.path.parent, view)
     for group in found.groups:
-        files.read(folder / group.name, group.view())
+        files.read(group.path.parent, group.view())
     names = public.interconnection.region_names if tree else parameters.regions
     regions = tuple(sorted(found.regions, key=lambda chain: names.index(chain.name)))
-    public_under = cache(lambda files: read_terms(folder / found.hub.name, view, files) if files else public)
+    public_under = cache(lambda files: read_terms(found.hub.path.parent, view, files) if files else public)
     firsts = [_grid_under(chain, None, public_under) for chain in regions]
     grids = numbered_together([grid for grid, _ in firsts], len(public.interconnection.tie_ids))
     later = []
@@ -130,10 +145,7 @@ def _grid_under(
     """Return a region's own and the public grid under some terms. None stands for the region's first terms."""
     with open_view(chain.path) as view:
         files = first_files(view) if files is None else files
-        file = grid_file(chain.path.parent, view, files)
-    grid = read_region(file)
-    check_same_cut(grid, public_under(files).interconnection, str(file))
-    return grid, public_under(files)
+        return read_own_grid(chain.path.parent, view, files, public_under(files)), public_under(files)
 
 
 def _planned(chain: ChainFile) -> Iterator[Planned]:

@@ -10,7 +10,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.congestion_rent import InterregionalSettlement, settle
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.offers import MICRO
-from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
+from gridaccord.runs.results.hub_history import Agreement, EndedInterval, HubHistory, Netting, Purpose
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import Row
 
@@ -36,8 +36,8 @@ def settlement_rows(public: PublicNetwork, hub: HubHistory, regions: Sequence[Re
     """Yield the rows of the table `settlements`, interval by interval."""
     for ended in hub.ended:
         found = settled(public, ended)
-        if found is not None:
-            yield from _transfer_rows(ended.interval, found)
+        if found is not None and ended.agreement is not None:
+            yield from _transfer_rows(ended.interval, found, ended.agreement)
         for item in ended.agreement.agreed.regions if ended.agreement else ():
             if more := item.for_positions:
                 yield _row(ended.interval, "positions", (item.name, item.name, INTERCONNECTION), more.amount)
@@ -53,8 +53,8 @@ def settlement_rows(public: PublicNetwork, hub: HubHistory, regions: Sequence[Re
             yield from _owner_rows(ended.interval, region)
 
 
-def _transfer_rows(interval: Interval, found: InterregionalSettlement) -> Iterator[Row]:
-    for item in found.transfers:
+def _transfer_rows(interval: Interval, found: InterregionalSettlement, agreement: Agreement) -> Iterator[Row]:
+    for item in (item for item in found.transfers if agreement.covers(item.region)):
         reasons = {
             "energy": item.energy,
             "loop_flow": item.loop_flow,
@@ -63,6 +63,8 @@ def _transfer_rows(interval: Interval, found: InterregionalSettlement) -> Iterat
         }
         for reason, amount in reasons.items():
             yield _row(interval, reason, (item.region, item.region, INTERCONNECTION), amount)
+    if agreement.known is not None:
+        return
     for owner, amount in found.link_receipts.items():
         yield _row(interval, "links", (owner, HUB, INTERCONNECTION), amount)
     yield _row(interval, "rounding", (ROUNDING, HUB, INTERCONNECTION), found.rounding)

@@ -793,6 +793,8 @@ MEASURED = (
     Column("memory_mb", _REAL, "MB", "sum of the largest resident memory of each process of validators"),
     Column("disk_mb", _REAL, "MB", "size of the validators' files of chains"),
     Column("network", _TEXT, "", "`real`, or `simulated`: its times are virtual, and computing takes none of them"),
+    Column("latency_median_s", _REAL, "s", "median time from submitting a transaction to its finality, at that node"),
+    Column("latency_p99_s", _REAL, "s", "99th percentile of the latency of transactions"),
 )
 """What a run measures about itself. A sweep with chains has the same columns."""
 PERFORMANCE = Table(
@@ -815,10 +817,24 @@ MESSAGES = Table(
             _TEXT,
             "",
             "proposal, payload, the votes notarize, finalize and nullify, repair (greetings, requests and"
-            " certificates), transaction, readings, or signature (of statements between chains)",
+            " certificates), transaction, readings, signature (of statements between chains), or with `committee`,"
+            " block (for a follower)",
         ),
         Column("messages", _WHOLE, "", "number of messages, once for each recipient that was connected"),
         Column("size_bytes", _WHOLE, "bytes", "their size, without frames and TLS"),
+    ),
+)
+LATENCIES = Table(
+    "latencies",
+    "transaction that became final while the run traded; measured, not verified",
+    (
+        Column("chain", _TEXT, "", "name of the chain"),
+        Column("height", _WHOLE, "", "height of its block"),
+        Column("place", _WHOLE, "", "its place in the block, from 0"),
+        Column("kind", _TEXT, "", "kind of the transaction, such as statement or readings"),
+        Column("organization", _TEXT, "", "organization whose node got it first"),
+        Column("submitted_at", _TIME, "UTC", "time at which that node got it"),
+        Column("latency_s", _REAL, "s", "time until that node had it in a final block"),
     ),
 )
 OPTIONAL_TABLES = (
@@ -930,6 +946,7 @@ OPTIONAL_TABLES = (
     WARNINGS,
     PERFORMANCE,
     MESSAGES,
+    LATENCIES,
 )
 """A run has each of these tables only if it has rows for it."""
 

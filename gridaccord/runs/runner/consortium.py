@@ -1,8 +1,9 @@
-"""The consortium of a scenario: a hub, a chain for each region, and organizations that validate all these chains."""
+"""The consortium of a scenario: a hub, a chain for each region, and the organizations that validate these chains."""
 
 from __future__ import annotations
 
 import datetime
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS, LAST_GATE
 from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.party.patience import HUB_SILENCE
 from coordinator.interval.statements.pools import KINDS_WITHOUT_DEMAND
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
@@ -42,6 +44,8 @@ from coordinator.settings.amounts import agreed_spread
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import SECURITY_KEYS
 from gridaccord.runs.runner.agreements import contracts_of
+from gridaccord.runs.runner.committees import Committees
+from gridaccord.runs.runner.partitions import waiting_regions
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, owner_of
@@ -163,7 +167,7 @@ def _choices(scenario: Scenario, last: MarketInterval) -> dict[str, str]:
 
 
 def with_patience(scenario: Scenario, resources: int) -> Scenario:
-    """Return the scenario with default timeouts that suit its number of resources. Stated timeouts stay as they are.
+    """Return the scenario with default timeouts that suit its resources and its network. Stated timeouts stay.
 
     Busy validators answer late, and the hub excludes a region that computes too long.
     """
@@ -179,6 +183,7 @@ def with_patience(scenario: Scenario, resources: int) -> Scenario:
         pace = getattr(scenario, key)
         if key not in scenario.model_fields_set or pace.model_fields_set.isdisjoint(("delay_ms", "heartbeat_ms")):
             delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, _DELAY_MAX_MS)
+            delay_ms = max(delay_ms, scenario.cluster.longest_delay_ms)
             # The hub's waits count at most a second for each block.
             heartbeat_ms = max(pace.heartbeat_ms, 2 * delay_ms) if key == "pace" else pace.heartbeat_ms
             if key == "pace":
@@ -269,6 +274,10 @@ def consortium_of(
     for region in regions:
         _check_region_name(scenario, region)
     owners = {region: owner_of(scenario, regions, region) for region in regions}
+    committees = Committees(scenario, regions, groups or {HUB: regions})
+    scenario = scenario.model_copy(update={"organizations": committees.organizations})
+    silence_s = max(market.step_s, math.ceil(scenario.hub_pace.stalled_after_s))
+    gives_up = {region: {HUB_SILENCE: str(silence_s)} for region in waiting_regions(committees, scenario.faults)}
     homes = _of_households(scenario, region_of_bus, owners)
     loads = (ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in load_buses)
     extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes, *loads)
@@ -312,18 +321,22 @@ def consortium_of(
             ),
             limits={market.asset: _LIMIT},
             devices=tuple(_devices(meters[region], {one.name: one.owner for one in homes}, owners[region])),
-            parameters=any_time | _choices(scenario, intervals[-1]),
+            parameters=any_time | _choices(scenario, intervals[-1]) | gives_up.get(region, {}),
         )
         for region in regions
     }
+    chains = {HUB: hub, **chains}
+    if scenario.committee is not None:
+        chains = {name: one.model_copy(update={"validators": committees.seats[name]}) for name, one in chains.items()}
     return Consortium(
         name="gridaccord",
         organizations=tuple(
             Organization(name=name, address=f"{scenario.cluster.host_of(name)}:{port}")
             for name, port in zip(scenario.organizations, ports, strict=True)
         ),
-        chains=(hub, *chains.values()),
+        chains=tuple(chains.values()),
         intervals=_interval_settings(scenario, intervals, owners, extra, contracts, ratings_w or {}, identities or {}),
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
+        neighbours_only=scenario.committee is not None,
     )

@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import TypeVar
+from pathlib import Path
+from typing import Any, TypeVar
 
 from actors.backends.backend import Backend
 from actors.cluster.machines.homes import elsewhere, set_hosts
@@ -17,8 +18,12 @@ from coordinator.commitment.pricing.availability import Derate
 from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.file_digests import Digests, digests_in
+from coordinator.node.setup.bound_files import checked_files
 from coordinator.node.setup.errors import ServiceError
+from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
+from gridaccord.runs.runner.committees import Committees
 from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.runs.runner.daily_plans import DailyPlans, NextDay, PlanningThread
 from gridaccord.runs.runner.events import Events
@@ -68,6 +73,12 @@ class Run:
     daily: DailyPlans | None = None
     derates: tuple[Derate, ...] = ()
     """The available power that the owners of all regions declare."""
+    committees: Committees | None = None
+
+    @property
+    def validators(self) -> tuple[str, ...]:
+        """The organizations that run a node."""
+        return self.scenario.organizations if self.committees is None else self.committees.validators
 
 
 class Driver:
@@ -82,10 +93,10 @@ class Driver:
         self._overlaps = False
         self._ending: asyncio.Future[None] | None = None
         """The end of the previous interval, whose readings are delivered while the next one trades."""
-        self._network = Network(run.scenario, backend, events)
+        self._network = Network(run.scenario, backend, events, run.committees)
         self._plans = list(run.plans)
         self._planning: PlanningThread | None = None
-        self._homes = {name: run.folder.home(name) for name in run.scenario.organizations}
+        self._homes = {name: run.folder.home(name) for name in run.validators}
 
     async def run(self) -> None:
         """Run the remaining intervals. Stop the backend at the end, even if the run fails."""
@@ -173,9 +184,11 @@ class Driver:
     async def _start(self) -> tuple[float, list[str]]:
         """Start the backend. Return the seconds that this took, and the organizations whose nodes do not answer."""
         run, started = self._run, runtime().monotonic_s()
+        _check_files(self._homes.values())
         # An earlier part of the run may have used other machines.
+        hosts = {name: run.scenario.cluster.host_of(name) for name in self._homes}
         for home in self._homes.values():
-            set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
+            set_hosts(home, hosts)
         self._regions = await self._backend.start(self._homes, run.parts)
         absent = await asyncio.gather(*(self._regions[name].ready() for name in self._backend.first_regions()))
         self._overlaps = all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
@@ -361,6 +374,16 @@ class Driver:
             else:
                 task.result()
         self._events.add("bills_made", seconds=round(runtime().monotonic_s() - started, 3))
+
+
+def _check_files(homes: Iterable[Path]) -> None:
+    """Raise FileChanged for a file that a node would refuse. The run would otherwise wait minutes for that node."""
+    digests: dict[str, Digests] = {}
+    for folder in (genesis.parent for home in homes for genesis in home.glob("chains/*/genesis.json")):
+        if folder.name not in digests:
+            parameters: Any = Home(folder.parents[1]).genesis(folder.name).content["parameters"]
+            digests[folder.name] = digests_in(parameters)
+        checked_files(folder, digests[folder.name])
 
 
 def _longest_interval_s(run: Run) -> float:

@@ -5,47 +5,56 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 
 from actors.backends.backend import Backend
-from coordinator.consensus.validators import quorum
+from actors.cluster.settings import Cluster
+from coordinator.market.tree.layout import TOP
 from gridaccord.runs import codes
+from gridaccord.runs.runner.committees import Committees
 from gridaccord.runs.runner.events import Events
+from gridaccord.runs.runner.partitions import Partition
 from gridaccord.scenario.scenario import PACE_KEYS, Fault, FaultKind, Scenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.text import suggestion
+from gridaccord_base.text import some_of, suggestion
 
 _CATCH_UP_S = 30.0
 _LOOK_S = 0.2
+_PARTING = (FaultKind.PARTITION, FaultKind.SILENT)
 
 
-def check_network_faults(scenario: Scenario) -> None:
+def _shared_seats(scenario: Scenario) -> Committees:
+    """Return the seats for a caller that knows no regions: all organizations validate one hub."""
+    return Committees(scenario.model_copy(update={"committee": None}), (), {TOP: []})
+
+
+def check_network_faults(scenario: Scenario, committees: Committees | None = None) -> None:
     """Raise ConfigurationError if a fault names an unknown organization, or if a partition could never end."""
-    known = scenario.organizations
-    untimed = [one for one in scenario.faults if one.kind is FaultKind.PARTITION and one.seconds is None]
+    committees = committees or _shared_seats(scenario)
+    if problem := scenario.cluster.misfit(committees.organizations):
+        raise ConfigurationError(problem)
+    known = committees.validators
+    untimed = [one for one in scenario.faults if one.kind in _PARTING and one.seconds is None]
     for number, fault in enumerate(scenario.faults):
         place, named = f"faults[{number}].organizations", set(fault.organizations or ())
         if unknown := min(named - {*known}, default=None):
             raise ConfigurationError(f"{place}: there is no organization {unknown}{suggestion(unknown, known)}")
         if fault.kind is FaultKind.PARTITION and named == {*known}:
             raise ConfigurationError(f"{place}: no organization is left on the other side; list only one side")
-        sides = [one.organizations or () for one in untimed if one.lasts(fault.interval)]
-        groups = Counter(tuple(name in side for side in sides) for name in known)
-        if fault in untimed and max(groups.values()) < quorum(len(known)):
-            problem = f"no side keeps over two thirds of the organizations, so interval {fault.interval} cannot end"
-            raise ConfigurationError(f"{place}: {problem}; add `seconds` to end the partition")
+        together = Partition(committees, [other for other in untimed if other.lasts(fault.interval)])
+        if fault in untimed and (problem := together.obstacle()):
+            remedy = "add `seconds` to end the partition"
+            place = place if named else f"faults[{number}]"
+            raise ConfigurationError(f"{place}: {problem}, so interval {fault.interval} cannot end; {remedy}")
 
 
-def network_warnings(scenario: Scenario) -> list[Diagnostic]:
+def network_warnings(scenario: Scenario, committees: Committees | None = None) -> list[Diagnostic]:
     """Return a warning for each timeout that is too short for the delay, and for each setting without an effect."""
-    if len(scenario.organizations) > 1:
-        hasty = [f"{key}.delay_ms" for key in PACE_KEYS if getattr(scenario, key).delay_ms < scenario.cluster.delay_ms]
-        problem = "so validators ask again for blocks that are still on their way, and may give up on them"
-        return [
-            codes.TIMEOUT_BELOW_DELAY(f"{key} is below cluster.delay_ms, {problem}", [key], "raise it") for key in hasty
-        ]
+    peers = (committees or _shared_seats(scenario)).peers()
+    if links := [(name, other) for name, others in peers.items() for other in others]:
+        return [*_about_timeouts(scenario, links), *_about_places(scenario.cluster, links)]
     places = ["cluster.delay_ms"] if scenario.cluster.delay_ms else []
     between = (FaultKind.DELAY, FaultKind.BYZANTINE)
     places += [f"faults[{number}]" for number, fault in enumerate(scenario.faults) if fault.kind in between]
@@ -53,9 +62,34 @@ def network_warnings(scenario: Scenario) -> list[Diagnostic]:
     return [codes.UNUSED_NETWORK_SETTING(f"{place} {problem}", [place]) for place in places]
 
 
+def _about_timeouts(scenario: Scenario, links: Collection[tuple[str, str]]) -> Iterator[Diagnostic]:
+    delays = [fault for fault in scenario.faults if fault.kind is FaultKind.DELAY]
+    together = [[other for other in delays if other.lasts(fault.interval)] for fault in delays]
+    slowest_s = max((link_delay_s(scenario, faults, *link) for faults in together for link in links), default=0)
+    effect = "so validators ask again for blocks that are still on their way, and may give up on them"
+    for pace in PACE_KEYS:
+        key = f"{pace}.delay_ms"
+        expected_ms = getattr(scenario, pace).delay_ms
+        if expected_ms < scenario.cluster.longest_delay_ms:
+            yield codes.TIMEOUT_BELOW_DELAY(f"{key} is below cluster.delay_ms, {effect}", [key], "raise it")
+        elif expected_ms / 1000 < slowest_s:
+            problem = f"{key} is {expected_ms}, but a fault delays links by up to {slowest_s * 1000:.0f} ms in all"
+            yield codes.FAULT_BEYOND_TIMEOUT(f"{problem}, {effect}", [key], "raise it, unless you study the timeouts")
+
+
+def _about_places(cluster: Cluster, links: Collection[tuple[str, str]]) -> Iterator[Diagnostic]:
+    ends = ({*map(cluster.place_of, link)} for link in links if cluster.delay_between_ms(*link) is None)
+    # Within one place, messages take no time unless the scenario says so.
+    if pairs := sorted({" to ".join(sorted(places)) for places in ends if len(places) > 1}):
+        problem = f"cluster.delay_ms lacks {some_of(pairs)}, so those messages take no time"
+        yield codes.LINK_WITHOUT_DELAY(problem, pairs, "give each pair a delay, or 0")
+    if unused := sorted(cluster.places.keys() - cluster.named_ends):
+        yield codes.UNUSED_NETWORK_SETTING(f"cluster.places: no delay is given for {some_of(unused)}", unused)
+
+
 def link_delay_s(scenario: Scenario, faults: Collection[Fault], one: str, other: str) -> float:
     """Return the one-way delay between two organizations during these faults. It is infinite if the link is cut."""
-    delay_ms = scenario.cluster.delay_ms
+    delay_ms = scenario.cluster.delay_between_ms(one, other) or 0
     for fault in faults:
         ends = len({one, other} & {*(fault.organizations or ())})
         if fault.kind is FaultKind.PARTITION and ends == 1:
@@ -68,8 +102,12 @@ def link_delay_s(scenario: Scenario, faults: Collection[Fault], one: str, other:
 class Network:
     """The links between the nodes of a run."""
 
-    def __init__(self, scenario: Scenario, backend: Backend, events: Events) -> None:
+    def __init__(
+        self, scenario: Scenario, backend: Backend, events: Events, committees: Committees | None = None
+    ) -> None:
         self._scenario = scenario
+        self._committees = committees or _shared_seats(scenario)
+        self._was_cut_off = False
         self._backend = backend
         self._events = events
         self._coming = {place: fault for place, fault in enumerate(scenario.faults) if fault.organizations}
@@ -84,12 +122,17 @@ class Network:
         for place, fault in tuple(self._active.items()):
             if not fault.lasts(number):
                 self._end(place)
+        if self._was_cut_off:
+            # A run has no pause between intervals, in which a region would find its hub again.
+            await self._apply()
+            await self.catch_up()
         for place, fault in tuple(self._coming.items()):
             if fault.lasts(number):
                 self._active[place] = self._coming.pop(place)
                 self._events.add("fault", fault=fault.kind, target=fault.target, number=number)
                 if fault.seconds is not None:
                     self._timers.append(asyncio.create_task(self._end_after(place, fault.seconds)))
+        self._was_cut_off = bool(self._partition().cut_off())
         await self._apply()
 
     async def catch_up(self) -> None:
@@ -97,25 +140,24 @@ class Network:
 
         A quorum does not wait for a slow node. If that node takes too long here too, the verification names its gap.
         """
-        names = [name for name in self._scenario.organizations if self._reaches_quorum(name)]
+        names = self._committees.validators
         with suppress(TimeoutError):
             async with asyncio.timeout(_CATCH_UP_S):
                 highest = Counter[str]()
                 for name in names:
-                    highest |= Counter(await self._backend.heights(name))
+                    for chain, height in (await self._backend.heights(name)).items():
+                        highest[chain] = max(highest[chain], height)
                 for name in names:
                     while await self._is_behind(name, highest):
                         await asyncio.sleep(_LOOK_S)
 
     async def _is_behind(self, organization: str, highest: Counter[str]) -> bool:
         heights = await self._backend.heights(organization)
-        return any(height < highest[chain] for chain, height in heights.items())
+        lagging = (chain for chain, height in heights.items() if height < highest[chain])
+        return any(self._partition().reaches_quorum(organization, chain) for chain in lagging)
 
-    def _reaches_quorum(self, organization: str) -> bool:
-        names = self._scenario.organizations
-        others = (name for name in names if name != organization)
-        delays_s = (link_delay_s(self._scenario, self._active.values(), organization, other) for other in others)
-        return 1 + sum(map(math.isfinite, delays_s)) >= quorum(len(names))
+    def _partition(self) -> Partition:
+        return Partition(self._committees, [*self._active.values()])
 
     def close(self) -> None:
         """Stop the timers."""
@@ -135,6 +177,5 @@ class Network:
         if not self._is_used:
             return
         scenario, faults = self._scenario, self._active.values()
-        for one in scenario.organizations:
-            others = (name for name in scenario.organizations if name != one)
+        for one, others in self._committees.peers().items():
             await self._backend.impair(one, {other: link_delay_s(scenario, faults, one, other) for other in others})

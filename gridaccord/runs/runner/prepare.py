@@ -17,8 +17,10 @@ from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.interval.connections.ratings import unit_ratings_w
 from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.consortium import initial_contract_warnings
+from coordinator.node.setup.home import RUN_FACTS
 from gridaccord.runs.runner.agreements import baseline_warnings, period_warnings
-from gridaccord.runs.runner.consortium import consortium_of, with_patience, write_consortium
+from gridaccord.runs.runner.committees import Committees
+from gridaccord.runs.runner.consortium import HUB, consortium_of, with_patience, write_consortium
 from gridaccord.runs.runner.daily_plans import DailyPlans
 from gridaccord.runs.runner.day_ahead import (
     PLANNED_DAILY,
@@ -42,6 +44,7 @@ from gridaccord.runs.runner.real_time import (
     two_stages_of,
 )
 from gridaccord.runs.runner.rehearsed_strategies import store_strategies, stored_strategies
+from gridaccord.runs.runner.run_facts import checked_facts, store_facts
 from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
 from gridaccord.runs.runner.simulated import founding
@@ -78,14 +81,17 @@ def prepare(
     if resume:
         scenario = folder.as_begun(folder.with_kept_series(scenario, only_missing=True))
     has_begun = resume and folder.has_chains(scenario)
+    if has_begun and (facts := min(folder.consortium.glob(f"*/chains/{HUB}/{RUN_FACTS}"), default=None)):
+        checked_facts(folder, facts)
     case = None if has_begun else with_closed_cycles(scenario, scenario.read_case(), for_chains=True)
     market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
     for fleet in market.plans.values():
         check_strategies(fleet)
     has_plans = scenario.commitment or market.parameters.stores
-    _check_faults(scenario, market)
-    check_network_faults(scenario)
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
+    committees = Committees(scenario, market.regions, groups)
+    _check_faults(scenario, market, committees)
+    check_network_faults(scenario, committees)
     _check_silence(scenario, groups, len(market.regions), len(market.intervals))
     changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
     has_changes, cut = bool(changes or market.outages), market.cut_of(market.network_of(market.case.grid))
@@ -102,18 +108,19 @@ def prepare(
         about_input = [
             *without_budgets(market.warnings, market.case),
             *about_feeders,
-            *network_warnings(patient),
+            *network_warnings(patient, committees),
+            *committees.diagnostics(),
             *(preview_warnings(market.plans.values()) if has_plans and case is not None else ()),
             *period_warnings(scenario, case_intervals(market.intervals)),
             *baseline_warnings(scenario, case_intervals(market.intervals)),
-            *(() if case is None else _contract_warnings(scenario, market, case, tree)),
+            *(() if case is None else _contract_warnings(scenario, market, case, tree, committees)),
         ]
     scenario.strictness.check(about_input)
     days = []
     rehearsal = None
     about_rehearsal: list[Diagnostic] = []
     if not has_begun:
-        _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
+        _ports(scenario, committees)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
     store_diagnostics(folder.path, Origin.INPUT, about_input)
     if undecided := [note for note in market.notes if is_about_budgets(note, market.case.budgets)]:
@@ -153,7 +160,7 @@ def prepare(
         folder.write_stores([site.store for site in market.parameters.stores])
         if scenario.commitment:
             store_plans(folder, days)
-        ports = _ports(scenario)
+        ports = _ports(scenario, committees)
         with founding(scenario):
             write_consortium(
                 patient,
@@ -169,6 +176,7 @@ def prepare(
                 ratings_w=_raised_ratings_w(market, case) | anchor_ratings_w(market),
                 case=replace(case, grid=replace(case.grid, buses_without_guess=market.case.grid.buses_without_guess)),
             )
+            store_facts(folder, scenario, committees, case_intervals(market.intervals))
     parts = [_part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()]
     daily = DailyPlans(folder, market) if is_daily else None
     if daily is not None:
@@ -193,10 +201,13 @@ def prepare(
         instructions=real_time.instructions if real_time else (),
         derates=real_time.derates if real_time else (),
         daily=daily,
+        committees=committees,
     )
 
 
-def _contract_warnings(scenario: Scenario, market: ScenarioMarket, case: Case, tree: Groups | None) -> list[Diagnostic]:
+def _contract_warnings(
+    scenario: Scenario, market: ScenarioMarket, case: Case, tree: Groups | None, committees: Committees
+) -> list[Diagnostic]:
     """Return the warnings about the terms of contracts. The real consortium comes too late: it needs the plans."""
     if not (scenario.contracts or scenario.communities or scenario.events):
         return []
@@ -207,7 +218,7 @@ def _contract_warnings(scenario: Scenario, market: ScenarioMarket, case: Case, t
         market.intervals,
         _extra_stores(scenario, market),
         dict.fromkeys(market.regions, ()),
-        _ports(scenario),
+        _ports(scenario, committees),
         tree,
         _extra_load_buses(market, case),
     )
@@ -249,7 +260,7 @@ def _part(scenario: Scenario, folder: RunFolder, owner: str, plan: FleetPlan, ke
     return Part(plan.region, folder.home(owner), fleets, folder.snapshots(plan.region, len(fleets)), keys, is_killed)
 
 
-def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
+def _check_faults(scenario: Scenario, market: ScenarioMarket, committees: Committees) -> None:
     """Raise ConfigurationError if a fault begins after the last interval, or names something that does not exist."""
     last = len(market.intervals) - 1
     for number, fault in enumerate(scenario.faults):
@@ -266,7 +277,7 @@ def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
         kind = "line" if fault.kind is FaultKind.LINE_OUTAGE else "tie-line"
         for key, given, known, problem in (
             ("region", fault.region, market.regions, f"there is no region {fault.region}"),
-            ("validators", fault.validators, scenario.organizations, f"there is no organization {fault.validators}"),
+            ("validators", fault.validators, committees.validators, f"there is no organization {fault.validators}"),
             ("line", fault.line, ties, f"region {fault.region} has no {kind} {fault.line}"),
         ):
             if given is not None and given not in known:
@@ -319,9 +330,9 @@ def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: 
             raise ConfigurationError(f"fault silent: {problem}; silence fewer regions, or make larger groups")
 
 
-def _ports(scenario: Scenario) -> Sequence[int]:
+def _ports(scenario: Scenario, committees: Committees) -> Sequence[int]:
     """Return a port for each organization. Pick free ports if the scenario sets none. Raises ConfigurationError."""
-    count = len(scenario.organizations)
+    count = len(committees.organizations)
     # Simulated nodes bind no port, but their addresses must be the same in each run.
     first = 1 if scenario.cluster.is_simulated else scenario.cluster.port
     if first is not None:

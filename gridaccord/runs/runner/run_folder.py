@@ -8,6 +8,7 @@ market.json      the convention, the regions, and where quadratic costs have the
 plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
 strategies.json  what strategies have earned in the rehearsal
 stores.json      the limits and targets of each store, so that a report never has to run user-defined classes
+files.salt       the key of the digests by which the hub binds these files
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 diagnostics/     how far the results can be trusted
 events.jsonl     the events of the run
@@ -184,7 +185,8 @@ class RunFolder:
     def complete(self, scenario: Scenario) -> None:
         """Mark the run as complete. A run that was complete before keeps the versions that made it."""
         if self.manifest().get("state") != COMPLETE:
-            self.write_manifest(scenario, COMPLETE, ended=now_iso())
+            # The case's files may have changed meanwhile, but the hub has bound the first hash.
+            self._write_manifest(self.manifest(), scenario=scenario.name, state=COMPLETE, ended=now_iso())
 
     def write_manifest(self, scenario: Scenario, state: str, **more: object) -> None:
         """Update the manifest. Keys that are not given keep their values."""

@@ -39,7 +39,7 @@ _CPUS_BESIDE_NODES = 2
 VERIFIED = Column("verified", pa.bool_(), "", "whether the run has passed every check")
 PLACEMENT = (
     Column("tolerated_faults", pa.int64(), "", "faulty validators that every chain tolerates; 0 with fewer than four"),
-    Column("validators", pa.int64(), "", "number of organizations"),
+    Column("validators", pa.int64(), "", "number of organizations that ran a node"),
     Column("machine", pa.string(), "", "name of the machine that made the run"),
     Column("cpus", pa.float64(), "", "cores that no other task of the cluster could use; null if none were reserved"),
     Column("cpus_needed", pa.int64(), "", "one for each process of validators, and two for all else; 1 if simulated"),
@@ -75,10 +75,10 @@ class Runs:
         return min(needed, _CPUS_BESIDE_NODES) if self.in_process else needed
 
 
-def _cpus_needed(scenario: Scenario) -> int:
+def _cpus_needed(scenario: Scenario, nodes: int = 0) -> int:
     if scenario.cluster.is_simulated:
         return 1
-    return len(scenario.organizations) * (scenario.cluster.processes or 1) + _CPUS_BESIDE_NODES
+    return (nodes or len(scenario.organizations)) * (scenario.cluster.processes or 1) + _CPUS_BESIDE_NODES
 
 
 def places_itself(scenario: Scenario) -> bool:
@@ -179,9 +179,11 @@ def _make_run(runs: Runs, scenario: Scenario, inputs: _Inputs, is_alone: bool) -
         for file, copy in copies.items():
             error = error.replace(str(copy), str(file))
         row["error"] = error
-    needed = _cpus_needed(scenario)
+    # With `committee`, the number of nodes depends on the case.
+    nodes = sum(name.match("logs/*.log") for name in files) if scenario.committee else 0
+    needed = _cpus_needed(scenario, nodes)
     placement: Row = {
-        "validators": len(scenario.organizations),
+        "validators": nodes or len(scenario.organizations),
         "machine": platform.node(),
         "cpus": cpus,
         "cpus_needed": needed,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from datetime import UTC, datetime
 
 from coordinator.interval.chain.region import Paid
 from coordinator.interval.chain.region.sealing import UNOPENED_EVENT
@@ -13,8 +14,8 @@ from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import MANIFEST, RunRecord
 from gridaccord.runs.results.events import case_times
 from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.runs.runner.run_facts import FAULTS_OF_READINGS
 from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
-from gridaccord.scenario.scenario import FaultKind
 
 
 class Completeness:
@@ -33,12 +34,16 @@ class Completeness:
         return [f"{gap} ({count:,})" for gap, count in self._gaps.items()]
 
     def run(self) -> None:
-        """Check every interval that the run's events or any ledger know."""
+        """Check every interval of the run, and any other that a ledger has."""
         record = self._record
         ended = {one.interval for one in record.hub.ended}
         intervals = sorted(ended.union(*(region.schedules for region in record.regions)))
         starts_ms = {interval.start_s * 1000 for interval in intervals}
-        for start_ms, start in case_times(record.events).items():
+        expected = case_times(record.events)
+        if record.facts and self._is_finished:
+            in_utc = {at_s * 1000: datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in record.facts.starts_s}
+            expected = {start_ms: expected.get(start_ms, start) for start_ms, start in in_utc.items()}
+        for start_ms, start in expected.items():
             self._expect(start_ms in starts_ms, None, "", "an interval that no ledger has", start)
         for interval in intervals:
             self._expect(interval in ended, interval, "", "an interval that the hub has not ended")
@@ -52,9 +57,9 @@ class Completeness:
         events = (event for block in read_blocks(chain) for receipt in block.receipts for event in receipt.events)
         unopened = {Paid.decode(event.payload).interval for event in events if event.kind == UNOPENED_EVENT}
         billed = {bill.interval for bill in region.bills}
-        lacks_readings = any(
-            event.get("fault") in (FaultKind.LATE_READINGS, FaultKind.LYING_METERS) for event in self._record.events
-        )
+        lacks_readings = any(event.get("fault") in FAULTS_OF_READINGS for event in self._record.events)
+        if self._record.facts:
+            lacks_readings = self._record.facts.lacks_readings
         for interval in intervals:
             found = region.schedules.get(interval)
             self._expect(found is not None, interval, region.name, "an interval without a schedule")

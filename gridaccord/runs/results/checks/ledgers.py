@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from functools import cache, partial
+
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP
+from coordinator.interval.chain import hub_books
 from coordinator.ledger.formats.records import MISCONDUCT, VALIDATOR
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.verification.audit_signed import FORMAT_2_SCOPE
-from gridaccord.ledgers.run_ledgers import CONSORTIUM, ChainFile, chain_files, open_view, organizations
+from gridaccord.ledgers.run_ledgers import CONSORTIUM, ChainFile, chain_files, has_module, open_view, organizations
 from gridaccord.runs.results.checks.audits import Audits
 from gridaccord.runs.results.checks.verdict import ChainProof, Check
 from gridaccord.runs.results.run_grid import RunLedgers
@@ -40,6 +44,12 @@ class LedgerChecks:
             copies = {name: chains[chain.name] for name, chains in others.items() if chain.name in chains}
             self.proofs.append(self._chain(chain, copies))
             self._note_gaps(chain, copies)
+        for genesis in sorted((run / CONSORTIUM).glob("*/chains/*/genesis.json")):
+            organization = genesis.parents[2].name
+            # To register a group, the validators of the hub above have its genesis file, and nothing else.
+            is_expected = any(file != genesis for file in genesis.parent.iterdir())
+            if is_expected and genesis.parent.name not in others.get(organization, ()):
+                self._lacking.setdefault(organization, []).append(f"{genesis.parent.name} is missing")
 
     def _note_gaps(self, chain: ChainFile, copies: dict[str, ChainFile]) -> None:
         """Note the copies that lack transactions. Nodes never stop at the same moment, so empty blocks do not count."""
@@ -50,9 +60,6 @@ class LedgerChecks:
         for name, copy in copies.items():
             if copy.height < needed:
                 self._lacking.setdefault(name, []).append(f"{chain.name} ends at block {copy.height} of {chain.height}")
-        for home in (self._folder.path / CONSORTIUM).glob("*"):
-            if home.name not in copies and (home / "chains" / chain.name / "genesis.json").exists():
-                self._lacking.setdefault(home.name, []).append(f"{chain.name} is missing")
 
     def _chain(self, chain: ChainFile, copies: dict[str, ChainFile]) -> ChainProof:
         report = self._audits[chain.name].result()
@@ -66,18 +73,19 @@ class LedgerChecks:
             self.audits.add_condition(False, None, "", chain.name, line)
         common = min(copy.height for copy in copies.values())
         agreeing = []
+        own_digest = cache(partial(digest_at, chain))
         for name, copy in copies.items():
             last = min(copy.height, chain.height)
-            same = copy.genesis.chain_id == chain.genesis.chain_id and digest_at(copy, last) == digest_at(chain, last)
+            same = copy.genesis.chain_id == chain.genesis.chain_id and digest_at(copy, last) == own_digest(last)
             self.tips.add_condition(same, None, "", f"{chain.name} of {name}", f"a different block at height {last}")
             agreeing += [name] if same else []
         return ChainProof(
             chain=chain.name,
-            role="hub" if chain is self._folder.hub else "group" if chain in self._folder.groups else "region",
+            role=_role(chain),
             chain_id=report.chain_id,
-            organization=self._folder.organization,
+            organization=chain.organization,
             height=chain.height,
-            tip=digest_at(chain, chain.height),
+            tip=own_digest(chain.height),
             finding=finding,
             blocks=report.blocks,
             transactions=report.transactions,
@@ -88,6 +96,12 @@ class LedgerChecks:
             validators=_validators(chain) if report.valid and not chain.is_format_2 else None,
             convicted=_convicted(chain) if report.valid and not chain.is_format_2 else (),
         )
+
+
+def _role(chain: ChainFile) -> str:
+    if has_module(chain, ESCROW_GROUP.name):
+        return "group"
+    return "hub" if has_module(chain, hub_books.NAME) else "region"
 
 
 def _validators(chain: ChainFile) -> int:

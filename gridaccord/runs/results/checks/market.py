@@ -149,6 +149,8 @@ class MarketChecks:
     def check_coupling(self) -> None:
         """Check that all regions took part in each interval."""
         silent, before = silenced(self._run.events), frozenset[str]()
+        if facts := self._run.facts:
+            silent = {at_s * 1000: frozenset(names) for at_s, names in zip(facts.starts_s, facts.excused, strict=True)}
         for ended in self._run.hub.ended:
             now = silent.get(ended.interval.start_s * 1000, frozenset())
             self._coupled(ended, now | before)
@@ -204,16 +206,15 @@ class MarketChecks:
                 self._acceptance(interval, region, row, objective_eur_per_h)
 
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
-        """Check that every region took part in the coupling, unless the scenario silenced it.
+        """Check that every region took part in the coupling, unless the scenario silenced it or cut it off.
 
         A silenced region is also excused in the next interval. This is because the hub waits only briefly for a region
         that was just silent, and may exclude the region again. The others are excused if the hub has then
         suspended the market for all.
 
-        The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
-        check is skipped there.
+        The check must know the run's faults, so it is skipped in a node's folder.
         """
-        if not self._record.events:
+        if not (self._record.events or self._record.facts):
             return
         names = self._record.hub.parameters.regions
         is_suspended = bool(silent) and ended.interval in self._record.hub.suspensions.declared

@@ -129,9 +129,11 @@ class MoneyChecks:
                 else:
                     at_borders = borders(public, agreement.outcome, ended.ties_out)
                     due |= transfers_in_two_stages(result.terms, number, interval.duration_s, at_borders, regions)
-        for item in agreement.agreed.regions:
+        for item in (item for item in agreement.agreed.regions if agreement.covers(item.name)):
             refund = item.for_positions.refund if item.for_positions else 0  # `PositionChecks` recomputes it.
             self.transfers.add_deviation(abs(due[item.name] + refund - item.amount), interval, item.name, "transfer")
+        if agreement.known is not None:
+            return  # The replay of each hub has checked its own sum.
         of_links = [item for item in agreement.agreed.owners if item.name != ROUNDED_FLOWS]
         items = (*agreement.agreed.regions, *of_links)
         left = sum(item.amount for item in items)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from coordinator.consensus.validators import max_faulty
 from coordinator.interval.statements.topics import Interval
+from gridaccord.ledgers.joint_optimum import JointOptimum
 from gridaccord.runs.results.tables import Row
 
 
@@ -106,6 +107,10 @@ class Verification:
     """The regions whose ledgers were not there."""
     is_apart: bool = False
     """True if each region was checked against the hub's agreements only, and not on one grid with the others."""
+    joint_optimum: JointOptimum | None = None
+    """What the ledgers of the hubs prove by themselves."""
+    on_trust: str = ""
+    """A sentence about the files that the checks have used, although no ledger vouches for them."""
 
     @property
     def failures(self) -> Iterator[Failure]:

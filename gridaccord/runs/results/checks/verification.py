@@ -1,7 +1,7 @@
 """Independent verification of a run: is it feasible, optimal, paid for to the micro-unit, and proven?
 
-The verification uses only the ledgers and the files of the grid. `verify` returns its results, and `write_verification`
-writes them beside the run's tables.
+The verification uses only the ledgers and the files that they bind. `verify` returns its results, and
+`write_verification` writes them beside the run's tables.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from gridaccord.runs.results.checks.suspension_prices import SuspensionPrices
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest, read_run
 from gridaccord.runs.results.tables import FOLDER, PROOFS, Row, write_tables
+from gridaccord_base.text import some_of
 
 
 def verify(run: Path) -> Verification:
@@ -36,6 +37,9 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None, spread: S
         whole = Completeness(record)
         for part in (money, whole, ledgers):
             part.run()
+    optimum = record.hub.optimum
+    for failure in optimum.failures if optimum else ():
+        ledgers.audits.add_condition(False, None, "", "joint optimum", failure)
     planned = DayAheadChecks(record, is_finished=whole.check.checked > 0)
     planned.run()
     sold = PositionChecks(record)
@@ -64,17 +68,26 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None, spread: S
         unchecked += (f"the optimum and the flows of a coupling that a region left after agreeing ({abandoned:,})",)
     if unseen := record.folder.unseen:
         unchecked += (
-            f"the offers, grids and bills of {', '.join(unseen)}, which only their validators have; totals lack them",
+            f"the offers, grids and bills of {some_of(unseen)}, which only their validators have; totals lack them",
         )
     if is_apart := record.folder.is_apart:
-        unchecked += (
-            "the optimum of all regions, prices at inner buses, outages, losses and voltages;"
-            " they rest on the quorums' signatures",
-        )
+        unchecked += ("prices at inner buses, outages, losses and voltages; they rest on the quorums' signatures",)
         if alone := sum(schedule.is_alone for region in record.regions for schedule in region.schedules.values()):
             unchecked += (f"the dispatch and the flows in an interval without coupling ({alone:,})",)
     rows = tuple(market.lines.outage_rows), tuple(market.limit_rows)
-    return Verification(checks, tuple(ledgers.proofs), unchecked, *rows, unseen, is_apart)
+    return Verification(checks, tuple(ledgers.proofs), unchecked, *rows, unseen, is_apart, optimum, _on_trust(record))
+
+
+def _on_trust(record: RunRecord) -> str:
+    parts = []
+    if unbound := record.folder.unbound():
+        cause = "no digest on their ledgers could be compared, as before protocol version 7"
+        parts.append(f"the ratings and grids of {some_of(unbound)} are taken on trust: {cause}")
+    if record.facts and record.facts.unchecked:
+        parts.append(f"{some_of(record.facts.unchecked)} of the run could not be compared with the ledger")
+    elif record.events and not record.facts:
+        parts.append("no ledger binds the run's own files")
+    return "; ".join(parts)
 
 
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:

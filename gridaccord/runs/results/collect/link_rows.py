@@ -42,6 +42,8 @@ def link_rows(folder: RunLedgers, ended: EndedInterval) -> Iterator[Row]:
     for link, name in enumerate(links.link_ids):
         from_region = links.region_names[links.link_from_region[link]]
         to_region = links.region_names[links.link_to_region[link]]
+        if not (ended.agreement.covers(from_region) and ended.agreement.covers(to_region)):
+            continue
         buses = (bus_at.get((from_region, link, -1)), bus_at.get((to_region, link, 1)))
         flow = flow_columns(outcome.link_w[link], links.link_min_w[link], links.link_max_w[link], shadow_prices[link])
         yield (ended.interval.start_s * 1000, name, *buses, from_region, to_region, *flow)

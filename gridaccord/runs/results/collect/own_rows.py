@@ -91,6 +91,8 @@ def agreed_ties(first: PublicNetwork, ended: EndedInterval) -> Iterator[TieFlow]
     for tie, flow_w in enumerate(public.tie_flow_w(agreed.boundary_angle).tolist()):
         ends = [ties.tie_from[tie], ties.tie_to[tie]]
         from_region, to_region = (ties.region_names[number] for number in ties.boundary_region[ends])
+        if not ended.agreement.covers(from_region, to_region):
+            continue
         shadow_price = abs(per_mwh(int(agreed.tie_shadow_price[tie])))
         columns = flow_columns(flow_w, ties.tie_flow_min_w[tie], ties.tie_flow_max_w[tie], shadow_price)
         from_bus, to_bus = (ties.boundary_ids[end] for end in ends)

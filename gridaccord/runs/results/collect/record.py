@@ -11,13 +11,15 @@ from typing import Any
 
 from coordinator.interval.statements.topics import Interval
 from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.run_ledgers import is_home
 from gridaccord.runs.results.events import Event, read_events
 from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_hub_history
 from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, rules_of
 from gridaccord.runs.results.region_history import RegionHistory, read_region_history
 from gridaccord.runs.results.run_grid import RunLedgers, open_run
 from gridaccord.runs.results.whole_grid import join, side_by_side
-from gridaccord.runs.runner.run_folder import FORMAT
+from gridaccord.runs.runner.run_facts import RunFacts, bound_facts
+from gridaccord.runs.runner.run_folder import FORMAT, RunFolder
 from gridaccord_base.stamps import FormatError
 
 MANIFEST = "manifest.json"
@@ -36,6 +38,8 @@ class RunRecord:
     regions: tuple[RegionHistory, ...]
     outcomes: dict[Interval, IntervalOutcome]
     events: list[Event]
+    facts: RunFacts | None = None
+    """None for the folder of a node, and for a run whose hub binds none. The checks then go by the `events`."""
 
     def trading(self, interval: Interval) -> list[RegionHistory]:
         """Return the regions that trade under an interval's terms."""
@@ -59,6 +63,7 @@ def read_run(run: Path) -> RunRecord:
     """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
     _manifest(run)  # Refuses the run of a later release.
     folder = open_run(run)
+    facts = None if is_home(run) else bound_facts(RunFolder(run), folder.hub)
     # The regions are read first, so that the hub's ledger is never older than theirs.
     regions = tuple(read_region_history(chain) for chain in folder.regions)
     hub = read_hub_history(folder)
@@ -71,7 +76,7 @@ def read_run(run: Path) -> RunRecord:
     if folder.changes:
         found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
     outcomes = {interval: outcome for interval, outcome in found if outcome is not None}
-    return RunRecord(folder, study, hub, regions, outcomes, read_events(run))
+    return RunRecord(folder, study, hub, regions, outcomes, read_events(run), facts)
 
 
 def _add_suspended(hub: HubHistory, regions: Sequence[RegionHistory]) -> None:

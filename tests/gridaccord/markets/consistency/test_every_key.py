@@ -30,6 +30,7 @@ from topology.pypsa.writing import write_pypsa
 
 MACHINERY = {
     *("name", "clock", "interval_s", "organizations", "pace", "hub_pace", "epoch_length", "cluster", "overlap"),
+    "committee",
     *("devices.meters", "devices.fleets", "devices.gateway_batches", "devices.tie_meters"),
     *("market.asset", "market.collateral", "strict", "accept"),
     *("market.imbalance_spread_per_mwh", "market.step_s", "market.absent_s", "market.fallback", "market.suspects"),

@@ -1,0 +1,70 @@
+"""Works out which chains go on during the partitions of a scenario, and which regions lose their hub."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from coordinator.consensus.validators import quorum
+from coordinator.market.tree.layout import TOP
+from gridaccord.runs.runner.committees import Committees
+from gridaccord.runs.runner.groups import can_begin
+from gridaccord.scenario.scenario import Fault, FaultKind
+
+
+class Partition:
+    """The network during some faults. Two organizations reach each other if the same partitions name them."""
+
+    def __init__(self, committees: Committees, faults: Sequence[Fault]) -> None:
+        self._committees = committees
+        self._named = [{*(fault.organizations or ())} for fault in faults if fault.kind is FaultKind.PARTITION]
+        self._silent = {fault.region for fault in faults if fault.kind is FaultKind.SILENT}
+
+    def _side_of(self, organization: str) -> tuple[bool, ...]:
+        return tuple(organization in named for named in self._named)
+
+    def _side_with_quorum(self, chain: str) -> tuple[bool, ...] | None:
+        seats = self._committees.seats.get(chain, self._committees.organizations)
+        side, count = Counter(map(self._side_of, seats)).most_common(1)[0]
+        return side if count >= quorum(len(seats)) else None
+
+    def reaches_quorum(self, organization: str, chain: str) -> bool:
+        """Return whether an organization still gets the blocks of a chain."""
+        return self._side_of(organization) == self._side_with_quorum(chain)
+
+    def cut_off(self) -> list[str]:
+        """Return the regions without which the top hub goes on."""
+        side = self._side_with_quorum(TOP)
+        if side is None or not self._named:
+            return []
+        reached = {TOP}
+        for hub, members in reversed([*self._committees.groups.items()]):
+            reached.update(name for name in members if hub in reached and self._side_with_quorum(name) == side)
+        return [region for region in self._committees.regions if region not in reached]
+
+    def obstacle(self) -> str:
+        """Return why no interval can end while the partition lasts, or an empty string."""
+        committees = self._committees
+        for chain, seats in committees.seats.items():
+            if self._side_with_quorum(chain) is None:
+                validators = "organizations" if seats == committees.organizations else f"validators of chain {chain}"
+                return f"no side keeps over two thirds of the {validators}"
+        for group in committees.groups:
+            if self._side_with_quorum(group) != self._side_with_quorum(TOP):
+                return f"{group} cannot reach the hub"
+        if self.cut_off() and not can_begin(committees.groups, {*self.cut_off(), *self._silent}):
+            return "fewer than two members can reach the hub"
+        return ""
+
+
+def cut_off_in(committees: Committees, faults: Sequence[Fault], number: int) -> set[str]:
+    """Return the regions that lose their hub for some time of an interval. Timed partitions end one after another."""
+    lasting = [fault for fault in faults if fault.kind is FaultKind.PARTITION and fault.lasts(number)]
+    lasting.sort(key=lambda fault: (fault.seconds is None, fault.interval, fault.seconds))
+    return {region for ended in range(len(lasting)) for region in Partition(committees, lasting[ended:]).cut_off()}
+
+
+def waiting_regions(committees: Committees, faults: Sequence[Fault]) -> set[str]:
+    """Return the regions that must give up waiting for their hub, because a partition lasts until an interval ends."""
+    untimed = [fault for fault in faults if fault.seconds is None]
+    return {region for fault in untimed for region in cut_off_in(committees, untimed, fault.interval)}
