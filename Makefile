@@ -41,8 +41,10 @@ ifneq ($(WITH),)
 	@$(call install_packages,$(WITH:%='%'))
 endif
 
+# SCENARIO=FILE runs another scenario.
+SCENARIO := examples/rts_gmlc/evening.yaml
 run: $(RUNS)
-	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml --strict
+	$(BIN)/gridaccord run "$(SCENARIO)" $(if $(filter file,$(origin SCENARIO)),--strict)
 
 # ALL=1 adds the slow and the heavy tests. Of large families of seeds, it runs CI's sample and one that the commit's hash
 # draws, unless SEEDS=all.

@@ -1,9 +1,10 @@
 """Time `make run` in a fresh clone, without package caches: what a new user waits for until the first report.
 
-python -m benchmarks.first_report [--against COMMIT] [--rounds N] [--repository FOLDER]
+python -m benchmarks.first_report [--against COMMIT] [--rounds N] [--repository FOLDER] [--plain]
 
-It also measures the CPU time of an interval in all processes, and then repeats HEAD's run with one validator.
-With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD misses one of three aims.
+Each commit runs `secure_day.yaml`. The benchmark also measures the CPU time of an interval in all processes, and then
+repeats HEAD's run with one validator. With `--plain`, each commit runs its own default scenario, and only time counts.
+With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD misses an aim.
 A virtual machine's speed can drift by a fifth within minutes, so judge by the median of several rounds.
 """
 
@@ -11,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import subprocess
 import sys
 import time
@@ -27,6 +29,8 @@ from benchmarks.watching import watched
 _ROOT = Path(__file__).resolve().parent.parent
 _AIMS = {"time": 2 / 3, "CPU of an interval": 0.7, "CPU of an interval, with one validator": 0.3}
 """The aims, as shares of the earlier commit's figures with its four validators."""
+_PLAIN_AIMS = {"time": 0.6}
+_SAME_SCENARIO = "SCENARIO=examples/rts_gmlc/secure_day.yaml"
 _PHASES = {
     "install": "/gridaccord run ",
     "plan": "market intervals follow",
@@ -55,7 +59,7 @@ class Figures:
         return f"{self.total_s:.0f} s ({phases}); an interval takes {self.interval_cpu_s:.2f} CPU s{alone}"
 
 
-def measured(repository: Path, commit: str, *, also_alone: bool) -> Figures:
+def measured(repository: Path, commit: str, *, also_alone: bool, is_plain: bool = False) -> Figures:
     """Measure a commit from the clone to the verified report. Raises RuntimeError."""
     # A new user has neither uv nor this environment.
     path = os.pathsep.join(folder for folder in os.get_exec_path() if not (Path(folder) / "uv").exists())
@@ -66,7 +70,8 @@ def measured(repository: Path, commit: str, *, also_alone: bool) -> Figures:
         clone, before = Path(folder) / "clone", time.monotonic()
         subprocess.run(["git", "clone", "--quiet", "--no-checkout", repository, clone], check=True)
         subprocess.run(["git", "checkout", "--quiet", commit], cwd=clone, check=True)
-        with _started(["make", "run"], clone, environment) as process, watched(process.pid) as usage:
+        make = ["make", "run"] if is_plain else ["make", "run", _SAME_SCENARIO]
+        with _started(make, clone, environment) as process, watched(process.pid) as usage:
             for line in process.stdout or ():
                 lines.append(line)
                 for phase in (name for name, words in _PHASES.items() if words in line):
@@ -75,7 +80,7 @@ def measured(repository: Path, commit: str, *, also_alone: bool) -> Figures:
         if process.returncode or found.keys() != _PHASES.keys():
             raise RuntimeError(f"make run of {commit} failed:\n{''.join(lines[-20:])}")
         (run,) = (clone / "results").iterdir()
-        command = next(line for line in lines if _PHASES["install"] in line).split()
+        command = shlex.split(next(line for line in lines if _PHASES["install"] in line))
         alone_cpu_s = _alone_cpu_s(command, clone, environment) if also_alone else None
         return Figures(found, usage.interval_cpu_s(run), alone_cpu_s)
 
@@ -98,16 +103,18 @@ def _started(command: list[str], folder: Path, environment: dict[str, str]) -> s
     )
 
 
-def _shares(repository: Path, against: str | None) -> dict[str, float]:
+def _shares(repository: Path, against: str | None, is_plain: bool) -> dict[str, float]:
     """Time the earlier commit and then HEAD, and print both. Return HEAD's shares of the earlier figures, by aim."""
     before = None
     if against:
-        before = measured(repository, against, also_alone=False)
+        before = measured(repository, against, also_alone=False, is_plain=is_plain)
         print(f"{against}: {before}", flush=True)
-    now = measured(repository, "HEAD", also_alone=True)
+    now = measured(repository, "HEAD", also_alone=not is_plain, is_plain=is_plain)
     print(f"HEAD: {now}", flush=True)
-    if before is None or now.alone_cpu_s is None:
+    if before is None:
         return {}
+    if now.alone_cpu_s is None:
+        return {"time": now.total_s / before.total_s}
     cpu_shares = (cpu_s / before.interval_cpu_s for cpu_s in (now.interval_cpu_s, now.alone_cpu_s))
     return dict(zip(_AIMS, (now.total_s / before.total_s, *cpu_shares), strict=True))
 
@@ -118,12 +125,13 @@ def main() -> int:
     parser.add_argument("--against", metavar="COMMIT")
     parser.add_argument("--rounds", type=int, default=1, help="alternate between the commits so many times")
     parser.add_argument("--repository", type=Path, default=_ROOT, metavar="FOLDER", help="clone this one instead")
+    parser.add_argument("--plain", action="store_true", help="time the default scenario of each commit")
     arguments = parser.parse_args()
     if arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
-    rounds = [_shares(arguments.repository, arguments.against) for _ in range(arguments.rounds)]
+    rounds = [_shares(arguments.repository, arguments.against, arguments.plain) for _ in range(arguments.rounds)]
     has_failed = False
-    for name, most in _AIMS.items() if arguments.against else ():
+    for name, most in (_PLAIN_AIMS if arguments.plain else _AIMS).items() if arguments.against else ():
         shares = sorted(one[name] for one in rounds)
         is_met = median(shares) <= most
         found = f"{median(shares):.2f} of the {name} ({shares[0]:.2f} to {shares[-1]:.2f})"

@@ -1,4 +1,4 @@
-"""The figures of the RTS-GMLC example are those of an independent program. CI runs `secure_day.yaml` on chains."""
+"""The figures of the RTS-GMLC example are those of an independent program. CI runs `evening.yaml` on chains."""
 
 from __future__ import annotations
 
@@ -44,13 +44,14 @@ def test_the_main_scenario_has_the_optimal_prices() -> None:
     assert result.prices[hours.prices.columns].to_numpy() == pytest.approx(hours.prices.to_numpy(), abs=1e-3)
 
 
-@proves("rts_gmlc/secure_day.yaml")
-def test_the_secure_day_survives_outages_produces_its_losses_and_keeps_minimums() -> None:
+@proves("rts_gmlc/secure_day.yaml", "rts_gmlc/evening.yaml")
+@pytest.mark.parametrize("name", ["secure_day", "evening"])
+def test_the_secure_hours_survive_outages_produce_their_losses_and_keep_minimums(name) -> None:
     announced = {
         "split the grid": "unless that splits the grid",
         "secures only branches": "the outage of a unit or link",
     }
-    result = simulated("rts_gmlc/secure_day.yaml", announced, intervals=2, look_ahead_h=0)
+    result = simulated(f"rts_gmlc/{name}.yaml", announced, intervals=2, look_ahead_h=0)
     lines = lines_of(JANUARY)
     units = read(JANUARY, "units").set_index("id")
     for time, flows_mw in result.flows.iterrows():
