@@ -2,7 +2,7 @@
 
     python -m benchmarks.large_runs [example] [units] [europe] [day] [--tiny] [--hours N] [--keep FOLDER]
 
-example the scenario of `make run`: a day of RTS-GMLC with N-1, losses and commitment
+example `secure_day.yaml`: a day of RTS-GMLC with N-1, losses and commitment
 units   950 units at one bus, sold a day ahead
 europe  two hours of PGLib's 9241_pegase in 8 regions, with N-1
 day     a day of PGLib's 2000_goc with N-1, losses and commitment; after an outage, lines may carry 150 %
@@ -112,7 +112,7 @@ def scenario_of(name: str, folder: Path, hours: int, tiny: bool) -> Row:
 
 
 def example_keys(folder: Path, hours: int, tiny: bool) -> Row:
-    """Return the keys of the scenario of `make run`."""
+    """Return the keys of `secure_day.yaml`."""
     folder.mkdir(parents=True)
     keys: Row = yaml.safe_load(_EXAMPLE.read_text(encoding="utf-8"))
     keys |= {"case": str(_EXAMPLE.with_name(str(keys["case"]))), "intervals": hours}

@@ -2,7 +2,7 @@
 
     python -m benchmarks.simulated_network [day] [timing] [validators] [regions] [--against COMMIT] [--tiny]
 
-day         the scenario of `make run`, on Ray and simulated. With `--against`, that commit makes the run on Ray
+day         `secure_day.yaml`, on Ray and simulated. With `--against`, that commit makes the run on Ray
 timing      five buses with 100 ms of delay: on Ray, simulated, and simulated beside two busy processes for each core
 validators  an interval of five buses with 64 validators
 regions     an interval of PGLib's 1354_pegase in 100 regions and groups of ten, with four validators
