@@ -29,7 +29,7 @@ from coordinator.ledger.verification.audit_report import Finding
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import INTERCONNECTION
-from coordinator.node.setup.interval_files import PublicFiles, hub_knowledge, read_terms, terms_folder
+from coordinator.node.setup.interval_files import PublicFiles, group_name, hub_knowledge, read_terms, terms_folder
 from gridaccord_base.text import printable, some_of
 
 
@@ -44,11 +44,13 @@ class HubReplay:
         self._folder = folder
         self._transcript = Transcript()
         public, self.tree = PublicFiles().read(self._folder, view)
+        self.has_losses = bool(public.loss_zones)
         self.watch: HubDuty | TreeWatch
         if self.tree is None:
             terms = partial(read_terms, self._folder, view)
             self.watch = HubDuty(hub_knowledge(view, public), self._transcript, terms)
         else:
+            self.name = group_name(self.tree, HubIntervals.of(view)) or self.name
             self.watch = TreeWatch(GroupKnowledge(self.tree, self.name), self._transcript, every_round=True)
         self.finding: Finding | None = None
         """The first false statement."""
@@ -148,6 +150,8 @@ def _optimum(hub: HubReplay, gap_micro_per_h: int) -> str:
     optimum = "the joint optimum of the regions' offers"
     if hub.tree is not None and hub.name != hub.tree.top:
         optimum = f"the optimum of {hub.name} at the prices from the hub above"
+    if hub.has_losses:
+        optimum += " with linear losses"
     return (
         f"in {len(hub.gaps_micro_per_h):,} of {total:,} interval{'s' * (total > 1)}, the agreed dispatch is within"
         f" {cents / 100:,.2f} {hub.parameters.asset}/h of {optimum}, and the transfers follow from its prices"

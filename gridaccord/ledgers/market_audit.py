@@ -13,6 +13,7 @@ from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.ledger.machine.state import Applied
 from coordinator.ledger.verification.audit import AuditReport, Finding, audit
 from coordinator.node.setup.bound_files import FileChanged, checked_files
+from coordinator.node.setup.home import INTERCONNECTION
 from coordinator.node.setup.modules import MODULES
 from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
 from gridaccord.ledgers.run_ledgers import chain_files, has_module, open_view
@@ -60,11 +61,13 @@ class MarketAudit:
     def _changed_file(self, ledger: Path) -> Finding | None:
         try:
             with open_view(ledger) as view:
-                checked_files(ledger.parent, bound_digests(view))
-            if isinstance(obstacle := self._obstacles.get(ledger), FileChanged):
-                raise obstacle
+                checked = checked_files(ledger.parent, bound_digests(view))
         except FileChanged as error:
             return Finding("state", None, "file", str(error))
+        # A ledger may be audited without its grid. But once it binds the grid beside it, all of that must be sound.
+        obstacle = self._obstacles.get(ledger)
+        if isinstance(obstacle, FileChanged) or (obstacle and INTERCONNECTION in checked):
+            return Finding("state", None, "file", str(obstacle))
         return None
 
     def optimum(self) -> JointOptimum | None:

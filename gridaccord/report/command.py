@@ -210,9 +210,9 @@ def write_report(
     found |= page_diagnostics(diagnostics)
     found["security"] = page_security(read_security_summary(run))
     title = str(manifest.get("scenario", run.resolve().name))
-    facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
+    facts = ({"optimum:": optimum} if optimum else {}) | _facts(manifest)
+    facts |= {"not checked:": "; ".join(unchecked)} if unchecked else {}
     facts |= {"trust:": trust} if trust else {}
-    facts |= {"optimum:": optimum} if optimum else {}
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 

@@ -77,7 +77,8 @@ def _public_in(folder: Path) -> PublicNetwork:
         equivalents = [(folder / EQUIVALENTS / f"{number}.bin").read_bytes() for number in range(count)]
         return PublicNetwork(interconnection, equivalents)
     except (GridError, ProtocolError, OSError) as error:
-        raise ConfigurationError(f"{folder}: {error}; copy the consortium's topology files there") from None
+        place = folder / EQUIVALENTS if isinstance(error, ProtocolError) else folder
+        raise ConfigurationError(f"{place}: {error}; copy the consortium's topology files there") from None
 
 
 def files_digest(public: PublicNetwork) -> bytes:
@@ -189,11 +190,17 @@ class PublicFiles:
         key = parameters.topology, parameters.asset, stored_file(hub, INTERCONNECTION), stored_file(hub, GROUPS)
         tree = self._trees.get(key) or _read_groups(hub, read_public(hub, parameters.topology), parameters.asset)
         self._trees[key] = tree
-        network = tree.networks.get(hub.name)
-        found = network and (network.public.topology_id, tuple(one.name for one in network.members))
-        if found != (place.topology, parameters.regions):
+        if group_name(tree, books) is None:
             raise ConfigurationError(f"{hub}: the groups differ from those of the genesis file; copy {GROUPS} again")
         return tree.public, tree
+
+
+def group_name(tree: PublicTree, hub: HubIntervals) -> str | None:
+    """Return the name of the group that has a hub's members and topology. The hub's folder may have any name."""
+    members = hub.parameters.regions
+    place = hub.tree
+    names = (name for name, network in tree.networks.items() if place and network.public.topology_id == place.topology)
+    return next((name for name in names if tuple(one.name for one in tree.networks[name].members) == members), None)
 
 
 def hub_knowledge(view: View, public: PublicNetwork) -> HubKnowledge:

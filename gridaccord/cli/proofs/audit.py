@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -27,11 +27,13 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.between.differences import Difference
 from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
-from gridaccord.ledgers.market_audit import MarketAudit
 from gridaccord.ledgers.reconciliation import differences_of, hub_ledger
 from gridaccord.ledgers.run_ledgers import chain_file, is_region
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
+
+if TYPE_CHECKING:
+    from gridaccord.ledgers.market_audit import MarketAudit
 
 LEDGER_FILE = "ledger.sqlite"
 _CHAIN_ID_DIGITS = 64
@@ -83,6 +85,9 @@ def audit(
     if is_node and (chain_id is not None or checkpoint is not None):
         raise ConfigurationError(f"--chain-id and --checkpoint are for one chain; give {path / 'chains' / 'NAME'}")
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
+    # The replay of a hub needs the solver's libraries, which `--help` should not wait for.
+    from gridaccord.ledgers.market_audit import MarketAudit
+
     market = MarketAudit()
     documents = {}
     findings = []

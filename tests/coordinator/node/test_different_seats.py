@@ -79,7 +79,7 @@ def test_outcome_reports_only_what_the_node_knows(running: Consortium) -> None:
 def test_a_node_that_only_follows_the_hub_gets_a_report(running: Consortium) -> None:
     report = succeed("report", running.home("beta"), "--json").json
     assert (report["verified"], report["unseen_regions"]) == (True, ["south", "west"])
-    assert "needs a node with the hub and a region" in gridaccord("report", running.home("alpha")).err
+    assert "needs a node with a region and its hub" in gridaccord("report", running.home("alpha")).err
 
 
 def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consortium, tmp_path: Path) -> None:

@@ -67,7 +67,7 @@ def test_a_node_follows_only_the_hubs_directly_above_its_chains(tmp_path):
         (lambda groups: groups[0].update(equivalent="ff"), "unusable"),
     ],
 )
-def test_a_node_refuses_other_groups_than_those_of_genesis(tmp_path, change, problem):
+def test_a_node_refuses_other_groups_than_those_of_genesis(tmp_path, monkeypatch, change, problem):
     home = init(tmp_path)["gamma"]
     folder, genesis = home.chain_folder("lowland"), home.genesis("lowland")
     view = start(genesis, machine_of(genesis, MODULES, Ed25519Scheme())).view
@@ -75,6 +75,10 @@ def test_a_node_refuses_other_groups_than_those_of_genesis(tmp_path, change, pro
     content = json.loads((folder / GROUPS).read_text())
     change(content["groups"])
     (folder / GROUPS).write_text(json.dumps(content))
+    with pytest.raises(ConfigurationError, match="differs from the file that the ledger binds"):
+        PublicFiles().read(folder, view)
+    # A ledger from before protocol version 7 binds no files.
+    monkeypatch.setattr("coordinator.node.setup.interval_files.bound_digests", lambda view: {})
     with pytest.raises(ConfigurationError, match=problem):
         PublicFiles().read(folder, view)
 

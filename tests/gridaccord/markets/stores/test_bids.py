@@ -27,10 +27,12 @@ def test_a_run_keeps_the_forecast_with_which_it_began(tmp_path):
     folder, file = RunFolder(tmp_path / "run"), tmp_path / "run" / "market.json"
     assert prepare(scenario, folder, resume=False).parts == prepare(scenario, folder, resume=True).parts
     assert set(stored_market(folder, scenario).expected_prices()["battery-b"]) == {20e6, 90e6}
-    file.write_text(file.read_text().replace('"forecast"', '"unknown"'))
+    stored = file.read_text()
+    file.write_text(stored.replace('"forecast"', '"unknown"'))
     assert set(stored_market(folder, scenario).expected_prices()["battery-b"]) == {20e6}
+    file.write_text(stored)
     (tmp_path / "run" / "stores.json").unlink()
-    with pytest.raises(ga.GridAccordError, match=r"stores\.json: the file is missing or damaged; restore it"):
+    with pytest.raises(ga.GridAccordError, match=r"stores\.json: .*; restore it"):
         prepare(scenario, folder, resume=True)
 
 

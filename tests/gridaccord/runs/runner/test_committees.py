@@ -179,6 +179,8 @@ class TestRun:
         for command in ("audit", "report"):
             ran = gridaccord(command, home)
             assert (ran.code, claim in ran.out) == (0, True)
+        shutil.copy(home / "chains/hub/equivalents/1.bin", home / "chains/hub/equivalents/0.bin")
+        assert gridaccord("audit", home).code == 1
         shutil.copy(home / "chains/hub/ledger.sqlite", tmp_path)
         bare = json.loads(gridaccord("audit", tmp_path / "ledger.sqlite", "--json").out)
         assert (bare["valid"], bare["joint_optimum"]["proven_intervals"]) == (True, 0)
