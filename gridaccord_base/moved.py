@@ -295,6 +295,27 @@ MODULES = {
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""
 
 NAMES = {
+    "coordinator.market.flowgate_program": {
+        "solve_flowgates": "coordinator.market.flowgate_prices",
+        **dict.fromkeys(
+            (
+                "displacements_w",
+                "easings_w",
+                "PublishedRoom",
+                "DISPLACEMENT_MIN_W",
+                "DISPLACEMENT_MAX_W",
+                "GATE_EXTRA_W",
+                "FAR_W",
+            ),
+            "coordinator.market.earlier_prices",
+        ),
+    },
+    "coordinator.market.last_mw": dict.fromkeys(
+        ("easings", "bound_shifts", "directions", "LESS", "MORE", "EITHER", "LEAST_ROOM_W", "BALANCE_EASING"),
+        "coordinator.market.earlier_prices",
+    ),
+    "coordinator.market.coupling.rounding": {"cost_preserved": "coordinator.market.coupling.earlier_witness"},
+    "coordinator.market.coupling.price_rule": {"WITNESS_TOLERANCE_FINE": "coordinator.market.coupling.earlier_witness"},
     "gridaccord.inputs.variants.lines": {"with_link": "gridaccord.inputs.variants.links"},
     "gridaccord.cli.accounts.contract": {"described": "gridaccord.cli.accounts.contract_text"},
     "actors.regions.region_gateway": {"COLUMNS_PER_BATCH": "coordinator.node.network.node_calls"},
@@ -632,6 +653,13 @@ NAMES = {
 """Maps today's name of a module to the names that have left it. Each leads to `module`, or to `module:new_name`."""
 
 MEMBERS = {
+    "coordinator.market.flowgate_program": {
+        "FlowgateProgram.magnified": "coordinator.market.earlier_prices:_magnified",
+        "FlowgateProgram.room_at": "coordinator.market.earlier_prices:_room_at",
+    },
+    "coordinator.market.coupling.round_problem": {
+        "DisplacedProblem.magnified": "coordinator.market.coupling.earlier_witness:_magnified"
+    },
     "actors.fleet.fleet": {"Fleet.coming": "next_interval"},
     "actors.fleet.plan": {"FleetPlan.batteries": "stores"},
     "actors.fleet.resources": {"Resources.check_coming": "check_is_next", "Resources.coming": "next_interval"},
@@ -671,7 +699,10 @@ MEMBERS = {
     "coordinator.ledger.formats.codec": {"Reader.raw": "take"},
     "coordinator.ledger.storage.journal_file": {"JournalFile.is_long": "needs_rewrite"},
     "coordinator.ledger.storage.store": {"Store.header_of": "header_by_digest"},
-    "coordinator.market.linear_program": {"LinearProgram.solve_afresh": "solve_from_scratch"},
+    "coordinator.market.linear_program": {
+        "LinearProgram.eased_duals": "coordinator.market.earlier_prices:eased_duals",
+        "LinearProgram.solve_afresh": "solve_from_scratch",
+    },
     "coordinator.node.between.relay": {"Side.evidence": "reader"},
     "coordinator.node.between.turns": {"Turns.put_off": "postpone"},
     "coordinator.node.chain.accusations": {"Accusations.bring": "submit_evidence"},

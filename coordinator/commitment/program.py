@@ -15,8 +15,10 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.errors import InfeasibleError, SolverError
-from coordinator.market.linear_program import run_solver
+from coordinator.market.last_mw import Moves, Room, SolvedMarket, choose_prices
+from coordinator.market.linear_program import bounds_in_solver, run_solver, seen_from, set_bounds
 from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.units import W_PER_MW
 
 Terms = list[tuple[int, float]]
 """A linear expression: pairs of a column and its coefficient."""
@@ -75,6 +77,7 @@ class Program:
             # Steepest edges would need new weights for all rows whenever some are added.
             self._highs.setOptionValue("simplex_dual_edge_weight_strategy", _DEVEX)
         self._waiting: list[_Rows] = []
+        self._all_rows: list[_Rows] = []
         self._passed_rows: list[int] = []
         self._is_lazy: list[bool] = []
         self._column_count = self._row_count = 0
@@ -135,6 +138,29 @@ class Program:
         """Return the shadow price of each row in the last optimum of `relaxed`. It is positive at a lower limit."""
         duals = np.zeros(self._row_count)
         duals[self._passed_rows] = self._highs.getSolution().row_dual
+        return duals
+
+    def chosen_duals(self, market: SolvedMarket, values: FloatArray, intervals: int) -> FloatArray:
+        """Return the duals that the price rule chooses for this optimum in MW. The program loses its bounds."""
+        duals = self.duals()
+        matrix = sp.vstack([_with_columns(rows.matrix, len(values)) for rows in self._all_rows], format="csr")
+        sides = np.vstack([rows.sides for rows in self._all_rows]).T
+
+        def solve(room: Room) -> Moves | None:
+            nonlocal duals
+            set_bounds(self._highs, Room(room.columns / W_PER_MW, room.rows[:, self._passed_rows] / W_PER_MW))
+            self._waiting = [rows._replace(sides=room.rows.T[rows.positions] / W_PER_MW) for rows in self._waiting]
+            try:
+                moved = self.relaxed().values * W_PER_MW
+            except InfeasibleError:
+                return None
+            duals = self.duals()
+            return moved, matrix @ moved
+
+        of_columns = seen_from(values, bounds_in_solver(self._highs).columns)
+        choose_prices(
+            market, Room(of_columns * W_PER_MW, seen_from(matrix @ values, sides) * W_PER_MW), solve, intervals
+        )
         return duals
 
     def bound(self, columns: IntArray, low: FloatArray, high: FloatArray) -> None:
@@ -218,6 +244,7 @@ class Program:
             sp.csr_matrix(entries, shape=(count, self._column_count), dtype=np.float64),
             np.array(self._sides, dtype=np.float64),
         )
+        self._all_rows.append(rows)
         if (is_lazy := np.array(self._is_lazy)).any():
             self._waiting.append(rows.only(is_lazy))
             rows = rows.only(~is_lazy)
@@ -238,6 +265,10 @@ _SEARCH = [
     ("mip_allow_restart", False),
 ]
 """These parts of the search take more time than they gain, because it begins close to the optimum."""
+
+
+def _with_columns(matrix: sp.csr_matrix, count: int) -> sp.csr_matrix:
+    return sp.csr_matrix((matrix.data, matrix.indices, matrix.indptr), (matrix.shape[0], count))
 
 
 def _solver() -> highspy.Highs:

@@ -16,6 +16,8 @@ losses             the losses of lines, as one more row for each zone
 clearing           the clearing problem, and its outcome in integers
 component_balance  the constraints that balance supply and demand in each AC component
 flowgate_program   the clearing problem with constraints only for the line limits that matter
+earlier_prices     the price rules of protocol versions up to 6
+flowgate_prices    solves the flowgate program, and chooses its prices
 certificate        proves that a clearing is feasible and nearly optimal
 central            central clearing with full information, the reference for the coupling
 direct/            clearing without rounds: of many intervals for studies, and of a region alone

@@ -17,15 +17,17 @@ import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
 from coordinator.market.component_balance import ComponentBalance
+from coordinator.market.earlier_prices import duals_alone
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
-from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
-from coordinator.market.last_mw import bound_shifts, directions, easings
+from coordinator.market.flowgate_prices import solve_flowgates
+from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum
+from coordinator.market.last_mw import SolvedMarket, Supply, is_penalty
 from coordinator.market.limits import Limits, Withdrawal
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MAGNIFICATION, MICRO
-from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
+from coordinator.market.offers import MICRO
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits, public_name
 from coordinator.market.sites import (
     component_at_sites,
     converted_steps,
@@ -86,7 +88,7 @@ def solve_central(
     for number in range(1, MAXIMUM_ROUNDS + 1):
         program, optimum = _solve_angles(problem, needed.limits, algorithm)
         if prices_last_mw:
-            optimum = replace(optimum, duals=program.last_mw_duals(optimum))
+            optimum = program.with_chosen_prices(optimum)
         solution = program.result(optimum)
         columns = optimum.columns
         if choose is not None:
@@ -262,29 +264,31 @@ class _AngleProgram:
         self._limited = np.flatnonzero(_is_limited(problem.network))
         buses, rows = problem.network.bus_count, sum(len(one) for one in limits if one.withdrawal is None)
         self._limit_rows = slice(buses, buses + len(self._limited) + rows)
-        arrays = _angle_program(problem, limits, elastic)
-        self._range_w = (arrays.row_upper - arrays.row_lower) * POWER_UNIT_W
-        self.program = LinearProgram(*arrays, algorithm=algorithm)
+        self._arrays = _angle_program(problem, limits, elastic)
+        self.program = LinearProgram(*self._arrays, algorithm=algorithm)
 
-    def last_mw_duals(self, optimum: Solution) -> FloatArray:
-        """Return the duals of the price rule for the solved program. A component is eased at its reference bus."""
-        _, references = np.unique(self._problem.network.components, return_index=True)
-        easing_w = easings(len(references), self._range_w[self._limit_rows])
-        shifts_w = np.zeros((2, len(self._range_w)))
-        shifts_w[:, np.r_[references, self._limit_rows]] = bound_shifts(easing_w, self._directions(optimum))
-        return self.program.eased_duals(shifts_w / POWER_UNIT_W, MAGNIFICATION)
-
-    def _directions(self, optimum: Solution) -> IntArray:
-        problem = self._problem
-        steps = problem.steps
-        balance = _component_balance(problem)
-        accepted_w = optimum.columns[problem.network.bus_count :][: steps.count] * POWER_UNIT_W
-        is_offer = problem.rules.are_offers(steps.price_micro_per_mwh)
-        links = (0, balance.columns - steps.count)
-        more_w, less_w = balance.own_room(
-            np.pad(steps.width_w - accepted_w, links), np.pad(accepted_w, links), np.pad(is_offer, links)
+    def with_chosen_prices(self, optimum: Solution) -> Solution:
+        """Return the optimum with the duals of the price rule. A component is eased at its reference bus."""
+        network = self._problem.network
+        rules = self._problem.rules
+        _, references = np.unique(network.components, return_index=True)
+        balance = _component_balance(self._problem)
+        is_offer = rules.are_offers(self._problem.steps.price_micro_per_mwh)
+        is_offer = np.pad(is_offer, (network.bus_count, len(network.link_ids)), constant_values=True)
+        rows: list[tuple[Limits | None, int]] = [(None, line) for line in self._limited.tolist()]
+        rows += [(kind, row) for kind in self._limits for row in range(len(kind))]
+        market = SolvedMarket(
+            balances=references,
+            limits=np.r_[self._limit_rows],
+            name_of_limit=lambda row: public_name(network, *rows[row - network.bus_count]),
+            supply=Supply(references[balance.row], network.bus_count + balance.column, balance.coefficient),
+            is_offer=is_offer,
+            accepted_w=optimum.columns[: len(is_offer)] * POWER_UNIT_W,
+            most_grain_w=rules.most_grain_w,
         )
-        return directions(more_w, less_w, balance.linked)
+        if not rules.has_grain:
+            return replace(optimum, duals=duals_alone(self.program, market, balance, self._arrays))
+        return replace(optimum, duals=self.program.chosen_duals(market, POWER_UNIT_W))
 
     def largest_shadow_price(self, solution: Solution) -> float:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
@@ -297,6 +301,7 @@ class _AngleProgram:
         mu, rows = np.clip(solution.duals[buses:] * MICRO, -ceiling, ceiling), self._limit_rows.stop - buses
         stretch_w, rest_w = np.split(power_w[buses + steps.count + links :], [2 * rows * self._elastic])
         excess_w = stretch_w.reshape(2, -1).sum(axis=0) if self._elastic else np.zeros(rows)
+        excess_w *= is_penalty(mu[:rows], ceiling)
         shadow, violation = np.zeros(network.branch_count), np.zeros(network.branch_count)
         shadow[limited], violation[limited] = mu[: len(limited)], excess_w[: len(limited)]
         solved, first = [], len(limited)
@@ -361,7 +366,11 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
             gate_base_w=rows @ fixed_w + shift_w,
             gate_min_w=network.flow_min_w[gates].astype(np.float64),
             gate_max_w=network.flow_max_w[gates].astype(np.float64),
-            row_names=[str(c) for c in range(balance.components)] + [network.branch_ids[g] for g in gates],
+            row_names=[str(c) for c in range(balance.components)]
+            + [
+                public_name(network, None, g) if problem.rules.has_grain else network.branch_ids[g]
+                for g in gates.tolist()
+            ],
             line_violation_micro_per_mwh=problem.rules.line_violation_micro_per_mwh,
             unpublished_more_w=nothing,
             unpublished_less_w=nothing,

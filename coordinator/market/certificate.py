@@ -147,7 +147,8 @@ def verify(problem: Problem, clearing: Clearing) -> Certificate:
     certificate = replace(certificate, objective=objective, gap_exact=certificate.gap_exact + more)
     steps, announced = problem.steps, (clearing.price, clearing.shadow_price, *(one.shadow_price for one in bounds))
     dearest = highest_price_micro_per_mwh(steps.price_micro_per_mwh, steps.width_w, clearing.accepted_w, *announced)
-    tolerance = problem.rules.gap_tolerance_micro_per_h(certificate.objective_micro_per_h, dearest)
+    balances = int(problem.network.components.max()) + 1
+    tolerance = problem.rules.gap_tolerance_micro_per_h(certificate.objective_micro_per_h, dearest, balances)
     if certificate.gap_micro_per_h > tolerance:
         _raise_largest_term(problem, clearing, certificate.gap_micro_per_h, tolerance)
     return certificate
@@ -217,10 +218,9 @@ def highest_price_micro_per_mwh(
     price > 0 and some of the step is accepted, or price < 0 and some of it is rejected. Both cases raise the total
     cost.
 
-    An accepted offer step can cost more than every announced price, because the market shifts demand slightly when it
-    computes prices (see `flowgate_program`). Suppose that the market accepts only 5 W of an expensive step, and
-    computes prices for 20 W less demand. A cheaper step then sets the announced price, although the expensive step adds
-    to the cost.
+    An accepted offer step can cost more than every announced price, because power within the grain sets no price (see
+    `last_mw`). Suppose that the market accepts only 5 W of an expensive step. A cheaper step then sets the announced
+    price, although the expensive step adds to the cost.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))

@@ -15,34 +15,22 @@ regions still have unpublished steps that could reduce it. An imbalance costs te
 less if there are converters. This penalty then sets the component's energy price. The regions see that their
 unpublished offer steps would be used at this extreme price, and publish them in the next round.
 
-The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
-solved again with each right-hand side shifted ("displaced") a little. The module `last_mw` explains this price rule,
-and `coupling.price_rule` checks it.
-
-A displacement must stay below half a watt. A larger one could cross the bound of an offer or a limit, and give prices
-that are not optimal for the problem itself. The solver cannot resolve such amounts beside gigawatts. It therefore
-magnifies the surroundings of the optimum, where all that matters is near zero. Displacements are in magnified watts.
-
-Chains without `Rule.LAST_MW` draw the displacements from a hash (`displacements_w`). These widen each limit, and change
-the demand in a balance row, say by +20. If the supply cannot rise, -20 is used instead. If the supply cannot fall
-either, the demand stays as it is. `balance_sign` records this choice.
+The prices are the duals of this problem, but they are often not unique. `flowgate_prices` chooses among them.
 """
 
 from __future__ import annotations
 
-import hashlib
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError
-from coordinator.market.last_mw import EITHER, LEAST_ROOM_W, directions, easings
+from coordinator.market.last_mw import FAR, Room
 from coordinator.market.limits import worst_rows
 from coordinator.market.linear_program import LinearProgram, Solution
 from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules
@@ -51,6 +39,11 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 _LOG = logging.getLogger(__name__)
 POWER_UNIT_W = 1e8
 BALANCE_PRICE_FACTOR = 10.0
+_CAP_FACTOR = 1.5
+"""Behind a converter, a balance may be missed at this multiple of the penalty even without unpublished steps.
+
+The penalty for gas, divided by an efficiency of 0.3, would otherwise exceed the range of prices.
+"""
 DUAL_NOISE_MICRO = 0.02
 """Shadow prices below this value are solver noise, often with the wrong sign. They count as zero."""
 DUAL_NOISE_SHARE = 1e-12
@@ -65,12 +58,6 @@ _MISPRICED_MICRO = 2**-4
 _MISPRICED_SHARE = 2**-34
 """The certificate refuses a price that is off by the first amount, plus this share of the largest price."""
 ROOM_W = 1_000
-DISPLACEMENT_MIN_W = 16
-DISPLACEMENT_MAX_W = 63
-GATE_EXTRA_W = 48
-FAR_W = 1 << 40
-"""Before it is magnified, a bound that is farther from the optimum moves to this distance. Nothing overflows then."""
-_NEGLIGIBLE_GAP_MICRO_PER_H = 100.0
 LOSS_ROW = "losses/"
 """The beginning of the names of rows for losses."""
 BUS_ROW = "bus/"
@@ -88,60 +75,6 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
     ratio.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
-
-
-def easings_w(row_names: Sequence[str], range_w: FloatArray | IntArray) -> FloatArray:
-    """Return each row's easing in magnified W, given the range of each flowgate. Rows for losses and buses get none."""
-    balances = len(row_names) - len(range_w)
-    names = row_names[balances:]
-    limits = np.flatnonzero([not name.startswith((LOSS_ROW, BUS_ROW)) for name in names])
-    eased = np.append(np.arange(balances), balances + limits)
-    easing_w = np.zeros(len(row_names))
-    easing_w[eased] = easings(balances, range_w[limits], [names[gate] for gate in limits.tolist()])
-    return easing_w
-
-
-class PublishedRoom(NamedTuple):
-    """How far each column of a public problem, and the unpublished steps of each component, can go up and down."""
-
-    balance: ComponentBalance
-    price_micro_per_mwh: FloatArray | IntArray
-    up_w: FloatArray
-    down_w: FloatArray
-    unpublished_more_w: IntArray
-    unpublished_less_w: IntArray
-
-    def directions(self, rules: MarketRules, row_names: Sequence[str], least_w: int = LEAST_ROOM_W) -> IntArray:
-        """Return the direction of each balance. Unpublished steps count as offers, until a price calls for them."""
-        is_offer = rules.are_offers(self.price_micro_per_mwh)
-        if any(name.startswith(LOSS_ROW) for name in row_names):
-            # The columns for losses look like steps at the price 0.
-            is_offer &= self.price_micro_per_mwh != 0
-        more_w, less_w = self.balance.own_room(self.up_w, self.down_w, is_offer)
-        return directions(
-            more_w + self.unpublished_more_w, less_w + self.unpublished_less_w, self.balance.linked, least_w
-        )
-
-
-def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
-    """Return each row's drawn displacement in magnified W. A balance moves by 16 to 63; a limit widens by 64 to 111.
-
-    Displacing a balance can send up to 63 more over a line that is already full. Limits widen by more than that, to
-    make room for this flow. The rows for losses and buses are equations, and stay as they are.
-    """
-    balance = [_displacement_w(seed, name) for name in row_names[:balances]]
-    gates = [
-        0 if name.startswith((LOSS_ROW, BUS_ROW)) else abs(_displacement_w(seed, name)) + GATE_EXTRA_W
-        for name in row_names[balances:]
-    ]
-    return np.array(balance + gates, dtype=np.int64)
-
-
-def _displacement_w(seed: bytes, row: str) -> int:
-    """Return 16 to 63 W with either sign, derived by SHA-256."""
-    digest = hashlib.sha256(b"gridaccord price rule\0" + seed + b"\0" + row.encode()).digest()
-    size = DISPLACEMENT_MIN_W + digest[0] % (DISPLACEMENT_MAX_W - DISPLACEMENT_MIN_W + 1)
-    return size if digest[1] % 2 else -size
 
 
 class FactorsBySite(ABC):
@@ -197,45 +130,13 @@ class FlowgateProgram:
     """As in `MarketRules`. By default, it is the line violation price."""
     last_mw_rules: MarketRules | None = None
     """The rules of a market that prices the last MW. Without them, a seed draws the prices."""
+    unpublished_supply_w: IntArray | int = 0
+    """What the accepted offers that stay unpublished supply to each component."""
 
     @property
     def component_count(self) -> int:
         """Number of balance rows."""
         return self.balance.components
-
-    def room_at(self, quantity_w: FloatArray) -> PublishedRoom:
-        return PublishedRoom(
-            self.balance,
-            self.price_micro_per_mwh,
-            self.upper_w - quantity_w,
-            quantity_w - self.lower_w,
-            self.unpublished_more_w,
-            self.unpublished_less_w,
-        )
-
-    def magnified(self, origin_w: FloatArray) -> FlowgateProgram:
-        """Return the program whose columns are the changes from `origin_w`, times the magnification."""
-        times = self.magnification
-        factors = self.factors
-        # Magnified, an error of 0.02 W would break the price rule.
-        caused_w = factors.accurate_flows(origin_w) if isinstance(factors, FactorsBySite) else factors @ origin_w
-        flow_w = self.gate_base_w + caused_w
-
-        def seen(distance_w: FloatArray) -> FloatArray:
-            return times * np.where(np.isinf(distance_w), distance_w, distance_w.clip(-FAR_W, FAR_W))
-
-        return replace(
-            self,
-            lower_w=seen(self.lower_w - origin_w),
-            upper_w=seen(self.upper_w - origin_w),
-            base_w=seen(self.base_w + self.balance.sums(origin_w)),
-            gate_base_w=np.zeros_like(flow_w),
-            gate_min_w=seen(self.gate_min_w - flow_w),
-            gate_max_w=seen(self.gate_max_w - flow_w),
-            unpublished_more_w=times * self.unpublished_more_w,
-            unpublished_less_w=times * self.unpublished_less_w,
-            magnification=1,
-        )
 
 
 @dataclass(frozen=True)
@@ -243,7 +144,8 @@ class Optimum:
     """The optimal quantities (W), the prices (micro-units per MWh), and the signed violations of elastic rows (W).
 
     `energy_price` is per component. `shadow_price` is per gate, positive at the lower limit and negative at the upper
-    one. Both prices follow the price rule. `witness_w` has the quantities of the displaced problem.
+    one. Both prices follow the price rule, and `moves` prove that. Before protocol version 7, `witness_w` and
+    `balance_sign` do.
     """
 
     quantity_w: FloatArray
@@ -253,111 +155,11 @@ class Optimum:
     imbalance_w: FloatArray
     violation_w: FloatArray
     balance_sign: IntArray
-
-
-def solve_flowgates(
-    program: FlowgateProgram, seed: bytes, likely: BoolArray | None = None, first: IntArray | None = None
-) -> Optimum:
-    """Return the optimal quantities, with prices chosen by the price rule.
-
-    The quantities come from the program itself. The prices come from the same program with displaced right-hand sides.
-    If there are many flowgates, the solver begins with only those that are `likely` to bind. It then adds any
-    overloaded flowgates and solves again, until no more are found. The result is therefore the optimum of the whole
-    program. In the same way, the solver can begin with only the `first` columns. Zero must be a bound of all others.
-    """
-    model = _LazyProgram(program, likely, first)
-    plain = model.solve_or_relax(np.zeros(len(program.row_names)))
-    balances = program.component_count
-    short = np.sign(-plain.imbalance_w) * (np.abs(plain.imbalance_w) > LAZY_TOLERANCE_W)
-    times, origin_w, seen = program.magnification, np.zeros_like(plain.quantity_w), program
-    if times > 1:
-        origin_w = np.rint(plain.quantity_w)
-        model.change_bounds(seen := program.magnified(origin_w))
-    if program.last_mw_rules:
-        easing_w = easings_w(program.row_names, program.gate_max_w - program.gate_min_w)
-        sign = program.room_at(plain.quantity_w).directions(program.last_mw_rules, program.row_names)
-        displaced = _solve_eased(model, easing_w, sign, short)
-    else:
-        shift = displacements_w(seed, program.row_names, balances).astype(np.float64)
-        sign = _balance_sign(seen, times * (plain.quantity_w - origin_w), shift[:balances])
-        displaced, sign = _solve_displaced(seen, model, shift, sign, short)
-    witness_w, quantity_w, violation_w = origin_w + displaced.quantity_w / times, plain.quantity_w, plain.violation_w
-    displaced = replace(displaced, shadow_price=_denoised(displaced.shadow_price, program.line_violation_micro_per_mwh))
-    if times > 1 and not short.any() and _gap_micro_per_h(program, plain, displaced) > _NEGLIGIBLE_GAP_MICRO_PER_H:
-        # A fraction of a watt has changed the prices. The displaced dispatch fits them, and is as good once rounded.
-        quantity_w, violation_w = witness_w, displaced.violation_w / times
-    unpublished = (program.unpublished_more_w > 0) | (program.unpublished_less_w > 0)
-    empty = program.balance.empty & (short == 0) & ~unpublished
-    return Optimum(
-        quantity_w=quantity_w,
-        witness_w=witness_w,
-        energy_price=np.where(empty, 0.0, displaced.energy_price),
-        shadow_price=displaced.shadow_price,
-        imbalance_w=plain.imbalance_w,
-        violation_w=violation_w,
-        balance_sign=sign,
-    )
-
-
-def _gap_micro_per_h(program: FlowgateProgram, plain: _LazySolution, displaced: _LazySolution) -> float:
-    """Return by how much the plain solution misses the optimality conditions at the displaced prices."""
-    quantity_w, mu, times = plain.quantity_w, displaced.shadow_price, program.magnification
-    move_w = quantity_w - np.rint(quantity_w) - displaced.quantity_w / times
-    limit_w = np.where(mu > 0, program.gate_min_w, program.gate_max_w)
-    slack_w = np.where(mu != 0, program.gate_base_w + program.factors @ quantity_w - limit_w, 0.0)
-    worth = displaced.energy_price @ program.balance.sums(move_w) + mu @ (program.factors @ move_w)
-    penalty = program.line_violation_micro_per_mwh * np.abs(plain.violation_w).sum()
-    return float(program.price_micro_per_mwh @ move_w - worth + mu @ slack_w + penalty) / MICRO
-
-
-def _solve_eased(model: _LazyProgram, easing_w: FloatArray, direction: IntArray, short: FloatArray) -> _LazySolution:
-    """Return the optimum of the eased problem. `short` is as in `_solve_displaced`."""
-    of_balances_w, of_gates_w = np.split(easing_w, [len(short)])
-    model.balance_easing_w = of_balances_w * (direction == EITHER)
-    # An imbalance must keep its price, so it grows by more than the easings can cover.
-    more_demand_w = direction * of_balances_w + short * (DISPLACEMENT_MAX_W + of_balances_w.sum())
-    return model.solve_or_relax(np.append(more_demand_w, of_gates_w))
-
-
-def _solve_displaced(
-    program: FlowgateProgram, model: _LazyProgram, shift: FloatArray, sign: IntArray, short: FloatArray
-) -> tuple[_LazySolution, IntArray]:
-    """Return the optimum of the displaced problem, and the sign of each component's displacement.
-
-    If a displacement keeps a component from balancing, the displacement is reversed. If that fails too, the
-    displacement is dropped. Components that are joined by links or converters depend on each other, so their signs
-    change together.
-
-    `short` marks components that do not balance even without a displacement: 1 for too little power, -1 for too much.
-    These components are always displaced in the direction that makes their imbalance larger.
-    """
-    linked = program.balance.linked
-    while True:
-        moved = shift.copy()
-        moved[: len(sign)] = np.where(short == 0, shift[: len(sign)] * sign, short * DISPLACEMENT_MAX_W)
-        displaced = model.solve_or_relax(moved)
-        stuck = model.unable_to_balance(displaced.imbalance_w) & (short == 0) & (sign != 0)
-        if not stuck.any():
-            return displaced, sign
-        if (stuck & linked).any():
-            stuck = stuck | (linked & (sign != 0))
-        sign = np.where(stuck, np.where(sign == 1, -1, 0), sign)
-
-
-def _balance_sign(program: FlowgateProgram, quantity_w: FloatArray, shift: FloatArray) -> IntArray:
-    """Return the sign by which each component's displacement is multiplied.
-
-    A displacement changes the component's demand a little. The sign is 1 if the supply can follow this change. It is -1
-    if the supply can move only in the opposite direction, and 0 if it can move in neither.
-    """
-    more, less = program.balance.room(quantity_w, program.lower_w, program.upper_w)
-    more, less = more + program.unpublished_more_w, less + program.unpublished_less_w
-    wanted, other = np.where(shift > 0, more, less), np.where(shift > 0, less, more)
-    return np.where(wanted >= ROOM_W, 1, np.where(other >= ROOM_W, -1, 0))
+    moves: tuple[FloatArray, ...] = ()
 
 
 @dataclass(frozen=True)
-class _LazySolution:
+class LazySolution:
     """One solution of the lazy program, with entries for all gates. Prices are in micro-units per MWh."""
 
     quantity_w: FloatArray
@@ -367,7 +169,7 @@ class _LazySolution:
     violation_w: FloatArray
 
 
-class _LazyProgram:
+class LazyProgram:
     """The program, with flowgates and columns added to the solver only when they are needed.
 
     Each row has two slack columns, one for each direction. They let a solution violate the row, at a penalty.
@@ -382,10 +184,13 @@ class _LazyProgram:
         self._rows = np.arange(gates) if likely is None or gates <= FEW_GATES else np.flatnonzero(likely)
         self.balance_easing_w: FloatArray = np.zeros(components)
         firm_price = (program.firm_micro_per_mwh or program.line_violation_micro_per_mwh) / MICRO
-        penalty = np.full(components, firm_price * imbalance_price_factor(program.balance))
+        self._is_callable = np.concatenate([program.unpublished_more_w, program.unpublished_less_w]) > 0
+        has_grain = program.last_mw_rules is not None and program.last_mw_rules.has_grain
+        self._is_capped = np.tile(program.balance.rounding_w > 0, 2) & ~self._is_callable & has_grain
+        penalty = firm_price * imbalance_price_factor(program.balance) * np.where(self._is_capped, _CAP_FACTOR, 1)
         lower, upper = self._balance_bounds(np.zeros(components + gates))
         self._model = LinearProgram(
-            cost=np.concatenate([program.price_micro_per_mwh[own] / MICRO, penalty, penalty]),
+            cost=np.concatenate([program.price_micro_per_mwh[own] / MICRO, penalty]),
             matrix=self._balances
             if first is None
             else self._balances[:, np.append(own, np.arange(-2 * components, 0))],
@@ -412,11 +217,26 @@ class _LazyProgram:
             self._places, program.lower_w[own] / POWER_UNIT_W, program.upper_w[own] / POWER_UNIT_W
         )
 
+    def solve_moves(self, room: Room) -> LazySolution:
+        """Continue from the last optimum, and find the cheapest moves within these bounds."""
+        of_balances, of_gates = np.split(room.rows, [self._program.component_count], axis=1)
+        least, most = of_balances.clip(-2 * FAR, 2 * FAR)
+        self.balance_easing_w = (most - least) / 2
+        moves = replace(
+            self._program,
+            lower_w=room.columns[0],
+            upper_w=room.columns[1],
+            base_w=-(least + most) / 2,
+            gate_base_w=np.zeros(of_gates.shape[1]),
+            gate_min_w=of_gates[0],
+            gate_max_w=of_gates[1],
+        )
+        self.change_bounds(moves)
+        return self.solve_or_relax(np.zeros(room.rows.shape[1]))
+
     def _slack_upper(self) -> FloatArray:
         """Return the upper bounds of the balance slacks: first those that add injection, then those that absorb it."""
-        program = self._program
-        missing = np.concatenate([program.unpublished_more_w, program.unpublished_less_w])
-        return np.where(missing > 0, np.inf, 0.0)
+        return np.where(self._is_callable | self._is_capped, np.inf, 0.0)
 
     @property
     def _line_price(self) -> float:
@@ -460,7 +280,7 @@ class _LazyProgram:
             return sp.csr_matrix(factors[:, columns][gates])
         return sp.csr_matrix(factors[gates])[:, columns]
 
-    def _gain_micro(self, solved: _LazySolution) -> FloatArray:
+    def _gain_micro(self, solved: LazySolution) -> FloatArray:
         """Return by how much the LMP of each column is above its price."""
         program = self._program
         worth = (solved.energy_price @ self._balances)[
@@ -468,7 +288,7 @@ class _LazyProgram:
         ] + solved.shadow_price @ program.factors
         return np.asarray(worth - program.price_micro_per_mwh)
 
-    def _is_mispriced(self, solved: _LazySolution) -> bool:
+    def _is_mispriced(self, solved: LazySolution) -> bool:
         """Return whether a column in the solver would gain by moving at these prices."""
         gain = self._gain_micro(solved)
         room_w = np.abs(np.where(gain > 0, self._program.upper_w, self._program.lower_w) - solved.quantity_w)
@@ -476,7 +296,7 @@ class _LazyProgram:
         is_wrong = (np.abs(gain) > _MISPRICED_MICRO + _MISPRICED_SHARE * largest) & (room_w > MISS_W)
         return bool(is_wrong[self._columns].any())
 
-    def _add_useful_columns(self, solved: _LazySolution) -> bool:
+    def _add_useful_columns(self, solved: LazySolution) -> bool:
         """Add the missing columns that would lower the cost most at these prices. Return False if none would."""
         program, count = self._program, self._program.balance.columns
         if len(self._columns) == count:
@@ -494,7 +314,7 @@ class _LazyProgram:
         self._model.add_columns(program.price_micro_per_mwh[new] / MICRO, sp.csc_matrix(matrix), *bounds)
         return True
 
-    def solve_or_relax(self, shift: FloatArray) -> _LazySolution:
+    def solve_or_relax(self, shift: FloatArray) -> LazySolution:
         """Return the result of `solve`.
 
         If the program is infeasible, allow imbalances everywhere. The result then shows which components are at fault.
@@ -518,7 +338,7 @@ class _LazyProgram:
         too_much = (imbalance_w > LAZY_TOLERANCE_W) & (program.unpublished_less_w == 0)
         return np.asarray(too_little | too_much)
 
-    def solve(self, shift: FloatArray) -> _LazySolution:
+    def solve(self, shift: FloatArray) -> LazySolution:
         """Solve with the right-hand sides displaced by `shift` (W). `shift` lists the balances, then the gates."""
         lower, upper = self._balance_bounds(shift)
         gate_lower, gate_upper = self._gate_bounds(self._rows, shift)
@@ -586,14 +406,14 @@ class _LazyProgram:
             return gates[worst_rows(excess[is_violated], factors.line[gates], len(self._rows))]
         return gates
 
-    def _with_all_gates(self, solution: Solution, quantity_w: FloatArray) -> _LazySolution:
+    def _with_all_gates(self, solution: Solution, quantity_w: FloatArray) -> LazySolution:
         program = self._program
         components, gates = program.component_count, len(program.gate_base_w)
         stretch = self._stretch(solution)
         shadow_price, violation_w = np.zeros(gates), np.zeros(gates)
         shadow_price[self._rows] = solution.duals[components:] * MICRO
         violation_w[self._rows] = stretch[components:]
-        return _LazySolution(
+        return LazySolution(
             quantity_w, solution.duals[:components] * MICRO, shadow_price, stretch[:components], violation_w
         )
 
@@ -609,7 +429,7 @@ class _LazyProgram:
         return np.concatenate(parts)
 
 
-def _denoised(shadow_price: FloatArray, ceiling: float) -> FloatArray:
+def denoised(shadow_price: FloatArray, ceiling: float) -> FloatArray:
     """Set tiny shadow prices to zero, and cap the others at the line violation price."""
     size = np.abs(shadow_price)
     noise = max(DUAL_NOISE_MICRO, DUAL_NOISE_SHARE * float(size.max(initial=0.0)))

@@ -7,6 +7,8 @@ the chosen algorithm fails, the wrapper tries the other one.
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeVar
 
@@ -16,6 +18,7 @@ import scipy.sparse as sp
 from numpy.typing import NDArray
 
 from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.last_mw import Moves, Room, SolvedMarket, choose_prices
 from topology.arrays import FloatArray, IntArray
 
 Algorithm = Literal["simplex", "ipm"]
@@ -24,6 +27,8 @@ _Entry = TypeVar("_Entry", bound=np.generic)
 _LOG = logging.getLogger(__name__)
 _FEASIBILITY = 1e-9
 _LEAST_FEASIBILITY = 1e-10
+_MOVE_UNIT = 10 * _FEASIBILITY
+"""The solver resolves a move of the price rule in this unit."""
 _SMALLEST_ENTRY = 1e-12
 _SEARCH_NODES = 200
 _FEW_COLUMNS = 1000
@@ -67,9 +72,21 @@ def run_solver(highs: highspy.Highs) -> None:
         highspy.Highs.resetGlobalScheduler(True)
 
 
-def _room(bounds: FloatArray, values: list[float]) -> FloatArray:
+def seen_from(values: FloatArray, bounds: FloatArray) -> FloatArray:
     """Return the lower and the upper bounds as seen from these values. A value beyond a bound counts as at it."""
-    return np.asarray(bounds - np.clip(values, bounds[0], bounds[1]))
+    return np.ascontiguousarray(bounds - np.clip(values, bounds[0], bounds[1]))
+
+
+def bounds_in_solver(highs: highspy.Highs) -> Room:
+    """Return the bounds of all columns and rows."""
+    model = highs.getLp()
+    return Room(np.array([model.col_lower_, model.col_upper_]), np.array([model.row_lower_, model.row_upper_]))
+
+
+def set_bounds(highs: highspy.Highs, bounds: Room) -> None:
+    """Replace the bounds of all columns and rows."""
+    for change, (lower, upper) in zip((highs.changeColsBounds, highs.changeRowsBounds), bounds, strict=True):
+        change(len(lower), np.arange(len(lower), dtype=np.int32), lower.copy(), upper.copy())
 
 
 class LinearProgram:
@@ -280,27 +297,42 @@ class LinearProgram:
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
-    def eased_duals(self, shifts: FloatArray, magnification: int) -> FloatArray:
-        """Return the duals if the two bounds of each row move by `shifts / magnification`. Call `solve` first.
+    def chosen_duals(self, market: SolvedMarket, unit_w: float) -> FloatArray:
+        """Return the duals that the price rule chooses for the last optimum. Raises SolverError.
 
-        The solver resolves such amounts by magnifying the surroundings of its optimum. Raises SolverError.
+        A column's value of 1 stands for `unit_w`. The program has its own bounds again afterwards.
         """
-        model = self._highs.getLp()
-        optimum = self._highs.getSolution()
-        column_bounds = np.array([model.col_lower_, model.col_upper_])
-        row_bounds = np.array([model.row_lower_, model.row_upper_])
-        row_room = magnification * _room(row_bounds, optimum.row_value)
-        row_room[:, self._without_sums(np.arange(model.num_row_))] += shifts
-        self._set_bounds(magnification * _room(column_bounds, optimum.col_value), row_room)
-        try:
-            return self.solve().duals
-        finally:
-            self._set_bounds(column_bounds, row_bounds)
+        duals = self._solution().duals
 
-    def _set_bounds(self, of_columns: FloatArray, of_rows: FloatArray) -> None:
-        self.set_column_bounds(np.arange(of_columns.shape[1]), *of_columns)
-        count = of_rows.shape[1]
-        self._highs.changeRowsBounds(count, np.arange(count, dtype=np.int32), *of_rows)
+        def solve(room: Room) -> Moves | None:
+            nonlocal duals
+            try:
+                moved = self.solve_within(Room(room.columns * _MOVE_UNIT, room.rows * _MOVE_UNIT))
+            except InfeasibleError:
+                return None
+            duals = moved.duals
+            return moved.columns / _MOVE_UNIT, moved.rows / _MOVE_UNIT
+
+        with self.seen_from_optimum() as room:
+            choose_prices(market, Room(room.columns * unit_w, room.rows * unit_w), solve)
+        return duals
+
+    @contextmanager
+    def seen_from_optimum(self) -> Iterator[Room]:
+        """Yield the bounds as seen from the last optimum, and restore the program's own bounds afterwards."""
+        optimum = self._solution()
+        bounds = bounds_in_solver(self._highs)
+        of_rows = np.delete(bounds.rows, self._sum_rows, axis=1)
+        try:
+            yield Room(seen_from(optimum.columns, bounds.columns), seen_from(optimum.rows, of_rows))
+        finally:
+            set_bounds(self._highs, bounds)
+
+    def solve_within(self, bounds: Room) -> Solution:
+        """Replace all bounds, and solve again."""
+        self.set_column_bounds(np.arange(self.column_count), *bounds.columns)
+        self.set_row_bounds(*bounds.rows)
+        return self.solve()
 
     def search_whole(self, count: int) -> IntArray | None:
         """Search briefly for integer values of the first `count` columns. Return the best values found, or None."""

@@ -50,6 +50,7 @@ class MarketRules:
     * `gap_parts_per_million` of the objective,
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
     * `tolerance_w` times the highest price in the clearing. If `firm_micro_per_mwh` is lower, it is used instead.
+      Each balance after the first adds a grain.
 
     `is_exact` is False on chains without `Rule.EXACT_CLEARING`. Their prices belong to limits that are up to 111 W
     wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
@@ -57,6 +58,7 @@ class MarketRules:
     `renews_slopes` is False without `Rule.RENEWED_LOSS_SLOPES`. Marginal losses may then belong to outdated flows.
     `draws_prices` is True without `Rule.LAST_MW`. A hash then chooses among optimal prices.
     `allows_rounded_rows` is False without `Rule.ROUNDED_ROWS`. Right prices may then be refused on weak lines.
+    `ignores_rounding` is False without `Rule.GRAIN`. A watt that comes from rounding may then set a price.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -71,6 +73,7 @@ class MarketRules:
     renews_slopes: bool = True
     draws_prices: bool = False
     allows_rounded_rows: bool = True
+    ignores_rounding: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh
@@ -129,18 +132,33 @@ class MarketRules:
         return self.is_exact and not self.draws_prices
 
     @property
+    def has_grain(self) -> bool:
+        """True if a bound within one grain counts as reached (see `last_mw`)."""
+        return self.prices_last_mw and self.ignores_rounding
+
+    @property
+    def most_grain_w(self) -> int:
+        """The largest grain that these rules allow. A quarter of the tolerance stays for other rounding."""
+        return self.tolerance_w * 3 // 4 if self.has_grain else 0
+
+    @property
     def for_last_mw(self) -> MarketRules | None:
         """These rules, or None if they draw their prices."""
         return self if self.prices_last_mw else None
 
     @property
     def magnification(self) -> int:
-        """The price rule's displacements are in watts divided by this number (see `flowgate_program`)."""
+        """The price rule's displacements are in watts divided by this number (see `earlier_prices`)."""
         return MAGNIFICATION if self.is_exact else 1
 
-    def gap_tolerance_micro_per_h(self, objective_micro_per_h: int, highest_price_micro_per_mwh: int) -> int:
+    def gap_tolerance_micro_per_h(
+        self, objective_micro_per_h: int, highest_price_micro_per_mwh: int, balances: int = 1
+    ) -> int:
         """Return the largest allowed welfare gap for this objective, given the highest price in the clearing."""
         watts = self.tolerance_w * min(highest_price_micro_per_mwh, self.firm_micro_per_mwh) // MICRO
+        # Each further balance may have its own grain of power at another price, at most that of lost load.
+        grain_price = min(highest_price_micro_per_mwh, self.value_of_lost_load_micro_per_mwh)
+        watts += (balances - 1) * self.most_grain_w * grain_price // MICRO
         return self.gap_floor_micro_per_h + abs(objective_micro_per_h) * self.gap_parts_per_million // MICRO + watts
 
 

@@ -418,3 +418,13 @@ class OutageFactors:
             found.append((rows, np.full_like(rows, len(flow_w) + joint), moved_w[rows]))
         line, outage, moved_w = map(np.concatenate, zip(*found, strict=True))
         return line, outage, flow_w[line] + moved_w
+
+
+def public_name(network: DcNetwork, limits: Limits | None, row: int) -> str:
+    """Return the name that a hub gives to one of these limits, or without `limits`, to the limit of a line."""
+    if limits is None:
+        return f"branch/{network.branch_ids[row]}"
+    if isinstance(limits, OutageLimits):
+        failing = "+".join(network.branch_ids[line] for line in limits.failing(row))
+        return f"{public_name(network, None, limits.line[row])}/outage/{failing}"
+    return limits.name(row, network)[1]

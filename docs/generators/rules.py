@@ -83,6 +83,10 @@ BEFORE = {
     Rule.SHARED_BY_DEMAND: "Each region shares its own amounts by all withdrawals, also those of stores, and outside a "
     "reserve's area. It refunds only a positive surplus of real time.",
     Rule.BOUND_FILES: "It binds only the equivalents, and the tie-lines of new terms. Ratings are taken on trust.",
+    Rule.GRAIN: "A watt from rounding can set a price, and a carrier that only converters supply may cost 0.",
+    Rule.SUSPENDED_CARRIERS: "A carrier without tie-lines keeps its LMP, so a converter gains or loses the difference.",
+    Rule.SUSPENSION_INSTRUCTS: "Power beyond the plan may count as the unit's own loss.",
+    Rule.UPLIFT_BY_VALUE: "Electric demand pays all of it, if electricity is among the products.",
     Rule.FIRST_WINDOW: "With one hub, it publishes every offer below the value of lost load.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",

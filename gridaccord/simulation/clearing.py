@@ -120,8 +120,15 @@ class DirectClearing:
             width_w = columns.width_w.astype(np.int64)
             owners = StepOwners(self._names, columns.lowest_w, columns.owner, np.arange(len(width_w)), width_w)
             loads = StepLoads(width_w * self._is_load[columns.owner], taken_w, owners if self._names else None)
-        found = self._direct.clear(self._site[columns.owner], columns.width_w, columns.price_per_mwh, fixed_w, loads)
-        if found is None or not (found.is_unique or any_prices):
+        found = self._direct.clear(
+            self._site[columns.owner],
+            columns.width_w,
+            columns.price_per_mwh,
+            fixed_w,
+            loads,
+            prices_last_mw=not any_prices,
+        )
+        if found is None or not (found.is_unique or any_prices or self._rules.has_grain):
             return None
         power_w = np.rint(columns.power_w(found.accepted_w))
         flows_w = self._least_shifts.flows_w(found.flow_w, found.link_w)

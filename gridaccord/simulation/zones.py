@@ -184,7 +184,7 @@ class ZonalMarket:
         site, width_w, price = self._site[columns.owner], columns.width_w, columns.price_per_mwh
         fixed_w = np.asarray(np.bincount(self._site, columns.lowest_w, self._sites), dtype=np.float64)
         optimum = self._solve(self._pricing, site, width_w, price, fixed_w)
-        prices = (optimum.duals if optimum.is_unique else self._pricing.last_mw_duals(optimum, self._rules))[self._zone]
+        prices = self._pricing.with_chosen_prices(optimum, self._rules).duals[self._zone]
         kept_w = np.minimum(accepted_columns_w(book, final_w), width_w)
         preferred = np.concatenate([price - _PREFERENCE_PER_MWH, price + _PREFERENCE_PER_MWH])
         parts = self._solve(self._dispatching, np.tile(site, 2), np.r_[kept_w, width_w - kept_w], preferred, fixed_w)

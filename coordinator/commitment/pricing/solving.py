@@ -17,21 +17,16 @@ from coordinator.commitment.program import Program
 from coordinator.commitment.program import Terms as Expression
 from coordinator.commitment.reserves import shortage_price, total_requirements
 from coordinator.commitment.rounding import store_plan, unit_plan
-from coordinator.market.last_mw import BALANCE_EASING, easings
+from coordinator.market.flowgate_program import LOSS_ROW
+from coordinator.market.last_mw import SolvedMarket, Supply
 from coordinator.market.offers import MarketRules
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray
 
 _NOTHING_MW = 1e-7
 _TIE_PER_MWH = 1e-5
 _SHED_FIRST_PER_MWH = 5e-5
 """A missed balance costs this much more than shedding. That is within the tolerance of the certificate."""
-_TOP_UP_SHARE = 1e-4
-"""While prices are chosen, a store may trade at most this share of its planned energy at its water value."""
-_OWN_EASING_SHARE = 1 / 8
-"""A resource's own limits get this share of a balance's easing. A ramp that is just reached then moves no price."""
-_EXTREME_SHARE = 0.2
-_SEEKING_SHARE = _OWN_EASING_SHARE / 2
-"""A balance that seeks its last MW has the smallest easing, so that other prices stay as they are."""
+_ROUNDED_STORE_W = 4
 _PASSES_MAX = 1000
 
 
@@ -68,16 +63,16 @@ class _Shared(NamedTuple):
 
 
 def solve(
-    regions: Sequence[Region], empty: Terms, rules: MarketRules, easing_w: int
+    regions: Sequence[Region], empty: Terms, rules: MarketRules, most_grain_w: int
 ) -> tuple[Terms, list[tuple[Position, ...]]]:
     """Return the shared result and the positions of each region. Of the intervals in `empty`, only the network counts.
 
-    The prices follow the rule of `last_mw`, with each balance eased by `easing_w`. If a store is marginal, the price
-    nearest to its water value comes first. Raises InfeasibleError, SolverError.
+    The prices follow the rule of `last_mw`. If a store is marginal, the price nearest to its water value comes first.
+    Raises InfeasibleError, SolverError.
     """
     market = Market(regions, empty, rules)
     market.optimum()
-    market.find_prices(easing_w)
+    market.find_prices(most_grain_w)
     positions = [market.positions(region, placed) for region, placed in zip(regions, market.placed, strict=True)]
     terms = replace(empty, intervals=tuple(map(market.cleared, empty.intervals, market.shared)))
     parts = (part_of(Priced(region.book, terms, own, ())) for region, own in zip(regions, positions, strict=True))
@@ -93,12 +88,12 @@ class Market:
         self._terms = terms
         self._rules = rules
         self._required = total_requirements(one.book.reserves for one in regions)
-        self._easing: dict[int, float] = {}
-        """The columns that ease rows, each with its size as a multiple of a balance's easing."""
-        self._easing_of_row: dict[int, int] = {}
-        self._own_easing = self._easing_column(_OWN_EASING_SHARE)
+        self._balances: list[int] = []
+        self._limits: dict[int, str] = {}
+        self._supply: list[tuple[int, int, float]] = []
+        """What offers and links add to the balances, and stores also to their energy: a row, a column and a ratio."""
         self._releases: list[int] = []
-        self._top_ups: dict[int, float] = {}
+        self._top_ups: list[int] = []
         outputs = (output for region in regions for bid in region.book.bids for output in bid.outputs)
         self._may_shed = any(has_last_resort(output, rules) for output in outputs)
         self.placed = [
@@ -117,48 +112,32 @@ class Market:
             self._values = self.program.relaxed().values
         return self._values
 
-    def find_prices(self, easing_w: int) -> None:
-        most_mw = np.array([*self._easing.values()]) * easing_w / MILLION
-        self.program.bound(np.array([*self._easing]), -most_mw, most_mw)
-        # A store's choice must outweigh the easing of all intervals, also after its losses.
-        most_mw = np.minimum([*self._top_ups.values()], 4 * len(self.shared) * easing_w / MILLION)
-        self.program.bound(np.array([*self._top_ups]), -most_mw, most_mw)
+    def find_prices(self, most_grain_w: int) -> None:
         free_mw = np.full(len(self._releases), np.inf)
         self.program.bound(np.array(self._releases), -free_mw, free_mw)
-        duals = self._solved_duals()
-        if (seeking_mw := _SEEKING_SHARE * easing_w / MILLION) > _NOTHING_MW:
-            duals = self._with_offered_prices(duals, seeking_mw)
-        self._duals = duals.tolist()
-
-    def _solved_duals(self) -> IntArray:
-        self.program.relaxed()
-        return np.rint(self.program.duals() * MILLION).astype(np.int64)
-
-    def _with_offered_prices(self, nearest_zero: IntArray, easing_mw: float) -> IntArray:
-        """Return duals in which each energy price up to 0 is that of the last MW, or else that of the next MW.
-
-        Ramps and stores hide which offers can move, so the solver tries the directions. An easing with a cost gives the
-        optimal price nearest to that cost. If a price moves far towards that cost, no offer has stopped it.
-        """
-        rules = self._rules
-        intervals = zip(self._terms.intervals, self.shared, strict=True)
-        every = np.concatenate(
-            [shared.rows[: self._terms.networks[cleared.network].balances] for cleared, shared in intervals]
+        every = [one for placed in self.placed for one in placed]
+        stores = [one for one in every if one.block.last_energy_row is not None]
+        is_offer = np.ones(len(self._values), dtype=np.bool_)
+        for one in every:
+            is_offer[one.columns] = self._rules.are_offers(np.array([own.cost for own in one.block.variables]))
+        accepted_w = self._values * MILLION
+        # A store's energy is given, so its power does not fall with the demand.
+        accepted_w[[column for store in stores for column in store.columns]] = 0
+        row, column, ratio = np.array(self._supply).reshape(-1, 3).T
+        market = SolvedMarket(
+            balances=np.array(self._balances),
+            limits=np.array([*self._limits], dtype=np.int64),
+            name_of_limit=lambda limit: self._limits.get(limit, ""),
+            supply=Supply(row.astype(np.int64), column.astype(np.int64), ratio),
+            is_offer=is_offer,
+            accepted_w=accepted_w,
+            most_grain_w=most_grain_w,
+            wishes=self._top_ups,
+            # The energy with which each store must end is rounded too.
+            rounded_inputs=len(stores) * _ROUNDED_STORE_W,
         )
-        balances = every[rules.are_offers(nearest_zero[every])]
-        rows = balances[nearest_zero[balances] <= 0]
-        duals = nearest_zero
-        for target in (rules.price_floor_micro_per_mwh / MILLION - 1, rules.price_cap_micro_per_mwh / MILLION + 1, 0):
-            if not rows.size:
-                break
-            columns = np.array([self._easing_of_row[row] for row in rows.tolist()])
-            most_mw = np.full(len(rows), easing_mw)
-            self.program.bound(columns, -most_mw, most_mw)
-            self.program.set_costs(columns, np.full(len(rows), float(target)))
-            duals = self._solved_duals()
-            # Losses and converters pass a part of one balance's extreme price on to others.
-            rows = rows[np.abs(duals[rows] - nearest_zero[rows]) > _EXTREME_SHARE * abs(target) * MILLION]
-        return duals if rules.are_offers(duals[balances]).all() else nearest_zero
+        duals = self.program.chosen_duals(market, self._values, len(self.shared))
+        self._duals = np.rint(duals * MILLION).astype(np.int64).tolist()
 
     def _add_block(self, block: Block, water_values: Mapping[str, int]) -> _Placed:
         # Each column counts from its lower bound, which is 0 for powers. A huge energy then costs no precision.
@@ -171,14 +150,21 @@ class Market:
             low_mw = -np.inf if low is None else (low * ONE - base) / (ONE * MILLION)
             high_mw = np.inf if high is None else (high * ONE - base) / (ONE * MILLION)
             expression = placed.expression(terms)
-            if row == block.last_energy_row and (value := water_values.get(block.position.name)):
-                top_up = self.program.column(0, 0, value / MILLION)
-                self._top_ups[top_up] = _TOP_UP_SHARE * sum(map(abs, block.position.power_w)) / MILLION
+            if (
+                row == block.last_energy_row
+                and (value := water_values.get(block.position.name))
+                and any(block.position.power_w)
+            ):
+                # The shadow price of this row is the distance between the store's price and its water value.
+                top_up = self.program.column(-np.inf, np.inf, value / MILLION)
+                self._top_ups.append(self.program.row([(top_up, 1)], 0, 0))
                 expression.append((top_up, -1))
-            if low is None:
-                expression.append((self._own_easing, 1))
             is_lazy = low is None and not any(side.most_w for side in block.sides)
             placed.rows.append(self.program.row(expression, low_mw, high_mw, is_lazy=is_lazy))
+            if low is None:
+                self._limits[placed.rows[-1]] = ""
+            else:
+                self._supply += [(placed.rows[-1], *term) for term in placed.expression(terms)]
         if block.last_energy_row is not None:
             self._prefer_plan(placed)
         return placed
@@ -210,32 +196,41 @@ class Market:
                     for name in side.counts_for:
                         held[name] += one.expression(award)
         found = _Shared([], links, [])
-        range_w = np.array([bounds.max_w - bounds.min_w for bounds in network.rows[network.balances :]])
-        sizes = easings(network.balances, range_w) / BALANCE_EASING
         for row, (terms, bounds) in enumerate(zip(rows, network.rows, strict=True)):
             fixed_w = sum(region.book.fixed_w[number][row] for region in self._regions)
             cost = missed_price(row >= network.balances, self._rules) / MILLION + self._may_shed * _SHED_FIRST_PER_MWH
             missed = [(program.column(0, np.inf, cost), sign) for sign in (1.0, -1.0)]
             sides = (bounds.min_w - fixed_w) / MILLION, (bounds.max_w - fixed_w) / MILLION
             is_limit = bounds.min_w < bounds.max_w
-            found.rows.append(self._add_eased([*terms, *missed], *sides, sizes.item(row), is_lazy=is_limit))
+            found.rows.append(program.row([*terms, *missed], *sides, is_lazy=is_limit))
+            if row >= network.balances and not bounds.name.startswith(LOSS_ROW):
+                self._limits[found.rows[-1]] = bounds.name
+        self._note_balances(found.rows[: network.balances], links, number)
         for required in self._required:
             short = program.column(0, np.inf, shortage_price(self._rules) / MILLION)
             found.reserves.append(
-                self._add_eased([*held[required.name], (short, 1)], required.required_w[number] / MILLION, np.inf)
+                program.row([*held[required.name], (short, 1)], required.required_w[number] / MILLION, np.inf)
             )
+        self._limits |= dict.fromkeys(found.reserves, "")
         return found
 
-    def _add_eased(self, terms: Expression, low: float, high: float, size: float = 1, *, is_lazy: bool = False) -> int:
-        column = self._easing_column(size)
-        row = self.program.row([*terms, (column, 1)], low, high, is_lazy=is_lazy)
-        self._easing_of_row[row] = column
-        return row
-
-    def _easing_column(self, size: float) -> int:
-        column = self.program.column(0, 0)
-        self._easing[column] = size
-        return column
+    def _note_balances(self, rows: Sequence[int], links: Sequence[int], number: int) -> None:
+        """Tell the price rule what supplies the balances of an interval."""
+        self._balances += rows
+        at_link = np.zeros((len(rows), len(links)))
+        for region, placed in zip(self._regions, self.placed, strict=True):
+            factors = np.array(region.book.factors[self._terms.intervals[number].network][: len(rows)]) / FACTOR_ONE
+            at_link += factors[:, len(region.book.sites) :]
+            fed = {
+                site: [(rows[at], own[at]) for at in np.flatnonzero(own).tolist()]
+                for site, own in zip(region.book.sites, factors.T, strict=False)
+            }
+            for one in placed:
+                for column, sign in one.expression(one.block.choices[number].power):
+                    self._supply += [(row, column, sign * ratio) for row, ratio in fed[one.block.position.site]]
+        # A link with a single end stands for losses, which are no offer.
+        at_link *= np.count_nonzero(at_link, axis=0) > 1
+        self._supply += [(rows[row], links[link], at_link[row, link]) for row, link in np.argwhere(at_link)]
 
     def _add_sites(self, sites: Sequence[str], placed: Sequence[_Placed], number: int) -> list[int]:
         """Return a column for the power of each site. The bids of a disclosure begin at 0."""

@@ -43,10 +43,10 @@ from coordinator.commitment.storage import energies_wh
 from coordinator.commitment.turn import OWN_CHECKS, Checks, MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record
+from coordinator.market.last_mw import MOST_GRAIN_W
 from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
-_EASING_W = 4
 Grid = tuple[Sequence[PrivateRows], Sequence[GridState]]
 """A region's own rows of each network, and the state of its grid in each interval."""
 
@@ -63,24 +63,20 @@ class Solution(Record):
 def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> bytes:
     """Return the message of the first region. Raises InfeasibleError, SolverError."""
 
-    def solved(regions: Sequence[Region], easing_w: int) -> bytes:
-        terms, positions = solve(regions, _empty_terms(disclosures), rules, easing_w)
+    regions = [
+        region._replace(water_values=tuple(_water_values(region, disclosure.worths, rules)))
+        for region, disclosure in zip(map(_region, disclosures, plans), disclosures, strict=True)
+    ]
+
+    def solved(most_grain_w: int) -> bytes:
+        terms, positions = solve(regions, _empty_terms(disclosures), rules, most_grain_w)
         return Solution(terms, tuple(positions)).encode()
 
-    plain = [*map(_region, disclosures, plans)]
-    valued = [
-        region._replace(water_values=tuple(_water_values(region, disclosure.worths, rules)))
-        for region, disclosure in zip(plain, disclosures, strict=True)
-    ]
-    # The energy with which each store must end is rounded too.
-    easing_w = min(_EASING_W + sum(len(plan.stores) for plan in plans), TOLERANCE_W // 2)
-    attempts = [(valued, easing_w)] if any(region.water_values for region in valued) else []
-    for attempt in (*attempts, (plain, easing_w), (plain, 1)):
-        # On a limit with tiny factors, a few watts can move a resource past the end of a step.
-        with suppress(CommitmentError):
-            checked(message := solved(*attempt), disclosures, plans, rules)
-            return message
-    return solved(plain, 0)
+    # The certificate allows a small resource less regret than a whole grain in every interval.
+    with suppress(CommitmentError):
+        checked(message := solved(MOST_GRAIN_W), disclosures, plans, rules)
+        return message
+    return solved(0)
 
 
 def _water_values(region: Region, worths: Sequence[Worth], rules: MarketRules) -> Iterator[tuple[str, int]]:

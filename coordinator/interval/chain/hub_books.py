@@ -61,6 +61,7 @@ _MARKET_RULES = {
     Rule.RENEWED_LOSS_SLOPES: b"renewed",
     Rule.LAST_MW: b"last_mw",
     Rule.ROUNDED_ROWS: b"rounded_rows",
+    Rule.GRAIN: b"grain",
 }
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -216,7 +217,7 @@ class HubIntervals:
 
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
-        is_exact, keeps_apart, renews_slopes, prices_last_mw, allows_rounded_rows = (
+        is_exact, keeps_apart, renews_slopes, prices_last_mw, allows_rounded_rows, ignores_rounding = (
             self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
             for rule, key in _MARKET_RULES.items()
         )
@@ -228,6 +229,7 @@ class HubIntervals:
             renews_slopes=renews_slopes,
             draws_prices=not prices_last_mw,
             allows_rounded_rows=allows_rounded_rows,
+            ignores_rounding=ignores_rounding,
         )
 
     @property

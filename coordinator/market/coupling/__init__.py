@@ -21,8 +21,9 @@ rows/            the table of active constraints, the screening of outages, and 
 interval_state   the state of a region while an interval is coupled
 region           a region's side: publishes offers and votes on each result
 published        the hub's record of the offers and factors that regions have published
-price_rule       checks that the hub chose the right prices if several sets of prices are optimal
 round_problem    the clearing problem of a round
+earlier_witness  the proof of prices in protocol versions up to 6
+price_rule       checks that the hub chose the right prices if several sets of prices are optimal
 rounding         rounds the solver's quantities to whole watts that balance
 announcement     the hub's result of a round
 boundary_state   angles and prices at boundary buses

@@ -20,8 +20,9 @@ import numpy as np
 
 from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_per_mwh
 from coordinator.market.coupling.announcement import Announcement, check_canonical
-from coordinator.market.coupling.price_rule import WITNESS_TOLERANCE_FINE, DisplacedProblem, check_round_prices
-from coordinator.market.coupling.round_problem import RoundProblem
+from coordinator.market.coupling.earlier_witness import WITNESS_TOLERANCE_FINE
+from coordinator.market.coupling.price_rule import check_round_prices
+from coordinator.market.coupling.round_problem import DisplacedProblem, RoundProblem
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import PRICE_BITS, dot, exact_sum, multiply
@@ -100,7 +101,7 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     cost = dot(np.abs(displaced.price_micro_per_mwh), np.abs(quantity)) // MICRO
     offered, widths = displaced.price_micro_per_mwh[:steps], displaced.upper_w[:steps]
     dearest = highest_price_micro_per_mwh(offered, widths, announced.accepted_w, energy, mu)
-    gap, allowed = gap_micro_per_h(terms.total() + gates), rules.gap_tolerance_micro_per_h(cost, dearest)
+    gap, allowed = gap_micro_per_h(terms.total() + gates), rules.gap_tolerance_micro_per_h(cost, dearest, len(energy))
     if gap > allowed:
         worst = int(terms.high.argmax()) if len(quantity) else 0
         element = f"published step {worst}" if worst < steps else f"controllable link {worst - steps}"

@@ -173,7 +173,9 @@ class PublicCertificate:
         objective = Objective(exact + violation_w * rules.line_violation_micro_per_mwh)
         check_price_rule(self.problem.displaced, self.announced.message)
         bound = gap_micro_per_h(public_gap + sum(gaps))
-        tolerance = rules.gap_tolerance_micro_per_h(objective.micro_per_h, self._dearest_micro_per_mwh())
+        tolerance = rules.gap_tolerance_micro_per_h(
+            objective.micro_per_h, self._dearest_micro_per_mwh(), self.public.component_count
+        )
         if bound > tolerance:
             worst = gaps.index(max(gaps))
             name = self.public.interconnection.region_names[worst]

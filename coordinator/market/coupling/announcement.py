@@ -7,17 +7,19 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.market.certificate import largest
-from coordinator.market.coupling.price_rule import DisplacedProblem, accepted_w, witness_fine
+from coordinator.market.coupling.earlier_witness import cost_preserved, magnified_witness_fine, witness_fine
+from coordinator.market.coupling.price_rule import rounded_dispatch
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.published import POWER_LIMIT_W
-from coordinator.market.coupling.round_problem import RoundProblem
-from coordinator.market.coupling.rounding import cost_preserved, rounded_with_links
-from coordinator.market.coupling.wire import HUB, bitmap, expect, integers, scattered, to_fine
+from coordinator.market.coupling.round_problem import DisplacedProblem, RoundProblem, accepted_w
+from coordinator.market.coupling.rounding import rounded_with_links
+from coordinator.market.coupling.wire import FINE_BITS, HUB, bitmap, expect, integers, scattered, to_fine
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import PRICE_BEYOND_RANGE, PRICE_LIMIT, to_fixed_price
+from coordinator.market.flowgate_prices import Dispatched, solve_flowgates
 from coordinator.market.flowgate_program import Optimum
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import IntArray
+from topology.arrays import BoolArray, IntArray
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +44,24 @@ class Announcement:
         return not self.imbalance_w.any()
 
 
-def announce(
-    public: PublicNetwork, problem: RoundProblem, optimum: Optimum, interval: pb.Interval, round_number: int
-) -> pb.IntervalResult:
-    """Return the result in whole watts and fixed-point prices. Raises SolverError if it cannot be rounded."""
+def solve_round(
+    public: PublicNetwork, problem: RoundProblem, seed: bytes, likely: BoolArray, is_exact: bool
+) -> Optimum:
+    """Return the optimum in which equal steps share fairly. Today's rule rounds it before it chooses the prices."""
+
+    def shared(optimum: Optimum) -> Optimum:
+        return problem.shared(optimum, len(public.loss_zones)) if is_exact else optimum
+
+    def finished(plain: Optimum) -> Dispatched:
+        whole_w = _in_whole_watts(public, problem, shared(plain))
+        return rounded_dispatch(problem.displaced, whole_w, np.rint(plain.imbalance_w).astype(np.int64))
+
+    optimum = solve_flowgates(problem.program, seed, likely, finished=finished)
+    return optimum if problem.displaced.has_grain else shared(optimum)
+
+
+def _in_whole_watts(public: PublicNetwork, problem: RoundProblem, optimum: Optimum) -> IntArray:
+    """Return the rounded steps and links. Raises SolverError if they cannot be rounded."""
     steps, displaced = problem.step_count, problem.displaced
     lower, upper = displaced.lower_w, displaced.upper_w
     imbalance = np.rint(optimum.imbalance_w).astype(np.int64)
@@ -62,9 +78,25 @@ def announce(
         total_w=imbalance - displaced.base_w - displaced.balance.exact_sums(drawn_w),
         slack_w=displaced.balance.rounding_w,
     )
-    if at_converter.any() and not imbalance.any():
-        accepted, link_w = np.split(cost_preserved(problem, optimum, np.append(accepted, link_w)), [steps])
-    witness = _witness_fine(displaced, optimum, np.append(accepted, link_w))
+    whole_w = np.append(accepted, link_w)
+    if at_converter.any() and not (imbalance.any() or displaced.has_grain):
+        return cost_preserved(problem, optimum, whole_w)
+    return whole_w
+
+
+def announce(
+    public: PublicNetwork, problem: RoundProblem, optimum: Optimum, interval: pb.Interval, round_number: int
+) -> pb.IntervalResult:
+    """Return the result in whole watts and fixed-point prices. Raises SolverError if it cannot be rounded."""
+    steps = problem.step_count
+    imbalance = np.rint(optimum.imbalance_w).astype(np.int64)
+    if problem.displaced.has_grain:
+        whole_w = np.rint(optimum.quantity_w).astype(np.int64)
+        witness = whole_w << FINE_BITS
+    else:
+        whole_w = _in_whole_watts(public, problem, optimum)
+        witness = magnified_witness_fine(problem.displaced, optimum, whole_w)
+    accepted, link_w = np.split(whole_w, [steps])
     shadow = to_fixed_price(optimum.shadow_price)
     violation = np.rint(np.abs(optimum.violation_w)).astype(np.int64)
     priced, violated = np.flatnonzero(shadow), np.flatnonzero(violation)
@@ -81,13 +113,11 @@ def announce(
         link_witness_fine=witness[steps:].tolist(),
         imbalance_w=imbalance.tolist(),
         balance_sign=optimum.balance_sign.tolist(),
+        moves=[
+            pb.Moves(column=np.flatnonzero(fine).tolist(), move_fine=fine[fine != 0].tolist())
+            for fine in map(to_fine, optimum.moves)
+        ],
     )
-
-
-def _witness_fine(displaced: DisplacedProblem, optimum: Optimum, centre_w: IntArray) -> IntArray:
-    """Return the quantities of the displaced problem, magnified around the rounded ones."""
-    move_w = np.clip(optimum.witness_w, displaced.lower_w, displaced.upper_w) - centre_w
-    return (centre_w << 10) + to_fine(displaced.magnification * move_w)
 
 
 def _acceptances(problem: RoundProblem, accepted: IntArray, witness: IntArray) -> list[pb.RegionAcceptance]:

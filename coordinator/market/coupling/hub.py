@@ -30,9 +30,9 @@ from coordinator.market.coupling.agreement import (
     check_vote,
     public_outcome,
 )
-from coordinator.market.coupling.announcement import Announcement, announce, read_announcement
+from coordinator.market.coupling.announcement import Announcement, announce, read_announcement, solve_round
 from coordinator.market.coupling.boundary_state import BoundaryState, ComputedBoundary, computed_boundary
-from coordinator.market.coupling.price_rule import DisplacedProblem, check_price_rule
+from coordinator.market.coupling.price_rule import check_price_rule
 from coordinator.market.coupling.public import (
     SHARED,
     TIE,
@@ -42,12 +42,11 @@ from coordinator.market.coupling.public import (
     objection_margin,
 )
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
-from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
+from coordinator.market.coupling.round_problem import DisplacedProblem, PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, expect_scope, from_fine, integers, only, parse
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply
-from coordinator.market.flowgate_program import solve_flowgates
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -150,9 +149,7 @@ class Hub:
         """
         after = self.copy()
         problem = after._next_round(submissions)
-        optimum = solve_flowgates(problem.program, self._seed, self._likely())
-        if self._rules.is_exact:
-            optimum = problem.shared(optimum, len(self._public.loss_zones))
+        optimum = solve_round(self._public, problem, self._seed, self._likely(), self._rules.is_exact)
         result = announce(self._public, problem, optimum, self._interval, after._round)
         after._store_result(read_announcement(problem, result))
         vars(self).update(vars(after))
@@ -464,5 +461,5 @@ class Hub:
         check_price_rule(self._problem.displaced, self._announced.message)
 
     def displaced_problem(self) -> DisplacedProblem:
-        """Return the public problem of the round in integers, including the small shifts that `price_rule` explains."""
+        """Return the public problem of the round in integers."""
         return self._problem.with_whole_matrix().displaced

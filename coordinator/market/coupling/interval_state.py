@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 
@@ -16,6 +16,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 
+ROUNDS_FOR_FIRST_WINDOW = 20
 MARGINAL_MICRO = 1_000.0
 """The smallest half-width to which a window can shrink, in micro-units per MWh.
 
@@ -39,6 +40,10 @@ class PublicationWindow:
 
     Chains without `Rule.FIRST_WINDOW` do so. So do the rehearsals of a day, whose offers the plan reveals anyway.
     """
+
+    def within(self, round_limit: int) -> PublicationWindow:
+        """Return the window for a market with so many rounds. A lowered limit leaves none to search for the price."""
+        return replace(self, reveals_first=True) if round_limit < ROUNDS_FOR_FIRST_WINDOW else self
 
     def reach(self, steps: StepTable, reference: FloatArray) -> float:
         """Return how far the window extends above and below the last LMP, in micro-units per MWh."""
@@ -110,8 +115,12 @@ class IntervalState:
         wanted = wanted & (self.steps.kind[balance.column] == StepKind.OFFER) & (distance > MARGINAL_MICRO)
         entries = np.flatnonzero(wanted)[np.argsort(distance[wanted], kind="stable")]
         nearest = entries[np.unique(balance.row[entries], return_index=True)[1]]
-        np.minimum.at(self.low_price, site[nearest], price[nearest])
-        np.maximum.at(self.high_price, site[nearest], price[nearest])
+        self.include(balance.column[nearest])
+
+    def include(self, chosen: IntArray | BoolArray) -> None:
+        """Widen the window to include these offer steps."""
+        np.minimum.at(self.low_price, self.steps.bus[chosen], self.steps.price_micro_per_mwh[chosen])
+        np.maximum.at(self.high_price, self.steps.bus[chosen], self.steps.price_micro_per_mwh[chosen])
 
 
 @dataclass(frozen=True)

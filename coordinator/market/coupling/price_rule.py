@@ -1,307 +1,143 @@
-"""Checks that announced prices follow the price rule. The check uses only public data and integers.
+"""Checks that announced prices follow the price rule, from public data and without a solver.
 
-Often several prices are optimal. The price rule (`last_mw`) therefore shifts ("displaces") the bounds of balances and
-limits by less than half a watt. The announced prices must be the duals of this displaced problem, which are normally
-unique. The displacements follow from public data, so the announcing node cannot choose the prices. Chains without
-`Rule.LAST_MW` draw them from a public hash (`flowgate_program.displacements_w`).
-
-As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
-Together, the witness and the prices must satisfy the optimality conditions of the displaced problem. The prices are
-unique if the number of binding constraints equals the number of variables that are not at a bound.
-
-The witness is stated in magnified watts, with the accepted quantities as the centre. Suppose that an offer step has
-500 W accepted, and 500.25 W in the displaced problem. With a magnification of 256, its witness is 564.
+The rule (`last_mw`) eases the rows of the problem several times. As proof, the announcing node states the cheapest
+moves for each easing. A validator runs the same rule, and takes these moves in place of a solver's. Each must be
+optimal at the announced prices. The easings follow from public data, so the announcing node cannot choose the prices.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import numpy as np
 
 from coordinator.market.certificate import price_tolerance
-from coordinator.market.component_balance import ComponentBalance
-from coordinator.market.coupling.rows.site_factors import SiteFactors
-from coordinator.market.coupling.wire import HUB, expect, from_bitmap, integers, overwritten, scattered
+from coordinator.market.coupling.earlier_witness import check_any_prices, check_final_prices, witness_fine
+from coordinator.market.coupling.round_problem import DisplacedProblem, accepted_w
+from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, from_fine, integers, scattered, to_fine
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.flowgate_program import FAR_W, ROOM_W, PublishedRoom, imbalance_price_factor
-from coordinator.market.last_mw import EITHER, LEAST_ROOM_W, LESS, MORE
-from coordinator.market.offers import MAGNIFICATION, MarketRules
-from coordinator.market.outages import NO_OUTAGE_LIMITS
+from coordinator.market.flowgate_prices import Dispatched, dispatched
+from coordinator.market.flowgate_program import imbalance_price_factor
+from coordinator.market.last_mw import EASING, MOVE_TOLERANCE, Moves, Room, choose_prices
+from coordinator.market.limits import refuse_first
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import BoolArray, IntArray
+from topology.arrays import FloatArray, IntArray
 
-WITNESS_TOLERANCE_FINE = 4 << 10
-"""The witness may violate a constraint by 4 magnified W. That cannot hide a displacement, which is at least 16."""
-
-
-@dataclass(frozen=True)
-class DisplacedProblem:
-    """The public problem of a round in integers. Columns are published offer steps, region by region, then links."""
-
-    price_micro_per_mwh: IntArray
-    lower_w: IntArray
-    upper_w: IntArray
-    balance: ComponentBalance
-    factors: IntArray | SiteFactors
-    base_w: IntArray
-    loading_fine: IntArray
-    gate_min_w: IntArray
-    gate_max_w: IntArray
-    row_names: Sequence[str]
-    displacement_w: IntArray
-    line_violation_micro_per_mwh: int
-    region_sizes: Sequence[int]
-    unpublished_more_w: IntArray
-    unpublished_less_w: IntArray
-    magnification: int = MAGNIFICATION
-    firm_micro_per_mwh: int | None = None
-    last_mw_rules: MarketRules | None = None
-
-    @property
-    def site_factors(self) -> SiteFactors:
-        """The factors by site. In a whole matrix, each column counts as a site."""
-        if isinstance(self.factors, SiteFactors):
-            return self.factors
-        return SiteFactors(self.factors, np.arange(self.factors.shape[1]), NO_OUTAGE_LIMITS)
-
-    def magnified(self, centre_w: IntArray) -> DisplacedProblem:
-        """Return the problem in which every bound and limit is `magnification` times as far from these quantities."""
-        times, centre_fine = self.magnification, centre_w << 10
-        if times == 1:
-            return self
-
-        def seen(distance: IntArray, bits: int = 0) -> IntArray:
-            return times * distance.clip(-2 * FAR_W << bits, 2 * FAR_W << bits)
-
-        supply_fine, caused_fine = self.balance.exact_sums(centre_fine), self.site_factors.exact_flows(centre_fine)
-        flow_w, rest_fine = np.divmod(caused_fine + self.loading_fine, 1 << 10)
-        return replace(
-            self,
-            lower_w=centre_w + seen(self.lower_w - centre_w),
-            upper_w=centre_w + seen(self.upper_w - centre_w),
-            base_w=(seen(supply_fine + (self.base_w << 10), 10) - supply_fine + (1 << 9)) >> 10,
-            loading_fine=times * rest_fine - caused_fine,
-            gate_min_w=seen(self.gate_min_w - flow_w),
-            gate_max_w=seen(self.gate_max_w - flow_w),
-            magnification=1,
-        )
+_CHECK = "price rule"
+_EARLIER_MOVES_BITS = 10
+"""The prices come from the last solve. The moves of earlier solves fit them with so many bits less."""
 
 
 def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
-    """Raise CertificateError unless the result's prices are duals of the displaced problem.
+    """Raise CertificateError unless the prices of a balanced result follow the price rule.
 
-    Return True if these prices are provably unique, and False if other prices might be optimal too.
+    Return True if these prices are provably unique, and False if other prices might follow the rule too.
     """
-    shadow, (problem, witness, missed) = _shadow_price(problem, result), _witnessed(problem, result)
-    _raise_if_missed(problem, missed, np.abs(missed) > WITNESS_TOLERANCE_FINE)
-    _check_gates(problem, witness, shadow, WITNESS_TOLERANCE_FINE)
-    inside = _check_reduced_costs(problem, witness, integers(result.energy_price), shadow, WITNESS_TOLERANCE_FINE)
-    binding_balances = np.count_nonzero(_binding_side(result)) if problem.last_mw_rules else len(problem.base_w)
-    return inside == int(binding_balances + np.count_nonzero(shadow))
+    return _check_moves(problem, result) if problem.has_grain else check_final_prices(problem, result)
 
 
 def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
-    """Check prices as `check_price_rule` does, but for any round, including one that does not balance yet.
+    """Check the prices of any round. A component may be out of balance if its price is the penalty for that.
 
-    Supply must equal demand in each connected part of the grid (component), both in the result and in the witness. A
-    component is exempt if its energy price has reached the penalty for an imbalance. Raises CertificateError.
+    `tolerance_fine` applies only to the witness of earlier rules. Raises CertificateError.
     """
-    shadow, energy = _shadow_price(problem, result), integers(result.energy_price)
-    problem, witness, missed = _witnessed(problem, result)
-    firm = problem.firm_micro_per_mwh or problem.line_violation_micro_per_mwh
-    ceiling = round(firm * imbalance_price_factor(problem.balance)) << PRICE_BITS
-    called_for = np.abs(energy) >= ceiling - price_tolerance(energy, shadow)
-    imbalance = integers(result.imbalance_w)
-    excused = called_for & (np.sign(energy) == -np.sign(np.where(imbalance == 0, missed, imbalance)))
-    _raise_if_missed(problem, missed, ((np.abs(missed) > tolerance_fine) | (imbalance != 0)) & ~excused)
-    _check_gates(problem, witness, shadow, tolerance_fine)
-    _check_reduced_costs(problem, witness, energy, shadow, tolerance_fine)
+    if problem.has_grain:
+        _check_moves(problem, result)
+    else:
+        check_any_prices(problem, result, tolerance_fine)
 
 
-def _witnessed(problem: DisplacedProblem, result: pb.IntervalResult) -> tuple[DisplacedProblem, IntArray, IntArray]:
-    """Return the magnified problem, the witness, and its surplus in each component. Check the witness's bounds."""
-    witness, magnified = witness_fine(problem, result), problem.magnified(accepted_w(problem, result))
-    _check_bounds(magnified, witness)
-    if problem.last_mw_rules:
-        _check_directions(problem, problem.last_mw_rules, result)
-        return magnified, witness, _beyond_easing_fine(magnified, witness, result)
-    return magnified, witness, _missed_fine(magnified, witness, _signed_displacement(problem, result))
+def rounded_dispatch(problem: DisplacedProblem, whole_w: IntArray, imbalance_w: IntArray) -> Dispatched:
+    """Describe announced quantities for the price rule. All flows are summed in integers."""
+    balance = problem.balance
+    factors = problem.site_factors
 
+    def measured(move: FloatArray) -> Moves:
+        fine = to_fine(move)
+        return from_fine(fine), from_fine(np.append(balance.exact_sums(fine), factors.exact_flows(fine)))
 
-def _check_directions(problem: DisplacedProblem, rules: MarketRules, result: pb.IntervalResult) -> None:
-    """Check the announced direction of each balance. The hub chose it before rounding, so a few watts may differ."""
-    sign = integers(result.balance_sign)
-    expect(len(sign) == len(problem.base_w), HUB, "each component needs a balance sign of -1, 0 or 1")
-    quantity_w = accepted_w(problem, result).astype(np.float64)
-    room = PublishedRoom(
-        problem.balance,
-        problem.price_micro_per_mwh,
-        problem.upper_w - quantity_w,
-        quantity_w - problem.lower_w,
-        problem.unpublished_more_w,
-        problem.unpublished_less_w,
+    flow_w = from_fine(factors.exact_flows(whole_w << FINE_BITS) + problem.loading_fine)
+    found = dispatched(problem.in_floats(), whole_w.astype(np.float64), imbalance_w.astype(np.float64), flow_w)
+    # Steps share their power if they have one price and one balance. Converters and links stand alone.
+    place = balance.components + np.arange(balance.columns)
+    place[balance.column] = np.where(balance.joins[balance.column], place[balance.column], balance.row)
+    price_rank = np.unique(problem.price_micro_per_mwh, return_inverse=True)[1]
+    market = replace(
+        found.market,
+        shared_step=np.unique(place * balance.columns + price_rank, return_inverse=True)[1],
+        rounded_columns=int(found.room_w.columns.all(axis=0).sum()),
     )
-    is_wrong = np.ones(len(sign), dtype=np.bool_)
-    for least_w in (LEAST_ROOM_W, 1, 4 * LEAST_ROOM_W):
-        is_wrong &= sign != room.directions(rules, problem.row_names, least_w)
-        if not is_wrong.any():
-            return
-    name = problem.row_names[int(is_wrong.argmax())]
-    raise CertificateError("price rule", name, "its direction does not follow from the accepted offers")
+    return found._replace(market=market, measured=measured)
 
 
-def _binding_side(result: pb.IntervalResult) -> IntArray:
-    """Return the direction in which each balance must use its whole easing. If either is allowed, the price decides."""
+def _check_moves(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
+    """Check that the moves of each easing are optimal at the announced prices. Return whether no others would fit."""
     energy = integers(result.energy_price)
-    is_priced = np.abs(energy) > price_tolerance(energy, integers(result.shadow_price))
-    sign = integers(result.balance_sign)
-    return np.where((sign == EITHER) & is_priced, np.where(energy > 0, LESS, MORE), sign)
+    shadow = scattered(len(problem.gate_min_w), result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
+    # A column's reduced cost is its price minus its LMP.
+    worth = problem.balance.worth(energy) + problem.site_factors.exact_prices(shadow)
+    reduced = (problem.price_micro_per_mwh << PRICE_BITS) - worth
+    row_price = np.append(energy, shadow)
+    easings = _stated_easings(problem, result)
+    for number, (room, moves) in enumerate(easings, 1):
+        tolerance = price_tolerance(row_price) << (_EARLIER_MOVES_BITS if number < len(easings) else 0)
+        _check_rows(problem, room.rows - moves[1], row_price, tolerance)
+        _check_columns(room.columns - moves[0], reduced, tolerance)
+    inside = (np.abs(room.columns - moves[0]) > MOVE_TOLERANCE).all(axis=0).sum()
+    return bool(inside == len(energy) + np.count_nonzero(shadow))
 
 
-def _beyond_easing_fine(problem: DisplacedProblem, witness: IntArray, result: pb.IntervalResult) -> IntArray:
-    """Return how far each component's surplus in the witness is from the surplus that its easing calls for."""
-    side = _binding_side(result)
-    easing_fine = problem.displacement_w[: len(problem.base_w)] << 10
-    least_fine = np.where(side == MORE, easing_fine, -easing_fine)
-    most_fine = np.where(side == LESS, -easing_fine, easing_fine)
-    surplus_fine = _missed_fine(problem, witness, np.zeros_like(easing_fine))
-    return np.asarray(surplus_fine - surplus_fine.clip(least_fine, most_fine))
+def _stated_easings(problem: DisplacedProblem, result: pb.IntervalResult) -> list[tuple[Room, Moves]]:
+    """Return the bounds of each easing of the rule, with the moves that the result states for it."""
+    whole_w = accepted_w(problem, result)
+    if any(result.balance_sign) or (witness_fine(problem, result) != whole_w << FINE_BITS).any():
+        raise CertificateError(_CHECK, "the result", "it has the witness of an earlier rule")
+    dispatch = rounded_dispatch(problem, whole_w, integers(result.imbalance_w))
+    easings: list[tuple[Room, Moves]] = []
+
+    def stated(room: Room) -> Moves:
+        if len(easings) == len(result.moves):
+            raise CertificateError(_CHECK, "the result", "it lacks the moves of an easing")
+        message = result.moves[len(easings)]
+        move = from_fine(scattered(len(whole_w), message.column, message.move_fine, HUB, "moves"))
+        expect(np.flatnonzero(move).tolist() == [*message.column], HUB, "the moves are not in canonical form")
+        refuse_first(_CHECK, move != move.clip(*room.columns), _step_name, "its move is out of range")
+        easings.append((room, dispatch.measured(move)))
+        return easings[-1][1]
+
+    choose_prices(dispatch.market, dispatch.room_w, stated)
+    expect(len(easings) == len(result.moves), HUB, "the result has more moves than the price rule has easings")
+    return easings
 
 
-def _shadow_price(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    return scattered(len(problem.gate_min_w), result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
+def _check_rows(problem: DisplacedProblem, left: FloatArray, price: IntArray, tolerance: int) -> None:
+    """Check that a row has a price only at a bound, and is beyond a bound only at its penalty.
 
-
-def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the witness in 2**-10 W: it equals the accepted quantities, except where the result lists other values."""
-    accepted = accepted_w(problem, result)
-    parts, first = [], 0
-    for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
-        taken = accepted[first : first + size] << 10
-        signed = np.array(acceptance.witness_fine, dtype=np.uint64).astype(np.int64).tolist()
-        parts.append(overwritten(taken, acceptance.moved, signed, HUB, "witness"))
-        first += size
-    expect(len(result.link_witness_fine) == len(accepted) - first, HUB, "the witness does not cover every link")
-    return np.concatenate([*parts, integers(result.link_witness_fine)])
-
-
-def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the accepted power of each published offer step, followed by the flow on each link."""
-    parts, first = [], 0
-    for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
-        taken = np.where(from_bitmap(acceptance.full, size), problem.upper_w[first : first + size], 0)
-        parts.append(overwritten(taken, acceptance.partial, acceptance.partial_w, HUB, "partial acceptance"))
-        first += size
-    return np.concatenate([*parts, integers(result.link_w)])
-
-
-def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the displacement of each component's demand: kept, reversed or omitted, as the hub announced.
-
-    A displacement may be impossible: for example, demand cannot rise if all supply is in use. Only then may the result
-    reverse or omit the displacement. Raises CertificateError if the change was clearly unnecessary. The check skips
-    components for which `_interdependent` returns True.
+    `left` is the room that the moves leave to both bounds. A price is positive at the lower bound.
     """
-    rows = len(problem.base_w)
-    sign = integers(result.balance_sign)
-    valid = len(sign) == rows and bool((np.abs(sign) <= 1).all())
-    expect(valid, HUB, "each component needs a balance sign of -1, 0 or 1")
-    hashed = problem.displacement_w[:rows]
-    bounds = problem.lower_w.astype(np.float64), problem.upper_w.astype(np.float64)
-    more, less = problem.balance.room(accepted_w(problem, result).astype(np.float64), *bounds)
-    more, less = more + problem.unpublished_more_w, less + problem.unpublished_less_w
-    wanted, other = np.where(hashed > 0, more, less), np.where(hashed > 0, less, more)
-    ample_w = 2 * ROOM_W / problem.magnification
-    roomy = ((sign < 1) & (wanted > ample_w)) | ((sign == 0) & (other > ample_w))
-    unjust = np.flatnonzero(roomy & ~_interdependent(problem, result) if roomy.any() else roomy)
-    if unjust.size:
-        name = problem.row_names[int(unjust[0])]
-        raise CertificateError(
-            "price rule", name, "its displacement was reversed or omitted, although the offers could absorb it"
-        )
-    return hashed * sign
+    firm = problem.firm_micro_per_mwh or problem.line_violation_micro_per_mwh
+    penalty = np.full(len(price), problem.line_violation_micro_per_mwh << PRICE_BITS)
+    is_gate = np.arange(len(price)) >= len(problem.base_w)
+    penalty[~is_gate] = round(firm * imbalance_price_factor(problem.balance)) << PRICE_BITS
+    name = problem.row_names.__getitem__
+    is_excessive = is_gate & (np.abs(price) > penalty + tolerance)
+    refuse_first(_CHECK, is_excessive, name, "its shadow price exceeds the line violation price")
+    # The solver's penalty is not rounded to whole micro-units.
+    least_penalty = penalty - tolerance - (1 << PRICE_BITS)
+    for excess, own_price in ((left[0], price), (-left[1], -price)):
+        refuse_first(_CHECK, (excess > MOVE_TOLERANCE) & (own_price < least_penalty), name, "the moves miss its bound")
+        is_slack = (excess < -MOVE_TOLERANCE) & (own_price > tolerance)
+        refuse_first(_CHECK, is_slack, name, "it has a price, but its limit does not bind")
 
 
-def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
-    """Return True for each component that may need help from others to balance its displaced demand.
-
-    Links and converters make such help possible. Only a solver could check such a component. A component without links
-    or converters always gets False.
-
-    Components that have links or converters all get the same answer. It is True in either of two cases:
-    - At least one of these components cannot absorb its displacement with its own published offer steps.
-    - `result` has an imbalance anywhere.
-    """
-    balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
-    lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))
-    more, less = balance.room(accepted, lower, upper)
-    tight = np.where(problem.displacement_w[: balance.components] > 0, more, less) <= 2 * ROOM_W
-    return balance.linked & (any(result.imbalance_w) or bool(tight[balance.linked].any()))
+def _check_columns(left: FloatArray, reduced: IntArray, tolerance: int) -> None:
+    """Check that each step dearer than its LMP has moved to its lower bound, and each cheaper step to its upper one."""
+    away = np.abs(np.where(reduced > 0, left[0], left[1])) * (np.abs(reduced) > tolerance)
+    # Many steps that each use the tolerance must not hide the easing together.
+    is_wrong = (away > MOVE_TOLERANCE) | (np.cumsum(away) > EASING / 8)
+    refuse_first(_CHECK, is_wrong, _step_name, "its move is not optimal at the announced prices")
 
 
-def _check_bounds(problem: DisplacedProblem, witness: IntArray) -> None:
-    bad = np.flatnonzero((witness < problem.lower_w << 10) | (witness > problem.upper_w << 10))
-    if bad.size:
-        raise CertificateError("price rule", f"published step {bad[0]}", "its power in the witness is out of range")
-
-
-def _missed_fine(problem: DisplacedProblem, witness: IntArray, displacement_w: IntArray) -> IntArray:
-    """Return each component's surplus in the witness (supply - displaced demand), in 2**-10 W."""
-    return problem.balance.exact_sums(witness) + ((problem.base_w - displacement_w) << 10)
-
-
-def _raise_if_missed(problem: DisplacedProblem, missed_fine: IntArray, refused: BoolArray) -> None:
-    for row in np.flatnonzero(refused)[:1]:
-        reason = f"in the witness, supply differs from the displaced demand by {missed_fine[row] >> 10} magnified W"
-        raise CertificateError("price rule", problem.row_names[int(row)], reason)
-
-
-def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray, tolerance_fine: int) -> None:
-    """Check that the witness respects displaced limits, and that only binding limits have a shadow price."""
-    wider = np.abs(problem.displacement_w[len(problem.base_w) :])
-    flow = problem.site_factors.exact_flows(witness) + problem.loading_fine
-    below = flow - ((problem.gate_min_w - wider) << 10)
-    above = ((problem.gate_max_w + wider) << 10) - flow
-    ceiling, tolerance = problem.line_violation_micro_per_mwh << PRICE_BITS, price_tolerance(shadow)
-    size, misses = np.abs(shadow), np.minimum(below, above) < -tolerance_fine
-    slack = np.where(shadow > 0, below, above) > tolerance_fine
-    for wrong, reason in (
-        (size > ceiling + tolerance, "its shadow price exceeds the line violation price"),
-        ((size < ceiling - tolerance) & misses, "its flow in the witness exceeds the displaced limit"),
-        ((shadow != 0) & slack, "it has a shadow price, but its limit does not bind"),
-    ):
-        if wrong.any():
-            name = problem.row_names[len(problem.base_w) + int(np.flatnonzero(wrong)[0])]
-            raise CertificateError("price rule", f"flowgate {name}", reason)
-
-
-def _check_reduced_costs(
-    problem: DisplacedProblem, witness: IntArray, energy: IntArray, shadow: IntArray, tolerance_fine: int
-) -> int:
-    """Check that the witness is optimal at these prices. Return how many offer steps and links are not at a bound.
-
-    An offer step's reduced cost is its price minus its LMP. The step must be fully accepted if this cost is negative,
-    and rejected if it is positive. Raises CertificateError otherwise.
-    """
-    value = problem.balance.worth(energy)
-    weighted = problem.site_factors.exact_prices(shadow)
-    reduced = (problem.price_micro_per_mwh << PRICE_BITS) - value - weighted
-    tolerance = price_tolerance(energy, shadow)
-    low = witness <= (problem.lower_w << 10) + tolerance_fine
-    high = witness >= (problem.upper_w << 10) - tolerance_fine
-    wrong = np.flatnonzero((~high & (reduced < -tolerance)) | (~low & (reduced > tolerance)))
-    if problem.last_mw_rules and not wrong.size:
-        # All steps share the tolerance. Otherwise a few of them together could hide the easing.
-        bound_fine = np.where(reduced > 0, problem.lower_w, problem.upper_w) << 10
-        away_fine = np.where(np.abs(reduced) > tolerance, np.abs(witness - bound_fine), 0)
-        wrong = np.flatnonzero(np.cumsum(away_fine) > 2 * tolerance_fine)
-    if wrong.size:
-        raise CertificateError(
-            "price rule",
-            f"published step {wrong[0]}",
-            "the announced prices are not those of the displaced problem",
-        )
-    return int(np.count_nonzero(~low & ~high))
+def _step_name(column: int) -> str:
+    return f"published step {column}"

@@ -24,6 +24,8 @@ from topology.grid import HIGHEST_EFFICIENCY
 from topology.units import RATIO_BITS
 
 _UNKNOWN = -(1 << 62)
+_FACTOR_LIMIT = 1 << 60
+"""A watt would move a flow by a megawatt."""
 POWER_LIMIT_W = 1 << 50
 """Larger powers (about a million GW) are rejected, so that sums cannot overflow."""
 MAXIMUM_BUSES = 1 << 17
@@ -54,6 +56,7 @@ class Published:
     unpublished_more_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     unpublished_less_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     is_merged: bool = False
+    unpublished_supply_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
 
     @property
     def count(self) -> int:
@@ -116,7 +119,8 @@ class Published:
         named = len(message.component) == (count if components > 1 else 0)
         expect(same and named, region, "the lists of published steps differ in length")
         rest = message.base_rest_fine or [0] * components
-        sums = (message.base_w, rest, message.unpublished_more_w, message.unpublished_less_w)
+        supply_w = message.unpublished_supply_w or [0] * components
+        sums = (message.base_w, rest, supply_w, message.unpublished_more_w, message.unpublished_less_w)
         covered = len(message.flowgate_loading_fine) == gate_count and all(len(part) == components for part in sums)
         expect(covered, region, "the submission does not cover the active flowgates and components")
         expect(all(c <= components for c in message.component), region, "a published step is in an unknown component")
@@ -135,6 +139,8 @@ class Published:
         self.loading_fine = integers(message.flowgate_loading_fine, region)
         expect(largest(self.base_w) < POWER_LIMIT_W, region, "its fixed injection (`base_w`) is out of range")
         expect(largest(self.loading_fine) < POWER_LIMIT_W << FINE_BITS, region, "a flowgate flow is out of range")
+        self.unpublished_supply_w = integers(supply_w, region)
+        expect(largest(self.unpublished_supply_w) < POWER_LIMIT_W, region, "its unpublished supply is out of range")
         self.unpublished_more_w = np.minimum(integers(message.unpublished_more_w), ROOM_W)
         self.unpublished_less_w = np.minimum(integers(message.unpublished_less_w), ROOM_W)
 
@@ -200,6 +206,8 @@ class FactorCache:
         known = known and (not len(buses) or buses.max() < MAXIMUM_BUSES)
         expect(known, region, f"a factor block names an unknown flowgate, or a bus beyond the limit of {MAXIMUM_BUSES}")
         expect(len(block.factor) == len(gates) * len(buses), region, "a factor block has the wrong number of factors")
+        factors = integers(block.factor)
+        expect(largest(factors) < _FACTOR_LIMIT, region, "a factor is out of range")
         if not len(buses):
             return
         if gate_count > len(self._values) or not self._has(buses):
@@ -209,7 +217,7 @@ class FactorCache:
             self._values = grown
             self._buses = all_buses
         columns = self._buses.searchsorted(buses)
-        self._values[np.ix_(gates, columns)] = integers(block.factor).reshape(len(gates), len(buses))
+        self._values[np.ix_(gates, columns)] = factors.reshape(len(gates), len(buses))
 
     def _has(self, buses: IntArray) -> bool:
         return bool((self._buses.searchsorted(buses) < self._buses.searchsorted(buses, side="right")).all())

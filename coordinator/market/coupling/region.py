@@ -243,6 +243,7 @@ class OfferingRegion:
             component=self._site_component[steps.bus[chosen]].tolist() if self._component_count > 1 else [],
             unpublished_more_w=more.tolist(),
             unpublished_less_w=less.tolist(),
+            unpublished_supply_w=self._unpublished_supply_w(state),
             converted_step=converted.step.tolist(),
             converted_component=converted.component.tolist(),
             converted_ratio=converted.ratio.tolist(),
@@ -255,6 +256,14 @@ class OfferingRegion:
         upper_w = np.where(state.published, 0, state.steps.width_w).astype(np.float64)
         more, less = np.minimum(balance.room(taken_w, np.zeros_like(upper_w), upper_w), ROOM_W).astype(np.int64)
         return more, less
+
+    def _unpublished_supply_w(self, state: IntervalState) -> list[int]:
+        """Return what accepted offers that stay private supply to each component. The price rule weighs by it."""
+        if not self._rules.has_grain:
+            return []
+        steps = state.steps
+        is_taken = self._inframarginal(state) & self._rules.are_offers(steps.price_micro_per_mwh)
+        return [*map(int, self._balance(steps).exact_sums(steps.width_w * is_taken))]
 
     def _inframarginal(self, state: IntervalState) -> BoolArray:
         """Return True for unpublished offer steps that count as fully accepted."""
@@ -466,7 +475,7 @@ class RegionAgent(OfferingRegion):
 
     def _rest_fine(self, drawn_w: IntArray) -> list[int]:
         """Return each component's rounding error (exact minus rounded injection) when converters draw `drawn_w`."""
-        if not drawn_w.size:
+        if self._rules.has_grain or not drawn_w.size:
             return []
         ends, rest = self._region.network.conversions, np.zeros(self._public.component_count, dtype=np.int64)
         power_w = drawn_w[ends.converter]
@@ -564,6 +573,9 @@ class RegionAgent(OfferingRegion):
         )
         price = self._prices(result)
         misplaced = self._misplaced(state, price)
+        if not misplaced.any():
+            misplaced = self._doubtful_converters(state, result)
+            state.include(misplaced)
         vote = pb.IntervalVote(
             interval=state.interval, accept=not misplaced.any(), misplaced_steps=int(misplaced.sum())
         )
@@ -580,6 +592,16 @@ class RegionAgent(OfferingRegion):
             self._widen(state, price, misplaced)
         self._price = price
         return pb.Vote(scope=self._scope, intervals=[vote]).SerializeToString(deterministic=True)
+
+    def _doubtful_converters(self, state: IntervalState, result: RoundResult) -> BoolArray:
+        """Return the unpublished steps of converters, if one of the region's carriers has a price of scarcity.
+
+        The price rule assumes that an unpublished step can move. A converter can only if all its carriers follow, so
+        that assumption itself may have caused the extreme price.
+        """
+        is_scarce = not self._rules.are_offers(result.energy_price[self._component] >> PRICE_BITS).all()
+        at_converter = state.steps.bus >= self._region.network.bus_count
+        return np.asarray(at_converter & ~state.published & (self._rules.has_grain and result.balanced and is_scarce))
 
     def _add_constraints(self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues) -> None:
         """Add the constraints that the result breaks or comes near, and object if it breaks one."""

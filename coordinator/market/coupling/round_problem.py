@@ -8,18 +8,89 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from coordinator.market.component_balance import ComponentBalance
-from coordinator.market.coupling.price_rule import DisplacedProblem
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.published import FactorCache, Published
 from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.rows.table import ActiveRows
-from coordinator.market.coupling.wire import from_fine, integers
+from coordinator.market.coupling.wire import HUB, from_bitmap, from_fine, integers, overwritten
 from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
+from coordinator.market.earlier_prices import displacements_w, easings_w
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
-from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w, easings_w
+from coordinator.market.flowgate_program import FlowgateProgram, Optimum
 from coordinator.market.offers import MAGNIFICATION, MarketRules
+from coordinator.market.outages import NO_OUTAGE_LIMITS
 from coordinator.market.sites import ConvertedSteps, joined_conversions
+from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
+
+
+@dataclass(frozen=True)
+class DisplacedProblem:
+    """The public problem of a round in integers. Columns are published offer steps, region by region, then links."""
+
+    price_micro_per_mwh: IntArray
+    lower_w: IntArray
+    upper_w: IntArray
+    balance: ComponentBalance
+    factors: IntArray | SiteFactors
+    base_w: IntArray
+    loading_fine: IntArray
+    gate_min_w: IntArray
+    gate_max_w: IntArray
+    row_names: Sequence[str]
+    displacement_w: IntArray
+    line_violation_micro_per_mwh: int
+    region_sizes: Sequence[int]
+    unpublished_more_w: IntArray
+    unpublished_less_w: IntArray
+    magnification: int = MAGNIFICATION
+    firm_micro_per_mwh: int | None = None
+    last_mw_rules: MarketRules | None = None
+    unpublished_supply_w: IntArray | int = 0
+
+    @property
+    def has_grain(self) -> bool:
+        """False if the problem has an earlier price rule. Only those rules use `displacement_w`."""
+        return self.last_mw_rules is not None and self.last_mw_rules.has_grain
+
+    def in_floats(self) -> FlowgateProgram:
+        """Return the problem for the solver."""
+        return FlowgateProgram(
+            price_micro_per_mwh=self.price_micro_per_mwh.astype(np.float64),
+            lower_w=self.lower_w.astype(np.float64),
+            upper_w=self.upper_w.astype(np.float64),
+            balance=self.balance,
+            factors=self.site_factors,
+            base_w=self.base_w.astype(np.float64),
+            gate_base_w=from_fine(self.loading_fine),
+            gate_min_w=self.gate_min_w.astype(np.float64),
+            gate_max_w=self.gate_max_w.astype(np.float64),
+            row_names=self.row_names,
+            line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,
+            unpublished_more_w=self.unpublished_more_w,
+            unpublished_less_w=self.unpublished_less_w,
+            magnification=self.magnification,
+            firm_micro_per_mwh=self.firm_micro_per_mwh,
+            last_mw_rules=self.last_mw_rules,
+            unpublished_supply_w=self.unpublished_supply_w,
+        )
+
+    @property
+    def site_factors(self) -> SiteFactors:
+        """The factors by site. In a whole matrix, each column counts as a site."""
+        if isinstance(self.factors, SiteFactors):
+            return self.factors
+        return SiteFactors(self.factors, np.arange(self.factors.shape[1]), NO_OUTAGE_LIMITS)
+
+
+def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
+    """Return the accepted power of each published offer step, followed by the flow on each link."""
+    parts, first = [], 0
+    for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
+        taken = np.where(from_bitmap(acceptance.full, size), problem.upper_w[first : first + size], 0)
+        parts.append(overwritten(taken, acceptance.partial, acceptance.partial_w, HUB, "partial acceptance"))
+        first += size
+    return np.concatenate([*parts, integers(result.link_w)])
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,24 +164,7 @@ class PublishedMarket:
         """
         component = np.concatenate([kept.components for kept in self.published])
         displaced = self._displaced(component)
-        program = FlowgateProgram(
-            price_micro_per_mwh=displaced.price_micro_per_mwh.astype(np.float64),
-            lower_w=displaced.lower_w.astype(np.float64),
-            upper_w=displaced.upper_w.astype(np.float64),
-            balance=displaced.balance,
-            factors=displaced.site_factors,
-            base_w=displaced.base_w.astype(np.float64),
-            gate_base_w=from_fine(displaced.loading_fine),
-            gate_min_w=displaced.gate_min_w.astype(np.float64),
-            gate_max_w=displaced.gate_max_w.astype(np.float64),
-            row_names=displaced.row_names,
-            line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,
-            unpublished_more_w=displaced.unpublished_more_w,
-            unpublished_less_w=displaced.unpublished_less_w,
-            magnification=self.magnification,
-            firm_micro_per_mwh=self.firm_micro_per_mwh,
-            last_mw_rules=self.last_mw_rules,
-        )
+        program = displaced.in_floats()
         rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
         problem = RoundProblem(program, displaced, component, from_fine(rest_fine))
         return problem if by_site else problem.with_whole_matrix()
@@ -124,7 +178,9 @@ class PublishedMarket:
         )
         link_min_w, link_max_w = self._link_limits()
         loading = np.stack([kept.loading_fine for kept in self.published]).sum(axis=0)
-        if self.last_mw_rules:
+        if self.last_mw_rules and self.last_mw_rules.has_grain:
+            displacement_w = np.zeros(len(row_names), dtype=np.int64)
+        elif self.last_mw_rules:
             displacement_w = np.rint(easings_w(row_names, high_w - low_w)).astype(np.int64)
         else:
             displacement_w = displacements_w(self.seed, row_names, components)
@@ -141,6 +197,7 @@ class PublishedMarket:
             row_names=row_names,
             displacement_w=displacement_w,
             line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,
+            unpublished_supply_w=np.stack([kept.unpublished_supply_w for kept in self.published]).sum(axis=0),
             region_sizes=[kept.count for kept in self.published],
             unpublished_more_w=np.stack([kept.unpublished_more_w for kept in self.published]).sum(axis=0),
             unpublished_less_w=np.stack([kept.unpublished_less_w for kept in self.published]).sum(axis=0),

@@ -150,7 +150,7 @@ class CouplingSession:
         regions, hub = self.regions, self.hub
         before = len(hub.gates)
         commitments = closure.parallel(
-            [_bound(r.commit, interval, s, window) for r, s in zip(regions, steps, strict=True)]
+            [_bound(r.commit, interval, s, window.within(round_limit)) for r, s in zip(regions, steps, strict=True)]
         )
         self._count(traffic, "OfferCommitment", commitments)
         hub.start(interval, commitments, beacon)

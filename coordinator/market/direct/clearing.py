@@ -1,7 +1,4 @@
-"""Finds the optimal dispatch and the LMPs of many intervals, many times faster than a coupling of the regions.
-
-It does not know the price rule, which chooses among equally good prices. The caller couples such an interval.
-"""
+"""Finds the optimal dispatch and the LMPs of many intervals, many times faster than a coupling of the regions."""
 
 from __future__ import annotations
 
@@ -17,13 +14,14 @@ import scipy.sparse as sp
 from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED
 from coordinator.market.clearing import Problem, first_limits, results_of_limits
 from coordinator.market.direct.fair_shares import Effects, Room, Steps, balance_of_sites, shared_fairly
-from coordinator.market.direct.program import CLEAR_OF_BOUND_W, Optimum, Rows, StepProgram, limits_w
+from coordinator.market.direct.program import Optimum, Rows, StepProgram, limits_w
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.last_mw import MOST_GRAIN_W
 from coordinator.market.limits import FlowSums, LimitResult, Limits, Operation, worst_rows
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepTable
-from coordinator.market.outages import OutageLimits
+from coordinator.market.outages import OutageLimits, public_name
 from coordinator.market.sites import site_matrix, values_at_sites
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, FlowSum, PowerTransferFactors
@@ -122,11 +120,13 @@ class DirectClearing:
         price_per_mwh: FloatArray,
         fixed_w: FloatArray,
         loads: StepLoads | None = None,
+        *,
+        prices_last_mw: bool = False,
     ) -> Direct | None:
         """Return the optimum of these steps, given the fixed injection at each site, and the part of `loads` in both.
 
         Return None if the solver finds none, or if the network has losses. Their rows differ from region to region.
-        Feeders need the `loads`.
+        Feeders need the `loads`. Without `prices_last_mw`, the solver chooses among optimal prices.
         """
         if self._zones or not self._is_able or (self._following and loads is None):
             return None
@@ -136,8 +136,18 @@ class DirectClearing:
         if solved is None:
             return None
         optimum, lmp, flow_w = solved
+        if prices_last_mw and not optimum.is_unique:
+            try:
+                optimum = self._program.with_chosen_prices(optimum, self._rules, self._name_of_limit)
+            except SolverError:
+                return None
+            lmp = optimum.duals @ self._factors
         results = self._results(optimum, flow_w)
         return Direct(optimum.accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, *results)
+
+    def _name_of_limit(self, place: int) -> str:
+        kind = self._kind[place]
+        return public_name(self._network, None if kind == _LINES else self._limits[kind], self._row[place])
 
     def dispatch(
         self,
@@ -287,13 +297,13 @@ class DirectClearing:
     def _add_full_lines(self, flow_w: FloatArray) -> bool:
         network = self._network
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
-        is_full = excess_w > -CLEAR_OF_BOUND_W
+        is_full = excess_w > -MOST_GRAIN_W
         self._has_bound |= is_full
         is_loaded = np.zeros_like(is_full)
         is_loaded[self._row[self._kind == _LINES]] = True
         # A repeated circuit adds nothing but a choice of duals, unless it must pay for an overload like the first.
         is_first = self._first_circuit == np.arange(len(flow_w))
-        is_needed = is_first | (is_loaded[self._first_circuit] & (excess_w > CLEAR_OF_BOUND_W))
+        is_needed = is_first | (is_loaded[self._first_circuit] & (excess_w > 1))
         if (new := np.flatnonzero(is_full & is_needed & ~is_loaded)).size:
             weights = sp.csr_matrix(sp.identity(network.branch_count, format="csr"))
             new = new[worst_rows(excess_w[new], new, len(self._row))]
@@ -305,7 +315,7 @@ class DirectClearing:
             value_w = weights @ flow_w
             excess_w = np.maximum(value_w - high_w, low_w - value_w)
             excess_w[self._row[self._kind == kind]] = -np.inf
-            if (new := np.flatnonzero(excess_w > -CLEAR_OF_BOUND_W)).size:
+            if (new := np.flatnonzero(excess_w > -MOST_GRAIN_W)).size:
                 self._add(kind, new[worst_rows(excess_w[new], line[new], len(self._row))], weights, low_w, high_w)
                 return True
         return False

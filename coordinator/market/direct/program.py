@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
 
@@ -10,17 +10,14 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.flowgate_program import POWER_UNIT_W
-from coordinator.market.last_mw import EITHER, bound_shifts, directions, easings
+from coordinator.market.last_mw import MOST_GRAIN_W, SolvedMarket, Supply, is_penalty, reached_bounds
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules
+from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W
 
-CLEAR_OF_BOUND_W = 8.0
-"""A variable this far from its bounds stays inside them when the price rule displaces the problem."""
 _PINNED_PER_MWH = 1e-5
 """A price counts as unique if offers on both sides of it are this near."""
-_ROOM_W = 0.9
 _NONE = np.zeros(0)
 
 
@@ -108,6 +105,7 @@ class StepProgram:
         model.set_row_bounds(low, high)
         solution = model.solve()
         steps, ends = len(cost), len(cost) + len(self._link_bounds[0])
+        self._vertex_w = solution.columns[:ends] * POWER_UNIT_W
         taken = solution.columns[:steps]
         links = solution.columns[steps:ends]
         overloads = solution.columns[self._first_slack :]
@@ -121,24 +119,29 @@ class StepProgram:
         np.add.at(overload_w, self._limit_of_slack, overloads * POWER_UNIT_W)
         return Optimum(accepted_w, links * POWER_UNIT_W, solution.duals, is_unique, overload_w)
 
-    def last_mw_duals(self, optimum: Optimum, rules: MarketRules) -> FloatArray:
-        """Return the duals of the last optimum by the price rule. Raises SolverError."""
+    def with_chosen_prices(
+        self, optimum: Optimum, rules: MarketRules, name_of_limit: Callable[[int], str] = str
+    ) -> Optimum:
+        """Return the last optimum with the duals of the price rule. Raises SolverError."""
         assert self._model is not None, "the program is solved first"
-        range_w = (self.rows.high_w - self.rows.low_w)[self._balances :]
-        direction = self._directions(optimum, rules)
-        easing_w = easings(self._balances, range_w)
-        # Zones without a direction must not outweigh the zone whose offer sets their price.
-        easing_w[np.flatnonzero(direction == EITHER)] /= 2 * self._balances
-        return self._model.eased_duals(bound_shifts(easing_w, direction) / POWER_UNIT_W, MAGNIFICATION)
-
-    def _directions(self, optimum: Optimum, rules: MarketRules) -> IntArray:
-        cost, upper = self._in_solver
-        accepted_w = optimum.accepted_w[self._is_used]
-        at_step = self.rows.at_site[: self._balances, self._site[self._is_used]]
-        is_converter = (at_step < 0).any(axis=0)
-        is_linked = np.hstack([at_step[:, is_converter], self.rows.at_link[: self._balances]]).any(axis=1)
-        own = at_step * (rules.are_offers(cost * MICRO) & ~is_converter)
-        return directions(own @ (upper * POWER_UNIT_W - accepted_w), own @ accepted_w, np.asarray(is_linked))
+        if optimum.is_unique:
+            return optimum
+        balances = self._balances
+        at_column = np.hstack([self.rows.at_site[:balances, self._site[self._is_used]], self.rows.at_link[:balances]])
+        is_offer = np.pad(rules.are_offers(self._in_solver[0] * MICRO), (0, len(optimum.link_w)), constant_values=True)
+        market = SolvedMarket(
+            balances=np.arange(balances),
+            limits=np.arange(balances, len(optimum.duals)),
+            name_of_limit=lambda row: name_of_limit(row - balances),
+            supply=Supply.of(at_column),
+            is_offer=is_offer,
+            accepted_w=self._vertex_w,
+            most_grain_w=rules.most_grain_w,
+        )
+        duals = self._model.chosen_duals(market, POWER_UNIT_W)
+        return optimum._replace(
+            duals=duals, overload_w=optimum.overload_w * is_penalty(duals[balances:], self._penalty)
+        )
 
     def _are_duals_pinned(self, solution: Solution, low: FloatArray, high: FloatArray) -> bool:
         """Return whether the sites that can move both ways at their price, such as stores, determine all duals."""
@@ -147,12 +150,8 @@ class StepProgram:
         taken, links, _ = np.split(solution.columns, [len(cost), len(cost) + len(self._link_bounds[0])])
         is_near = np.abs(cost - (solution.duals @ self.rows.at_site)[site]) < _PINNED_PER_MWH
         sites = self.rows.at_site.shape[1]
-        room_w = (
-            np.minimum(*(np.bincount(site, side * is_near, sites) for side in (taken, upper - taken))) * POWER_UNIT_W
-        )
-        # A single step near its bound pins nothing, because the price rule may displace it to that bound.
-        has_kink = np.bincount(site, is_near & (upper > 0), sites) > 1
-        pinned = room_w > np.where(has_kink, _ROOM_W, CLEAR_OF_BOUND_W)
+        is_free = ~reached_bounds(np.array([-taken, upper - taken]) * POWER_UNIT_W)
+        pinned = np.minimum(*(np.bincount(site, side & is_near, sites) for side in is_free)) > 0
         known = np.hstack([self.rows.at_site[:, pinned], self.rows.at_link[:, _is_inside(links, *self._link_bounds)]])
         binding = known[~_is_inside(solution.rows, low, high)]
         return bool(binding.size and np.linalg.matrix_rank(binding, tol=1e-3) == len(binding))
@@ -212,4 +211,4 @@ def _inside(values: FloatArray, low: FloatArray | float, high: FloatArray | floa
 
 
 def _is_inside(values: FloatArray, low: FloatArray | float, high: FloatArray | float) -> BoolArray:
-    return np.asarray(np.minimum(values - low, high - values) > CLEAR_OF_BOUND_W / POWER_UNIT_W)
+    return np.asarray(np.minimum(values - low, high - values) > (MOST_GRAIN_W + 1) / POWER_UNIT_W)

@@ -21,10 +21,10 @@ from coordinator.market.coupling.wire import integers
 from coordinator.market.direct.fair_shares import Room, Steps, bounds_in, effects_in, shared_fairly
 from coordinator.market.direct.program import limits_w
 from coordinator.market.flowgate_program import DUAL_NOISE_MICRO
-from coordinator.market.last_mw import easings
+from coordinator.market.last_mw import SolvedMarket, Supply
 from coordinator.market.limits import Limits
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MAGNIFICATION, MICRO, MarketRules, StepTable
+from coordinator.market.offers import MICRO, MarketRules, StepTable
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 
@@ -69,7 +69,6 @@ class FeederProgram:
         self.base_w = -int(steps.withdrawal_w.sum() + range_w.sum())
         """The export if every column is zero."""
         self.penalty, self._unit_w = rules.line_violation_micro_per_mwh, max(steps.width_w.sum(), 1) / _SCALE
-        self._prices_last_mw = rules.prices_last_mw
         self._effects = effects_in(network, limits, steps.bus, angles)
         angle = angles(network.shift_injection_w - np.append(steps.withdrawal_w, 0.0))
         flow_w = network.susceptance_w_per_rad * (network.incidence @ angle) + network.shift_flow_w
@@ -82,27 +81,25 @@ class FeederProgram:
         self._model = LinearProgram(cost, sp.csc_matrix(row), zero, zero, np.zeros_like(upper), upper, presolve=False)
         self._model.expect_new_costs()
         self._rows = integers(())
-        self._add(np.arange(len(flow_w), len(self._fixed_w)), np.zeros_like(self._fixed_w))
+        self._add(np.arange(len(flow_w), len(self._fixed_w)))
 
-    def _add(self, rows: IntArray, wider_w: FloatArray) -> None:
+    def _add(self, rows: IntArray) -> None:
         if rows.size:
             factors = np.array([self._effects.of_weights(np.eye(1, len(self._fixed_w), row)[0]) for row in rows])
             penalty = np.full(len(rows), self.penalty / MICRO)
-            self._model.add_elastic_rows(factors, *self._bounds(rows, wider_w), penalty)
+            self._model.add_elastic_rows(factors, *self._bounds(rows), penalty)
             self._rows = np.append(self._rows, rows)
 
-    def _bounds(self, rows: IntArray, wider_w: FloatArray) -> tuple[FloatArray, FloatArray]:
+    def _bounds(self, rows: IntArray) -> tuple[FloatArray, FloatArray]:
         low_w, high_w = self._low_w[rows] - self._fixed_w[rows], self._high_w[rows] - self._fixed_w[rows]
-        more_w = wider_w[rows] * (low_w < high_w)
-        return (low_w - more_w) / self._unit_w, (high_w + more_w) / self._unit_w
+        return low_w / self._unit_w, high_w / self._unit_w
 
     def _excess_w(self, value_w: FloatArray) -> FloatArray:
         return np.maximum(np.maximum(value_w - self._high_w, self._low_w - value_w), 0)
 
-    def _solved(self, price: float, wider_w: FloatArray) -> tuple[Solution, FloatArray, FloatArray]:
+    def _solved(self, price: float) -> tuple[Solution, FloatArray, FloatArray]:
         """Return the optimum, its columns, and the excess of each row."""
         self._model.change_columns(integers([len(self.price)]), np.array([-price / MICRO]), np.array([np.inf]))
-        self._model.set_row_bounds(*(np.append(0, bound) for bound in self._bounds(self._rows, wider_w)))
         while True:
             solution = self._model.solve()
             column_w = np.clip(solution.columns[: len(self.price)] * self._unit_w, 0, self.width_w)
@@ -110,26 +107,31 @@ class FeederProgram:
             new = np.setdiff1d(np.flatnonzero(excess_w > _TOLERANCE_W), self._rows)
             if not new.size:
                 return solution, column_w, excess_w
-            self._add(new, wider_w)
+            self._add(new)
 
     def point(self, price: float) -> Point:
         """Return an optimum at this price, in micro-units per MWh. Raises SolverError."""
-        _, column_w, excess_w = self._solved(price, np.zeros_like(self._fixed_w))
+        _, column_w, excess_w = self._solved(price)
         # Rounding noise in the rows must not count as a violation, whose price is huge.
         overload_w = excess_w[self._rows]
         overload_w = overload_w[overload_w > _GAIN_NOISE_SHARE * _SCALE * self._unit_w].sum()
         return Point(column_w, float(overload_w), self.base_w + float(column_w.sum()), price, price)
 
     def dispatch(self, column_w: FloatArray, export_w: int, price: float) -> Dispatch:
-        """Complete columns that are optimal at this price: share them fairly, and round them to this export.
-
-        As under the price rule, shadow prices belong to limits that are wider by different fractions of a watt.
-        """
-        if self._prices_last_mw:
-            wider_w = easings(0, self._high_w - self._low_w) / MAGNIFICATION
-        else:
-            wider_w = 0.25 + np.sin(np.arange(len(self._fixed_w))) / 8
-        shadow_price, duals = np.zeros_like(self._fixed_w), self._solved(price, wider_w)[0].duals[1:] * MICRO
+        """Complete columns that are optimal at this price: share them fairly, and round them to this export."""
+        self._solved(price)
+        # The price is given, so the price rule has only limits to ease. The curve has already counted every watt.
+        market = SolvedMarket(
+            balances=integers(()),
+            limits=1 + np.flatnonzero((self._low_w < self._high_w)[self._rows]),
+            name_of_limit=lambda row: str(self._rows[row - 1]),
+            supply=Supply(integers(()), integers(()), np.zeros(0)),
+            is_offer=~self._is_loss,
+            accepted_w=column_w,
+            most_grain_w=0,
+        )
+        duals = self._model.chosen_duals(market, self._unit_w)[1:] * MICRO
+        shadow_price = np.zeros_like(self._fixed_w)
         shadow_price[self._rows] = np.where(np.abs(duals) < DUAL_NOISE_MICRO, 0, duals).clip(
             -self.penalty, self.penalty
         )

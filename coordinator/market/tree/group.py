@@ -96,6 +96,7 @@ class MemberGroup(GroupHub):
             component=pool.component[first].tolist() if len(pool.base_w) > 1 else [],
             unpublished_more_w=pool.unpublished_more_w.tolist(),
             unpublished_less_w=pool.unpublished_less_w.tolist(),
+            unpublished_supply_w=np.ravel(pool.unpublished_supply_w).tolist() if self.rules.has_grain else [],
         )
         sent = factors[:, np.append(pool.link_site, sites)].astype(FACTOR_TYPE).tobytes()
         message = tree_pb2.MemberSubmission(scope=self._scope, steps=steps, flowgates=flowgates, factors=sent)

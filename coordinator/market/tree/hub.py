@@ -37,7 +37,7 @@ class Pool(NamedTuple):
     """The submissions of all members side by side.
 
     The rows are the injections at the members' boundary buses, and then the flows on the group's flowgates at angles of
-    zero. `factors` has the shape (rows, sites). The last three arrays have an entry for each component of the group.
+    zero. `factors` has the shape (rows, sites). The last four arrays have an entry for each component of the group.
     """
 
     factors: sp.csc_matrix
@@ -50,6 +50,7 @@ class Pool(NamedTuple):
     base_w: IntArray
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
+    unpublished_supply_w: IntArray | int = 0
 
 
 class GroupHub:
@@ -268,7 +269,7 @@ class GroupHub:
             fixed_w[place] = slope @ public.interconnection.tie_shift_flow_w
         ties, gates = integers(self._tie_gates), integers(self._tie_gates.values())
         fixed_w[network.size + gates] = public.interconnection.tie_shift_flow_w[ties]
-        totals = np.zeros((3, public.component_count), dtype=np.int64)
+        totals = np.zeros((4, public.component_count), dtype=np.int64)
         parts, sites = [], 0
         for member in range(len(network.members)):
             one, buses, components = self._submissions[member], network.buses_of(member), network.member_components
@@ -276,7 +277,9 @@ class GroupHub:
             rows = np.append(np.arange(buses.start, buses.stop), network.size + integers(self._gates_of[member]))
             fixed_w[rows] += one.fixed_w
             np.add.at(
-                totals.T, components[member], np.c_[kept.base_w, kept.unpublished_more_w, kept.unpublished_less_w]
+                totals.T,
+                components[member],
+                np.c_[kept.base_w, kept.unpublished_more_w, kept.unpublished_less_w, kept.unpublished_supply_w],
             )
             matrix = one.factors.T.ravel(), np.tile(rows, width), np.full(width, height)
             steps = kept.prices, kept.widths, components[member][kept.components]
@@ -286,9 +289,9 @@ class GroupHub:
             np.concatenate, zip(*parts, strict=True)
         )
         factors = sp.csc_matrix((values, row, np.append(0, np.cumsum(heights))), (len(fixed_w), sites))
-        more_w, less_w = np.minimum(totals[1:], ROOM_W)
+        more_w, less_w = np.minimum(totals[1:3], ROOM_W)
         self._pooled = Pool(
-            factors, fixed_w, step_site, link_site, price, width_w, component, totals[0], more_w, less_w
+            factors, fixed_w, step_site, link_site, price, width_w, component, totals[0], more_w, less_w, totals[3]
         )
 
     def _rows_w(self, result: Result) -> FloatArray:

@@ -157,7 +157,9 @@ def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules
         whole.objective_exact + exact_sum(shared.sum_violation_w) * rules.line_violation_micro_per_mwh
     )
     gap = gap_micro_per_h(whole.gap_exact + top_gap)
-    allowed = rules.gap_tolerance_micro_per_h(objective.micro_per_h, whole.highest_price_micro_per_mwh)
+    allowed = rules.gap_tolerance_micro_per_h(
+        objective.micro_per_h, whole.highest_price_micro_per_mwh, top.public.component_count
+    )
     if gap > allowed:
         problem = f"the sum of gaps is {gap} micro-units per hour, but only {allowed} are allowed"
         gaps = [int(tree_pb2.MemberCertificate.FromString(one.certificate).gap_exact) for one in members]

@@ -20,7 +20,8 @@ from coordinator.market.coupling.wire import HUB, expect, integers
 from coordinator.market.direct.fair_shares import Effects, Room, Steps, shared_fairly
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, dot, exact_sum, from_fixed, to_fixed_price
-from coordinator.market.flowgate_program import BUS_ROW, POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
+from coordinator.market.flowgate_prices import solve_flowgates
+from coordinator.market.flowgate_program import BUS_ROW, POWER_UNIT_W, FlowgateProgram, Optimum
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.tree.hub import GroupHub
 from coordinator.market.tree.layout import GroupNetwork
@@ -195,6 +196,7 @@ class TopGroup(GroupHub):
             unpublished_less_w=pool.unpublished_less_w,
             magnification=self.rules.magnification,
             last_mw_rules=self.rules.for_last_mw,
+            unpublished_supply_w=pool.unpublished_supply_w,
         )
 
     def tally(self, votes: Sequence[bytes]) -> bool:

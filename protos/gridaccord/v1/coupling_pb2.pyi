@@ -189,7 +189,7 @@ class Submission(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalSubmission, _Mapping]]] = ...) -> None: ...
 
 class IntervalSubmission(_message.Message):
-    __slots__ = ("interval", "round", "base_w", "flowgate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine")
+    __slots__ = ("interval", "round", "base_w", "flowgate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine", "unpublished_supply_w")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     BASE_W_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +208,7 @@ class IntervalSubmission(_message.Message):
     CONVERTED_COMPONENT_FIELD_NUMBER: _ClassVar[int]
     CONVERTED_RATIO_FIELD_NUMBER: _ClassVar[int]
     BASE_REST_FINE_FIELD_NUMBER: _ClassVar[int]
+    UNPUBLISHED_SUPPLY_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     base_w: _containers.RepeatedScalarFieldContainer[int]
@@ -226,7 +227,8 @@ class IntervalSubmission(_message.Message):
     converted_component: _containers.RepeatedScalarFieldContainer[int]
     converted_ratio: _containers.RepeatedScalarFieldContainer[int]
     base_rest_fine: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., flowgate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ...) -> None: ...
+    unpublished_supply_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., flowgate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ..., unpublished_supply_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FactorBlock(_message.Message):
     __slots__ = ("flowgate", "bus", "factor")
@@ -247,7 +249,7 @@ class CouplingResult(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalResult, _Mapping]]] = ...) -> None: ...
 
 class IntervalResult(_message.Message):
-    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w")
+    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w", "moves")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
@@ -260,6 +262,7 @@ class IntervalResult(_message.Message):
     LINK_WITNESS_FINE_FIELD_NUMBER: _ClassVar[int]
     BALANCE_SIGN_FIELD_NUMBER: _ClassVar[int]
     IMBALANCE_W_FIELD_NUMBER: _ClassVar[int]
+    MOVES_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     energy_price: _containers.RepeatedScalarFieldContainer[int]
@@ -272,7 +275,16 @@ class IntervalResult(_message.Message):
     link_witness_fine: _containers.RepeatedScalarFieldContainer[int]
     balance_sign: _containers.RepeatedScalarFieldContainer[int]
     imbalance_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    moves: _containers.RepeatedCompositeFieldContainer[Moves]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ..., moves: _Optional[_Iterable[_Union[Moves, _Mapping]]] = ...) -> None: ...
+
+class Moves(_message.Message):
+    __slots__ = ("column", "move_fine")
+    COLUMN_FIELD_NUMBER: _ClassVar[int]
+    MOVE_FINE_FIELD_NUMBER: _ClassVar[int]
+    column: _containers.RepeatedScalarFieldContainer[int]
+    move_fine: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, column: _Optional[_Iterable[int]] = ..., move_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RegionAcceptance(_message.Message):
     __slots__ = ("full", "partial", "partial_w", "moved", "witness_fine")

@@ -119,12 +119,12 @@ def changes_of_every_field(message: Any) -> Iterator[tuple[str, Callable[[Any], 
     for field in message.DESCRIPTOR.fields:
         name = field.name
         value = getattr(message, name)
-        if name == "acceptances":
-            yield "one acceptance less", lambda m: m.acceptances.pop()
-            yield "one acceptance more", lambda m: m.acceptances.add()
+        if name in ("acceptances", "moves"):
+            yield f"{name}: one less", _shorten(name)
+            yield f"{name}: one more", lambda m, name=name: getattr(m, name).add()
             for place, part in enumerate(value):
                 for label, change in changes_of_every_field(part):
-                    yield f"acceptance {place}: {label}", _within(place, change)
+                    yield f"{name} {place}: {label}", _within(name, place, change)
         elif name == "interval":
             yield "interval", lambda m: m.interval.CopyFrom(interval(7))
         elif isinstance(value, bytes):
@@ -145,8 +145,8 @@ def _shorten(name: str) -> Callable[[Any], None]:
     return lambda message: getattr(message, name).pop()
 
 
-def _within(place: int, change: Callable[[Any], None]) -> Callable[[Any], None]:
-    return lambda message: change(message.acceptances[place])
+def _within(name: str, place: int, change: Callable[[Any], None]) -> Callable[[Any], None]:
+    return lambda message: change(getattr(message, name)[place])
 
 
 def _assign(name: str, value: object) -> Callable[[Any], None]:

@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 
 from coordinator.market.component_balance import ComponentBalance
-from coordinator.market.flowgate_program import MISS_W, FlowgateProgram, solve_flowgates
+from coordinator.market.flowgate_prices import solve_flowgates
+from coordinator.market.flowgate_program import MISS_W, FlowgateProgram
 from coordinator.market.linear_program import LinearProgram, Solution
 from coordinator.market.offers import MICRO
 

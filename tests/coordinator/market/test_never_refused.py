@@ -204,7 +204,7 @@ def lanes(count, surplus_w, rules=None):
 
 
 @pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize(("count", "surplus_w"), [(1, 1), (1, 30), (3, 70), (400, 1)])
+@pytest.mark.parametrize(("count", "surplus_w"), [(1, 2), (1, 30), (3, 70), (400, 1)])
 def test_a_roof_is_curtailed_by_the_watts_that_its_cable_lacks(way, count, surplus_w):
     cost, clearing = way(lanes(count, surplus_w))
     assert cost == 17_100_000

@@ -16,9 +16,12 @@ from coordinator.market.certificate import price_tolerance
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.price_rule import DisplacedProblem, check_price_rule
 from coordinator.market.coupling.wire import HUB
+from coordinator.market.earlier_prices import displacements_w
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w, solve_flowgates
+from coordinator.market.flowgate_prices import solve_flowgates
+from coordinator.market.flowgate_program import FlowgateProgram, Optimum
+from coordinator.market.last_mw import EASING
 from coordinator.market.offers import MICRO, MarketRules, Offer
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.support.coupling import MW, MessageByMessage, couple, generator, open_session, small_market
@@ -44,6 +47,10 @@ TIED = (generator("a", 0, (50 * MW, 20)), generator("b", 1, (25 * MW, 30)), gene
 def drawing(market: Market) -> Market:
     """Return the market under the rule of chains before version 6."""
     return replace(market, rules=MarketRules(draws_prices=True))
+
+
+def of_version_6(market: Market) -> Market:
+    return replace(market, rules=MarketRules(ignores_rounding=False))
 
 
 def prices(market: Market, number: int, seed: int = 0) -> list[int]:
@@ -200,7 +207,7 @@ def test_another_optimal_price_is_rejected(market: Market, number: int) -> None:
 def test_no_witness_proves_the_price_of_the_next_mw(change_w: int) -> None:
     """Four full steps that each give way by the tolerance would together cover the easing."""
     steps = [(10 * MW, 17), (10 * MW, 18), (10 * MW, 19), (20 * MW, 20), (50 * MW, 30)]
-    announced = Announced(boundary_market(offers=(generator("g", 0, *steps),)))
+    announced = Announced(of_version_6(boundary_market(offers=(generator("g", 0, *steps),))))
 
     def claim_30(result: Any) -> None:
         energy(30)(result)
@@ -217,7 +224,7 @@ def test_demand_cannot_rise_while_an_offer_can_go_down() -> None:
         result.acceptances[0].moved[:] = [1]
         result.acceptances[0].witness_fine[:] = [16 << 10]
 
-    Announced(boundary_market()).assert_rejects(claim_30)
+    Announced(of_version_6(boundary_market())).assert_rejects(claim_30)
 
 
 def congested_market() -> Market:
@@ -263,13 +270,13 @@ def move_witness(change_fine: int) -> Callable[[Any], None]:
 
 
 def test_a_witness_within_its_tolerance_is_accepted() -> None:
-    announced = Announced(congested_market())
+    announced = Announced(of_version_6(congested_market()))
     check_price_rule(announced.problem, announced.with_change(move_witness(1 << 10)))
 
 
 @pytest.mark.parametrize("change_w", [-30 * MW, -100, -10, 10, 100, 10**12])
 def test_a_changed_witness_is_rejected(change_w: int) -> None:
-    Announced(congested_market()).assert_rejects(move_witness(change_w << 10))
+    Announced(of_version_6(congested_market())).assert_rejects(move_witness(change_w << 10))
 
 
 def test_the_dispatch_itself_is_rejected_as_witness() -> None:
@@ -278,7 +285,7 @@ def test_the_dispatch_itself_is_rejected_as_witness() -> None:
             acceptance.ClearField("moved")
             acceptance.ClearField("witness_fine")
 
-    Announced(congested_market()).assert_rejects(undo)
+    Announced(of_version_6(congested_market())).assert_rejects(undo)
 
 
 def test_the_witness_of_another_interval_is_rejected() -> None:
@@ -289,7 +296,7 @@ def test_the_witness_of_another_interval_is_rejected() -> None:
 
 
 def test_another_displacement_of_a_binding_row_is_rejected() -> None:
-    announced = Announced(congested_market())
+    announced = Announced(of_version_6(congested_market()))
     binding = [0, *(1 + gate for gate in announced.result.priced_flowgate)]
     for row in binding:
         displaced = announced.problem.displacement_w.copy()
@@ -334,3 +341,30 @@ def test_the_public_problem_has_its_factors_as_an_array():
     problem = Announced(congested_market()).problem
     assert problem.factors[0].any()
     assert problem.factors.T.shape == (len(problem.upper_w), len(problem.gate_max_w))
+
+
+@pytest.mark.parametrize(
+    "moves", [[], [{}], [{1: EASING}], [{1: -EASING}], [{0: -EASING}], [{0: -2 * EASING, 1: EASING}]]
+)
+def test_no_moves_prove_the_price_of_the_next_mw(moves):
+    def claim_30(result):
+        energy(30)(result)
+        del result.moves[:]
+        result.moves.extend(pb.Moves(column=move, move_fine=[size << 10 for size in move.values()]) for move in moves)
+
+    Announced(boundary_market()).assert_rejects(claim_30)
+
+
+@pytest.mark.parametrize("easing", [0, 1])
+def test_the_moves_of_each_easing_are_checked_within_their_tolerance(easing):
+    announced = Announced(congested_market())
+
+    def moved_by(size):
+        def change(result):
+            result.moves[easing].move_fine[0] += size << 10
+
+        return change
+
+    assert check_price_rule(announced.problem, announced.with_change(moved_by(1)))
+    for size in (-10, 10, 10**12):
+        announced.assert_rejects(moved_by(size))

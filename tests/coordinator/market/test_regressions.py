@@ -167,3 +167,11 @@ def test_the_first_interval_publishes_only_the_offers_near_the_own_price() -> No
     near, whole = (couple(open_session(market), market, 0, one).outcome for one in windows)
     assert (near.agreement.published_steps, whole.agreement.published_steps) == (2, 20)
     assert near.agreement.objective == whole.agreement.objective
+
+
+def test_a_low_round_limit_still_suffices_for_the_first_interval() -> None:
+    offers = [generator(f"g{bus}-{n}", bus, (10 * MW, 10 * n + 100 * bus)) for bus in (0, 1) for n in range(1, 11)]
+    market = small_market([(0, 1, 0.1)], "AB", offers, {0: 45 * MW, 1: 42 * MW})
+    tables = MessageByMessage(market).tables
+    assert open_session(market).couple(interval(), tables).rounds > 1
+    assert open_session(market).couple(interval(), tables, round_limit=1).rounds == 1

@@ -39,10 +39,7 @@ def same_money(days, wanted):
 
 @pytest.mark.sample(1, keep=(8, 9, 12, 17, 37, 49, 81, 147, 266, 267))
 @seeds(range(300), quick=(0,))
-def test_a_study_has_all_properties(seed, request):
-    if seed == 266:
-        reason = "open fault, see docs/limits.md: the day-ahead price passes over 17 W of unused wind"
-        request.applymarker(pytest.mark.xfail(reason=reason, raises=pytest.fail.Exception, strict=True))
+def test_a_study_has_all_properties(seed):
     checked_result(random_days(seed), coupled=False)
 
 

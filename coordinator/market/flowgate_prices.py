@@ -1,0 +1,110 @@
+"""Solves a flowgate program, and lets the rule of `last_mw` choose its prices."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.market.earlier_prices import displaced_optimum
+from coordinator.market.flowgate_program import BUS_ROW, LOSS_ROW, FlowgateProgram, LazyProgram, Optimum, denoised
+from coordinator.market.last_mw import FAR, Moves, Room, SolvedMarket, Supply, Unpublished, choose_prices, is_penalty
+from topology.arrays import BoolArray, FloatArray, IntArray
+
+
+class Dispatched(NamedTuple):
+    """A dispatch as the price rule sees it. `measured` completes the moves of the columns by those of the rows."""
+
+    quantity_w: FloatArray
+    market: SolvedMarket
+    room_w: Room
+    measured: Callable[[FloatArray], Moves]
+
+
+def solve_flowgates(
+    program: FlowgateProgram,
+    seed: bytes,
+    likely: BoolArray | None = None,
+    first: IntArray | None = None,
+    finished: Callable[[Optimum], Dispatched] | None = None,
+) -> Optimum:
+    """Return the optimal quantities, with prices chosen by the price rule.
+
+    If there are many flowgates, the solver begins with only those that are `likely` to bind. It then adds any
+    overloaded flowgates and solves again, until no more are found. The result is therefore the optimum of the whole
+    program. In the same way, the solver can begin with only the `first` columns. Zero must be a bound of all others.
+
+    `finished` may share and round the solver's quantities before they are priced.
+    """
+    model = LazyProgram(program, likely, first)
+    solved = model.solve_or_relax(np.zeros(len(program.row_names)))
+    if not (program.last_mw_rules and program.last_mw_rules.has_grain):
+        return displaced_optimum(program, model, solved, seed)
+    ceiling = program.line_violation_micro_per_mwh
+    plain = Optimum(
+        quantity_w=solved.quantity_w,
+        witness_w=solved.quantity_w,
+        energy_price=solved.energy_price,
+        shadow_price=denoised(solved.shadow_price, ceiling),
+        imbalance_w=solved.imbalance_w,
+        violation_w=solved.violation_w,
+        balance_sign=np.zeros(program.component_count, dtype=np.int64),
+    )
+    dispatch = finished(plain) if finished else dispatched(program, plain.quantity_w, plain.imbalance_w)
+    moves = []
+
+    def solve(room: Room) -> Moves:
+        nonlocal solved
+        solved = model.solve_moves(room)
+        moves.append(solved.quantity_w.clip(*room.columns))
+        return dispatch.measured(moves[-1])
+
+    choose_prices(dispatch.market, dispatch.room_w, solve)
+    return replace(
+        plain,
+        quantity_w=dispatch.quantity_w,
+        witness_w=dispatch.quantity_w,
+        energy_price=solved.energy_price,
+        shadow_price=denoised(solved.shadow_price, ceiling),
+        violation_w=plain.violation_w * is_penalty(solved.shadow_price, ceiling),
+        moves=tuple(moves),
+    )
+
+
+def dispatched(
+    program: FlowgateProgram, quantity_w: FloatArray, imbalance_w: FloatArray, flow_w: FloatArray | None = None
+) -> Dispatched:
+    """Describe a solution for the price rule. By default, its flows are computed in floats."""
+    assert program.last_mw_rules, "only these rules have a grain"
+    balance = program.balance
+    if flow_w is None:
+        flow_w = program.gate_base_w + program.factors @ quantity_w
+    # An imbalance must keep its price however small it is, because that price calls for further offers.
+    of_balances_w = np.tile(-FAR * np.sign(np.rint(imbalance_w)), (2, 1))
+    room_w = Room(
+        np.array([program.lower_w, program.upper_w]) - quantity_w,
+        np.hstack([of_balances_w, np.array([program.gate_min_w, program.gate_max_w]) - flow_w]),
+    )
+    names = program.row_names
+    is_offer = program.last_mw_rules.are_offers(program.price_micro_per_mwh)
+    if any(name.startswith(LOSS_ROW) for name in names):
+        # The columns for losses look like partly accepted steps at the price 0.
+        is_offer &= balance.joins | (program.price_micro_per_mwh != 0) | ~np.rint(room_w.columns).all(axis=0)
+    is_limit = [not name.startswith((LOSS_ROW, BUS_ROW)) for name in names[balance.components :]]
+    market = SolvedMarket(
+        balances=np.arange(balance.components),
+        limits=balance.components + np.flatnonzero(is_limit),
+        name_of_limit=names.__getitem__,
+        supply=Supply(balance.row, balance.column, balance.coefficient),
+        is_offer=is_offer,
+        accepted_w=np.where(balance.joins, quantity_w, quantity_w - program.lower_w),
+        most_grain_w=program.last_mw_rules.most_grain_w,
+        unpublished=Unpublished(
+            program.unpublished_supply_w, program.unpublished_less_w > 0, program.unpublished_more_w > 0
+        ),
+    )
+    return Dispatched(
+        quantity_w, market, room_w, lambda move: (move, np.append(balance.sums(move), program.factors @ move))
+    )
