@@ -9,6 +9,7 @@ from functools import cached_property
 import numpy as np
 
 from coordinator.interval.statements.schedules import Curve
+from coordinator.market.last_mw import without_rounding
 from coordinator.market.offers import MICRO, BookLoads, MarketRules, OfferBook, Step
 from gridaccord.figures.tables import Resources
 from topology.arrays import FloatArray, IntArray
@@ -193,9 +194,14 @@ class Columns:
 def accepted_columns_w(book: Book, power_w: FloatArray) -> FloatArray:
     """Return the values of the `Columns` of a book at which its resources have this power."""
     injected_w = np.minimum(np.maximum(power_w, 0), np.maximum(book.fixed_w, 0))
-    return np.concatenate([book.accepted_w(power_w), injected_w, shed_w(book, power_w)])
+    return np.concatenate([book.accepted_w(power_w), injected_w, _beyond_offer_w(book, power_w)])
 
 
 def shed_w(book: Book, power_w: FloatArray) -> FloatArray:
     """Return the demand of each resource that is not served, although it has no price limit."""
+    unserved_w = _beyond_offer_w(book, power_w)
+    return without_rounding(unserved_w, -np.minimum(power_w, 0).sum()) if unserved_w.any() else unserved_w
+
+
+def _beyond_offer_w(book: Book, power_w: FloatArray) -> FloatArray:
     return np.asarray(np.maximum(power_w - book.fixed_w - book.offered_w, 0))

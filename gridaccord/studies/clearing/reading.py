@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import compress
 
 import numpy as np
 
@@ -16,6 +17,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.clearing import Clearing, limits_of, loss_and_voltage_prices
 from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
+from coordinator.market.last_mw import without_rounding
 from coordinator.market.limits import FlowSums, LimitResult, Limits
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
 from coordinator.market.outages import OutageLimits
@@ -99,7 +101,8 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     used = {unit.bus for unit in dispatch} | {bus for one in flows for bus in (one.from_bus, one.to_bus)}
     own_lmps = zip(cut.network.terminals, shown_own_lmp(cut.network, price).tolist(), strict=True)
     shed_at_buses_w = Counter[str]()
-    for site, power_w in shed_w.items():
+    real_shed_w = without_rounding(np.array([*shed_w.values()]), steps.withdrawal_w.sum())
+    for site, power_w in compress(shed_w.items(), real_shed_w):
         shed_at_buses_w[cut.network.real_id[site]] += power_w
     return IntervalResult(
         interval=coupled.interval,

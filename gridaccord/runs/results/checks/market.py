@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
+from itertools import accumulate
 from typing import NamedTuple
 
 import numpy as np
@@ -24,6 +25,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.clearing import Problem
 from coordinator.market.direct.objectives import central_objective
 from coordinator.market.fixed_point import dot
+from coordinator.market.last_mw import MOST_GRAIN_W, grain_w
 from coordinator.market.limits import Operation
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, OfferBook, StepTable, build_book, sheddable_w, tabulate
@@ -42,7 +44,7 @@ from gridaccord.runs.results.tables import Row
 from topology.ac.feeder_rows import ROUNDING_W
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors, Security
-from topology.units import W_PER_MW, WEIGHT_BITS
+from topology.units import RATIO_BITS, W_PER_MW, WEIGHT_BITS
 
 _RELATIVE = 1e-6
 _LEAST_COST_EUR_PER_H = 1.0
@@ -243,8 +245,10 @@ class MarketChecks:
         self._sums(part, outcome.interval)
         if not part.is_suspended:
             self._prices(part, outcome)
+            largest_ratio = part.network.conversions.ratio.max(initial=0) >> RATIO_BITS
+            grain = grain_w(int(np.abs(problem.steps.withdrawal_w).sum()), largest_ratio)
             for region, _, row in _rows(part, outcome):
-                self._acceptance(outcome.interval, region, row, optimum)
+                self._acceptance(outcome.interval, region, row, optimum, grain)
         if part.network.security is not None:
             self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part))
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
@@ -346,12 +350,27 @@ class MarketChecks:
             miss = abs(per_mwh(row.price) - float(derived[site]))
             self.prices.add_deviation(miss, outcome.interval, region.name, row.resource)
 
-    def _acceptance(self, interval: Interval, region: RegionHistory, row: Scheduled, optimum: float) -> None:
-        """Check that, at its market price, a resource would not earn more with a different schedule."""
+    def _acceptance(
+        self, interval: Interval, region: RegionHistory, row: Scheduled, optimum: float, grain: int = MOST_GRAIN_W
+    ) -> None:
+        """Check that, at its market price, a resource would not earn more with a different schedule.
+
+        A member does not know the whole demand, and so allows the largest grain.
+        """
         tolerance = (RULES.gap_floor_micro_per_h + abs(optimum) * RULES.gap_parts_per_million) / MICRO
         price = per_mwh(row.price)
         allowed = tolerance + _TOLERANCE_W / W_PER_MW * abs(price)
-        regret = regret_eur_per_h(region.offers[interval][row.resource], row.power_w, price, self._lost_micro)
+        curve = region.offers[interval][row.resource]
+        regret = regret_eur_per_h(curve, row.power_w, price, self._lost_micro)
+        if regret > allowed:
+            # The end of a step counts as reached within the grain.
+            widths_w = (width_w for width_w, _ in _segments(curve, self._lost_micro))
+            near_w = [
+                end_w
+                for end_w in accumulate(widths_w, initial=min(curve.fixed_w, 0))
+                if abs(end_w - row.power_w) <= grain
+            ]
+            regret = min([regret, *(regret_eur_per_h(curve, end_w, price, self._lost_micro) for end_w in near_w)])
         self.acceptance.add_deviation(regret, interval, region.name, row.resource, allowed)
 
 
