@@ -242,7 +242,8 @@ class RegionDuty:
             silent,
             is_zero_a_price=prices_every_interval(on_hub, here),
             refunds_micro=here.refunds_micro(interval),
-            reveals_first=not here.applies(Rule.FIRST_WINDOW, interval),
+            reveals_first=self.known.window.within(on_hub.parameters.round_limit).reveals_first
+            or not here.applies(Rule.FIRST_WINDOW, interval),
         )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
@@ -383,6 +384,7 @@ class RegionDuty:
                 has_paying_bids=Rule.PAYING_BIDS.applies(here.context.view),
                 has_feeder_ties=bool(self.known.grid.network.feeders) and Rule.FEEDER_TIES.applies(here.context.view),
                 avoids_transit=Rule.NO_TRANSIT.applies(here.context.view),
+                prices_all_carriers=Rule.SUSPENDED_CARRIERS.applies(here.context.view),
             )
         known = self.known.public.interconnection
         ties_out = tuple(name for name in ties_out if name in (*known.tie_names, *known.joining_links))

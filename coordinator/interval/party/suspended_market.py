@@ -2,7 +2,7 @@
 
 Neighbours plan with the fallback exchange, so the region keeps it as far as its own offers allow. The tie-lines take
 the rest, before any demand is shed or any fixed injection is curtailed. All energy then has the suspension price.
-A part of the grid that has no tie-line in service, or is short in spite of them, keeps the prices of its own market.
+An electric island, and any part of the grid that is short, keeps the prices of its own market.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from coordinator.market.offers import MarketRules, Step, StepKind, sheddable_w
 from coordinator.market.sites import price_at_sites
 from topology.arrays import BoolArray, IntArray
 from topology.dc import DcNetwork
+from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import RegionGrid
 
 _LAST_RESORT_MICRO_PER_MWH = 10_000
@@ -53,6 +54,8 @@ def suspended_dispatch(
 ) -> SuspendedDispatch:
     """Clear a region's offers with its tie-lines as the last resort. Raises the errors of `clear_alone`."""
     network = grid.network
+    # Both came with one protocol version. A stored schedule thus says by which rule its prices were chosen.
+    rules = replace(rules, ignores_rounding=terms.prices_all_carriers)
     tied = grid.boundary[[export.is_tied for export in terms.exports]]
     extended, outer_bus = with_feeder_ties(network, {network.bus_ids[bus] for bus in tied if terms.has_feeder_ties})
     curves = dict(offers)
@@ -78,6 +81,10 @@ def suspended_dispatch(
     )
     short = _short_buses(cleared, terms.silent)
     is_suspended = np.isin(network.components, np.setdiff1d(network.components[tied], extended.components[short]))
+    if terms.prices_all_carriers and tied.size and is_suspended[tied].all():
+        # Their own LMPs follow from those that the suspension replaces, so a converter would keep the difference.
+        is_other = ~np.isin(network.carriers, (ELECTRICITY, INSIDE))
+        is_suspended |= is_other & ~np.isin(network.components, extended.components[short])
     cleared = replace(cleared, clearing=without_feeder_ties(cleared.clearing, extended, network))
     return SuspendedDispatch(cleared, rows[: len(offers)], exports, is_suspended)
 

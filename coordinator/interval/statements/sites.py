@@ -56,9 +56,14 @@ class Site(Record):
         return max(0, -self.by_carrier(amount).get(carrier, 0))
 
     @property
+    def outputs(self) -> dict[str, int]:
+        """The ratio of each carrier that a converter produces."""
+        return {share.carrier: share.ratio for share in self.converts if share.ratio > 0 and share.carrier != INSIDE}
+
+    @property
     def product(self) -> str:
         """The carrier that a unit here supplies. A converter with electricity among its outputs is a power plant."""
-        outputs = {share.carrier: share.ratio for share in self.converts if share.ratio > 0 and share.carrier != INSIDE}
+        outputs = self.outputs
         if ELECTRICITY in outputs or (self.converts and not outputs):
             return ELECTRICITY
         return max(outputs, key=outputs.__getitem__, default=self.carrier)

@@ -51,10 +51,11 @@ class Suspension(Record):
     With `has_paying_bids`, flexible demand pays the compensation that firm demand does not cover.
     With `has_feeder_ties`, the voltages of feeders follow the whole flow on their tie-lines.
     With `avoids_transit`, no power passes from one tie-line to another only to lower the linear losses.
+    With `prices_all_carriers`, carriers without tie-lines also get their suspension price.
     """
 
     MAGIC: ClassVar[bytes] = b"\xffS"
-    ADDED: ClassVar[int] = 4
+    ADDED: ClassVar[int] = 5
     usual_prices: tuple[tuple[str, Int64], ...] = ()
     fixed_price: Int64 = 0
     exports: tuple[BoundaryExport, ...] = ()
@@ -63,6 +64,7 @@ class Suspension(Record):
     has_paying_bids: bool = False
     has_feeder_ties: bool = False
     avoids_transit: bool = False
+    prices_all_carriers: bool = False
 
     @property
     def prices_micro_per_mwh(self) -> dict[str, int]:

@@ -121,6 +121,7 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
         Rule.PAYING_BIDS: terms.has_paying_bids,
         Rule.FEEDER_TIES: terms.has_feeder_ties,
         Rule.NO_TRANSIT: terms.avoids_transit,
+        Rule.SUSPENDED_CARRIERS: terms.prices_all_carriers,
     }
     for rule in is_used:
         if is_used[rule] and not rule.applies(books.context.view):
