@@ -24,6 +24,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.bands import begun, state_after
+from coordinator.commitment.costs import shares_micro
 from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Directive, Output, Plan, Powers, Store, Unit
 from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid, Priced
@@ -192,9 +193,10 @@ class SidePayment(Record):
     """A line of a day's side payments, in micro-units. A unit receives `amount`; for a consumer it is negative.
 
     A consumer's line has no `resource`, and sums up all resources of its owner that withdraw the `carrier`.
+    A converter with several products has the value of each in `product_values`.
     """
 
-    ADDED = 1
+    ADDED = 2
     owner: str
     amount: Int128
     resource: str = ""
@@ -202,6 +204,13 @@ class SidePayment(Record):
     revenue: Int128 = 0
     withdrawn_wh: Int128 = 0
     carrier: str = ELECTRICITY
+    product_values: tuple[tuple[str, Int128], ...] = ()
+
+    def by_carrier(self, most_micro: int | None = None) -> dict[str, int]:
+        """Return what the demand for each carrier pays of a unit's amount, or of the first `most_micro` of it."""
+        values = dict(self.product_values) or {self.carrier: 1}
+        amount = self.amount if most_micro is None else min(self.amount, most_micro)
+        return dict(zip(values, shares_micro(amount, [*values.values()]), strict=True))
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,15 +254,18 @@ class Delivery(Record):
 
     `earned` is what its position and its reserves have brought in besides, less the offered cost of these reserves.
     It would have earned the `forgone_margin` too, if it could have delivered all its reserve.
+    A suspended schedule `is_instructed`. `product_values` has the value of each of a converter's several products.
     """
 
-    ADDED = 2
+    ADDED = 4
     owner: str
     power_w: Int64
     price: Int64
     metered_wh: Int64
     earned: Int128 = 0
     forgone_margin: Int128 = 0
+    is_instructed: bool = False
+    product_values: tuple[tuple[str, Int128], ...] = ()
 
     @staticmethod
     def in_full(power_w: int, price: int, duration_s: int, earned: int = 0) -> Delivery:

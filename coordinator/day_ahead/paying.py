@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from hashlib import sha256
 from itertools import compress
 
@@ -26,7 +27,7 @@ from coordinator.day_ahead.books import (
 )
 from coordinator.day_ahead.settling import settle
 from coordinator.day_ahead.uplift import DELIVERED_PERCENT as DELIVERED_PERCENT
-from coordinator.day_ahead.uplift import day_lines, uplift_parts
+from coordinator.day_ahead.uplift import carrier_prices, day_lines, product_values, uplift_parts
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
 from coordinator.interval.chain.region.books import SCHEDULE_KEY
@@ -66,10 +67,20 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
     positions = region.positions(interval)
     paid = settle(context, planned, interval)
     earned = {name: (payment.revenue - payment.reserve_cost, payment.forgone_margin) for name, payment in paid.items()}
-    found = ((positions.get(unit.name), earned.get(unit.name, ())) for unit in planned.assets.units)
-    units = tuple(
-        Delivery(one.owner, one.power_w, one.price, one.metered_wh, *more) if one else None for one, more in found
-    )
+    rules = DayAhead(context.records).rules(planned.day)
+    is_instructed = rules.has(Rule.SUSPENSION_INSTRUCTS) and region.is_suspended(interval)
+    by_value = rules.has(Rule.UPLIFT_BY_VALUE) and has_carriers(region)
+    sites = {name: site_of_resource(region, name, interval) for name in positions if by_value}
+    prices = carrier_prices((site, positions[name].power_w, positions[name].price) for name, site in sites.items())
+
+    def delivery(name: str) -> Delivery | None:
+        if (position := positions.get(name)) is None:
+            return None
+        plain = Delivery(position.owner, position.power_w, position.price, position.metered_wh, *earned.get(name, ()))
+        values = product_values(sites[name], position.power_w, prices) if by_value else ()
+        return replace(plain, is_instructed=is_instructed, product_values=values)
+
+    units = tuple(delivery(unit.name) for unit in planned.assets.units)
     context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
     for carrier in (ELECTRICITY, *_counted_carriers(context, planned)):
         for owner, energy_wh in withdrawals_wh(region, interval, positions, carrier).items():
@@ -79,7 +90,8 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
 
 def _counted_carriers(context: Context, planned: DayPlan) -> list[str]:
     """Return the carriers besides electricity whose demand may pay uplift, also for the units of other regions."""
-    shared = region_carriers(RegionIntervals(context))[1:] if planned.sharing else ()
+    by_value = DayAhead(context.records).rules(planned.day).has(Rule.UPLIFT_BY_VALUE)
+    shared = region_carriers(RegionIntervals(context))[1:] if planned.sharing or by_value else ()
     return sorted({*_other_carriers(context, planned).values(), *shared})
 
 

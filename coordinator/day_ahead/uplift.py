@@ -7,7 +7,8 @@ Studies and chains both close a day with `day_lines`.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 
@@ -24,6 +25,7 @@ from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, Instruction, SidePayment
 from coordinator.interval.statements.pools import PoolPart, signed_shares_micro
+from coordinator.interval.statements.sites import Site
 from coordinator.market.fixed_point import PRICE_BITS
 from topology.grid import ELECTRICITY
 
@@ -48,7 +50,7 @@ def day_lines(
 
     `billed` has an entry for each interval of real time. If nobody has withdrawn energy, the `operator` pays.
     A unit supplies electricity, unless `carrier_of` names another carrier. The consumers of that carrier then pay, by
-    their energy in `other_withdrawn_wh`.
+    their energy in `other_withdrawn_wh`. Joint products share a converter's uplift by their value.
     A plan from before protocol version 4 has no such payer, and `covers_own_losses` too.
     """
     others = {*carrier_of.values(), *other_withdrawn_wh} - {ELECTRICITY}
@@ -63,13 +65,48 @@ def day_lines(
             line = _UnitDay(planned, place, deliveries, instructions).credit(covers_own_losses)
             carrier = carrier_of.get(unit.name, ELECTRICITY)
             is_due = weights[carrier] and unit.name not in released
-            credits.append(replace(line, amount=line.amount if is_due else 0, carrier=carrier))
+            credits.append(
+                replace(
+                    line, amount=line.amount if is_due else 0, carrier=carrier, product_values=_day_values(deliveries)
+                )
+            )
     debits = []
     for carrier, payers in weights.items():
-        total = sum(line.amount for line in credits if line.carrier == carrier)
+        total = sum(line.by_carrier().get(carrier, 0) for line in credits)
         for payer, share in zip(payers, shares_micro(total, [*payers.values()]), strict=True):
             debits.append(SidePayment(payer, -share, withdrawn_wh=withdrawn[carrier].get(payer, 0), carrier=carrier))
     return [*(line for line in debits if line.amount or line.withdrawn_wh), *credits]
+
+
+def carrier_prices(schedule: Iterable[tuple[Site, int, int]]) -> dict[str, int]:
+    """Return a region's mean price of each carrier. `schedule` has the site, power and price of each resource."""
+    traded_w = Counter[str]()
+    worth = Counter[str]()
+    for site, power_w, price in schedule:
+        if not site.converts:
+            # An idle resource weighs a watt, so that its price counts if nobody trades.
+            traded_w[site.carrier] += abs(power_w) or 1
+            worth[site.carrier] += (abs(power_w) or 1) * price
+    return {carrier: worth[carrier] // traded_w[carrier] for carrier in traded_w}
+
+
+def product_values(site: Site, power_w: int, prices: Mapping[str, int]) -> tuple[tuple[str, int], ...]:
+    """Return the value of each joint product in micro-units per hour, or nothing unless all have a price.
+
+    No product alone causes a joint cost, so cost accounting divides it by sales value: output * price.
+    """
+    if len(site.outputs) < 2 or not site.outputs.keys() <= prices.keys():
+        return ()
+    output_w = site.by_carrier(power_w)
+    return tuple((name, output_w[name] * prices[name] // (MILLION << PRICE_BITS)) for name in sorted(site.outputs))
+
+
+def _day_values(deliveries: Sequence[Delivery | None]) -> tuple[tuple[str, int], ...]:
+    """Return the products that had a positive value over the day, with that value."""
+    values = Counter[str]()
+    for delivery in filter(None, deliveries):
+        values.update(dict(delivery.product_values))
+    return tuple(sorted((+values).items()))
 
 
 def uplift_parts(planned: DayPlan, lines: Sequence[SidePayment]) -> tuple[PoolPart, ...]:
@@ -78,10 +115,11 @@ def uplift_parts(planned: DayPlan, lines: Sequence[SidePayment]) -> tuple[PoolPa
         return ()
     explained_micro = planned_uplift_micro(planned.assets, planned.plan, planned.priced, planned.sharing.lowest_price)
     most_micro = dict(zip(planned.names, explained_micro, strict=False))
+    shared = [line.by_carrier(most_micro[line.resource]) for line in lines if line.resource]
     parts = []
     for carrier in sorted({line.carrier for line in lines}):
         of_carrier = [line for line in lines if line.carrier == carrier]
-        shared_micro = sum(min(line.amount, most_micro[line.resource]) for line in of_carrier if line.resource)
+        shared_micro = sum(by_carrier.get(carrier, 0) for by_carrier in shared)
         demand_wh = sum(line.withdrawn_wh for line in of_carrier)
         parts.append(PoolPart(carrier, -shared_micro, demand_wh, planned.sharing.uplift_micro))
     return tuple(parts)
@@ -160,7 +198,10 @@ class _UnitDay:
         power_w = max(delivery.power_w, output.min_w)
         planned_w = self._plan.power_w[period]
         setpoint_w = self._directives[number].setpoint_w
-        ordered_w = (planned_w,) if setpoint_w is None else (planned_w, setpoint_w)
+        ordered_w: tuple[int, ...] = (planned_w,) if setpoint_w is None else (planned_w, setpoint_w)
+        if delivery.is_instructed:
+            # A suspension price is no LMP, so it cannot tell where the market has led the unit.
+            ordered_w = (*ordered_w, power_w)
         least_w = min(*ordered_w, reach.high_w, self._most_before_stop_w(number))
         most_w = max(*ordered_w, reach.low_w, output.min_w)
         target_w = min(max(power_w, least_w), most_w)

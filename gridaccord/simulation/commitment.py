@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import replace
+from functools import cache
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -17,7 +18,7 @@ from coordinator.commitment.pricing.settlement import Payment, net_refunds_micro
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.day_ahead.reserve_charges import ReserveCharges
-from coordinator.day_ahead.uplift import day_lines, uplift_parts, with_transfers
+from coordinator.day_ahead.uplift import carrier_prices, day_lines, product_values, uplift_parts, with_transfers
 from coordinator.interval.statements.pools import Pool, transfers_micro
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.sites import Site, sites_of_network
@@ -110,7 +111,7 @@ class Uplift(NamedTuple):
         `trades` has the withdrawn Wh and the gain of each payer that has also sold energy. Only ledgers from before
         protocol version 6 need these, because their stores have paid uplift.
         """
-        credits = [line for line in lines if line.resource and line.amount and line.carrier == carrier]
+        credits = [line for line in lines if line.resource and line.by_carrier().get(carrier)]
         units = [line.resource for line in sorted(credits, key=lambda line: -line.amount)] or ["other regions' units"]
         amount = -sum(line.amount for line in lines if not line.resource and line.carrier == carrier) * scale
         per_wh = amount / max(1, sum(line.withdrawn_wh for line in lines if line.carrier == carrier))
@@ -249,8 +250,14 @@ class DayAccounts:
             self.results[timed.start_s] = {name: (round(power_w[at]), float(mean_price[at])) for name, at in places}
         # A pricing rule may pay more or less than the LMP, and may even pay a unit that produces nothing.
         extra_micro_per_h = paid_per_h * MILLION - power_w * price / (MILLION << PRICE_BITS)
+
+        @cache
+        def prices_in(region: str) -> dict[str, int]:
+            places = (at for at in self._place.values() if not self._regions or self._regions[at] == region)
+            return carrier_prices((self._sites[at], round(power_w[at]), round(price[at])) for at in places)
+
         deliveries = {}
-        for _, unit, _ in day.units:
+        for region, unit, _ in day.units:
             place = self._place[unit.name]
             earned = round(extra_micro_per_h[place] * timed.duration_s / SECONDS_PER_HOUR)
             if payment := paid.get(unit.name):
@@ -258,6 +265,9 @@ class DayAccounts:
             delivery = Delivery.in_full(round(power_w[place]), round(price[place]), timed.duration_s, earned)
             if payment and payment.forgone_margin:
                 delivery = replace(delivery, forgone_margin=payment.forgone_margin)
+            if len((site := self._sites[place]).outputs) > 1:
+                values = product_values(site, delivery.power_w, prices_in(region))
+                delivery = replace(delivery, product_values=values)
             deliveries[unit.name] = delivery
         self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), deliveries, for_energy, offers)
         if timed.end_s == day.intervals[-1].end_s:
@@ -403,10 +413,11 @@ class DayAccounts:
             for region, unit, plan in day.units
         ]
         products = {unit.name: self._sites[self._place[unit.name]].product for _, unit, _ in day.units}
+        joint = (carrier for name in products for carrier in self._sites[self._place[name]].outputs)
         demand_w = power_w.T * self._is_demand
         withdrawn_wh = {
             carrier: (withdrawn_w(self._sites, demand_w, carrier).sum(axis=0) * duration_s // SECONDS_PER_HOUR)
-            for carrier in {ELECTRICITY, *products.values()}
+            for carrier in {ELECTRICITY, *products.values(), *joint}
         }
         energy_bill = -np.sum([interval.for_energy * (interval.power_w < 0) for interval in billed], axis=0)
         lines_of = {}

@@ -73,9 +73,10 @@ def _due_sums(region: RegionHistory) -> Iterator[tuple[Pool, Interval, _Sums]]:
             most_micro = dict(zip(planned.names, explained_micro, strict=False))
             sums: _Sums = {}
             for line in day.lines:
-                amount, demand_wh, _ = sums.get(line.carrier, (0, 0, 0))
-                shared_micro = min(line.amount, most_micro[line.resource]) if line.resource else 0
-                sums[line.carrier] = amount - shared_micro, demand_wh + line.withdrawn_wh, 0
+                shared = line.by_carrier(most_micro[line.resource]) if line.resource else {}
+                for carrier in {line.carrier, *filter(shared.get, shared)}:
+                    amount, demand_wh, _ = sums.get(carrier, (0, 0, 0))
+                    sums[carrier] = amount - shared.get(carrier, 0), demand_wh + line.withdrawn_wh, 0
             yield Pool.UPLIFT, span, sums
 
 

@@ -2,11 +2,14 @@
 
 import pytest
 
+from tests.gridaccord.markets.support.exact_prices import Tied
 from tests.gridaccord.markets.support.markets import hourly, market_of, rows
 from tests.gridaccord.markets.support.payers import unit
 from tests.gridaccord.markets.support.shared_charges import AREAS, LINE, lossy, paid, simulated
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+THREE_REGIONS = LINE | {"ac": ("a", "c", 0.1, 900)}
+SILENT_B = {"faults": [{"kind": "silent", "interval": 1, "region": "B"}], "market": {"step_s": 5}}
 
 
 def test_regions_without_consumers_pass_on_their_uplift_and_their_surplus(tmp_path):
@@ -26,3 +29,44 @@ def test_the_importer_shares_the_start_of_the_exporters_plant(tmp_path):
     market = market_of(AREAS, units, {"demand:a": [20] * 2, "demand:b": [200] * 2}, LINE, {"gas": 4500})
     study = simulated(market.with_keys(commitment=True), tmp_path)
     assert paid(study.side_payments) == {"gas": 4500, "load-a": -4500 / 11, "load-b": -45_000 / 11}
+
+
+def test_joint_products_share_the_uplift_of_a_converter_by_their_value(tmp_path):
+    """The plant starts for heat. It makes 4 MW at 20 and 24 MW at 33.33, so heat pays 10 of 11 parts."""
+    converters = {"chp": ("gas", 100, {"a": 0.1, "heat": 0.6}), "boiler": ("gas", 20, {"heat": 0.9})}
+    units = {"well": ("gas", 1000, 30), "grid": ("a", 100, 20)}
+    market = Tied(units, converters, {"a": [5] * 3, "b": [5] * 3, "heat": [30] * 3}).market("ABAA")
+    rules = {"commitment/starts": rows(["cost"], chp=(900,)), "commitment/units": rows(["on_before"], chp=(False,))}
+    market = market.with_tables(converters=market.tables["converters"].assign(min_mw=[40, 0]), **rules)
+    study = simulated(market.with_keys(day_ahead=True), tmp_path)
+    assert paid(study.side_payments) == {
+        "chp": 1860,
+        "load-heat": -18_600 / 11,
+        "load-a": -930 / 11,
+        "load-b": -930 / 11,
+    }
+
+
+def test_a_suspended_schedule_counts_as_an_instruction(tmp_path):
+    """Gas follows its plan of 40 MW at a price of 30. Suspended, it gives 96 MW, of which 56 get their cost."""
+    units = {"hydro": unit("a", 0, 240, 30), "gas": unit("b", 40, 240, 80)}
+    market = market_of(AREAS | {"c": "C"}, units, {"demand:c": [24] * 2, "demand:b": [96] * 2}, THREE_REGIONS)
+    market = market.with_tables(**{"commitment/units": rows(["must_run"], gas=(True,))})
+    result = market.with_keys(commitment=True, **SILENT_B).run(tmp_path)
+    assert result.dispatch["gas"].tolist() == [40, 96]
+    assert max(result.tables["side_payments"]["amount_eur"].to_pylist()) == pytest.approx(2 * 40 * (80 - 30), abs=0.01)
+
+
+def test_a_boiler_gains_nothing_from_a_suspension(tmp_path):
+    """Heat keeps its usual price of 30 / 0.9. Like all firm demand, it pays 50 more for the gas plant."""
+    units = {"hydro": unit("a", 0, 240, 30), "gas": unit("b", 0, 240, 80)}
+    demand = {"demand:c": [24] * 2, "demand:b": [90] * 2, "demand:heat": [27] * 2}
+    market = market_of(AREAS | {"c": "C", "heat": "B"}, units, demand, THREE_REGIONS)
+    market = market.with_tables(
+        buses=market.tables["buses"].assign(carrier=["electricity"] * 3 + ["heat"]),
+        converters=rows(["from_bus", "to_bus", "efficiency", "max_mw"], boiler=("b", "heat", 0.9, 60)),
+    )
+    result = market.with_keys(**SILENT_B).run(tmp_path)
+    bills = (row for row in result.tables["bills"].to_pylist() if row["resource"] == "converter-boiler")
+    assert [row["credit_micro"] for row in bills] == pytest.approx([0, 0], abs=10_000)
+    assert result.prices["heat"].tolist() == pytest.approx([30 / 0.9] * 2, abs=0.01)

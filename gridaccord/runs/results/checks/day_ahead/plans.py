@@ -9,9 +9,12 @@ from fractions import Fraction
 from itertools import accumulate, pairwise
 
 from coordinator.commitment.bands import begun
+from coordinator.commitment.costs import shares_micro
 from coordinator.commitment.model import State, Store, Unit, UnitPlan
 from coordinator.day_ahead.books import NAME, SidePayment
 from coordinator.day_ahead.history import PlannedDay
+from coordinator.day_ahead.uplift import carrier_prices, product_values
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.ledgers.run_ledgers import has_module
@@ -179,8 +182,11 @@ class DayAheadChecks:
             for row in bill.rows
         }
         carrier_of = {unit.name: _product(region, day, unit.name) for unit in planned.assets.units}
+        values_of = {name: _product_values(region, day, name) or {carrier_of[name]: 1} for name in carrier_of}
+        totals = Counter[str]()
         payers_wh = {
-            carrier: _payers_wh(region, day, metered_wh, carrier) for carrier in {ELECTRICITY, *carrier_of.values()}
+            carrier: _payers_wh(region, day, metered_wh, carrier)
+            for carrier in {ELECTRICITY, *carrier_of.values()}.union(*values_of.values())
         }
         due: dict[tuple[str, str, str], tuple[int, ...]] = {}
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
@@ -193,10 +199,13 @@ class DayAheadChecks:
                 is_due = has_delivered and payers_wh[carrier_of[unit.name]].total() and unit.name not in day.released
                 amount = max(0, cost - revenue) if is_due else 0
                 if amount and day.rules.has(Rule.UPLIFT_FOR_FOLLOWING):
-                    amount = max(0, amount - own_loss_micro(region, planned, unit, wanted, metered_wh))
+                    instructs = day.rules.has(Rule.SUSPENSION_INSTRUCTS)
+                    amount = max(0, amount - own_loss_micro(region, planned, unit, wanted, metered_wh, instructs))
                 due[region.owner_in(billed[-1], unit.name), unit.name, carrier_of[unit.name]] = (amount, cost, revenue)
+                values = values_of[unit.name]
+                totals.update(dict(zip(values, shares_micro(amount, [*values.values()]), strict=True)))
         for carrier, withdrawn_wh in payers_wh.items():
-            total = sum(amounts[0] for key, amounts in due.items() if key[2] == carrier)
+            total = totals[carrier]
             owners = sorted(+withdrawn_wh, key=str.encode)
             ends = [total * wh // withdrawn_wh.total() for wh in accumulate(withdrawn_wh[owner] for owner in owners)]
             for owner, (low, high) in zip(owners, pairwise([0, *ends]), strict=True):
@@ -217,6 +226,20 @@ def _product(region: RegionHistory, day: PlannedDay, unit: str) -> str:
     outputs = [share for share in site.converts if share.ratio > 0 and share.carrier != INSIDE]
     outputs.sort(key=lambda share: (share.carrier != ELECTRICITY, -share.ratio))
     return outputs[0].carrier if outputs else ELECTRICITY
+
+
+def _product_values(region: RegionHistory, day: PlannedDay, unit: str) -> dict[str, int]:
+    """Return the day's value of each of a converter's joint products, from the schedules."""
+    values = Counter[str]()
+    for interval in day.planned.intervals_of(region.parameters.duration_s):
+        sites = region.special_sites_in(interval)
+        if day.rules.has(Rule.UPLIFT_BY_VALUE) and unit in sites and interval in region.schedules:
+            schedule = region.schedules[interval].schedule
+            rows = (*schedule.rows, *schedule.unoffered)
+            prices = carrier_prices((sites.get(row.resource, Site()), row.power_w, row.price) for row in rows)
+            power_w = sum(row.power_w for row in rows if row.resource == unit)
+            values.update(dict(product_values(sites[unit], power_w, prices)))
+    return dict(sorted((+values).items()))
 
 
 def _payers_wh(

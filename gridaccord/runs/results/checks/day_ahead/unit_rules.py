@@ -87,6 +87,7 @@ def own_loss_micro(
     unit: Unit,
     wanted: Sequence[Directive],
     metered_wh: Mapping[tuple[Interval, str], int],
+    suspension_instructs: bool = False,
 ) -> int:
     """Return what a unit has lost in a day by not following the market."""
     intervals = planned.intervals_of(region.parameters.duration_s)
@@ -106,6 +107,8 @@ def own_loss_micro(
             loss += max(0, -margin) * ran[number]
             continue
         ceilings_w = [at_w for at_w in (plan.power_w[number // parts], wanted[number].setpoint_w) if at_w is not None]
+        if suspension_instructs and region.schedules[intervals[number]].suspension is not None:
+            ceilings_w.append(max(row.power_w, row.output.min_w))
         floors_w = [*ceilings_w, row.output.min_w]
         if not was_on.get(number - 1, True):
             ceilings_w.append(unit.start_w)
