@@ -219,6 +219,8 @@ class RegionDay:
     """As in `Sharing`."""
     infeeds: Sequence[PrivateInfeed] = ()
     """The plan commits room for the loss of each of these."""
+    without_reserve: Mapping[str, str] = field(default_factory=dict)
+    """Why each of these units holds no reserve. Only messages use this."""
 
     @property
     def listed(self) -> Assets:

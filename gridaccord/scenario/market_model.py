@@ -315,7 +315,13 @@ class ScenarioMarket:
         return self._outlook[0]
 
     def region_days(
-        self, first: int, count: int, newer: NewerForecast | None = None, effort: Effort | None = None
+        self,
+        first: int,
+        count: int,
+        newer: NewerForecast | None = None,
+        effort: Effort | None = None,
+        *,
+        is_whole_market: bool = True,
     ) -> dict[str, RegionDay]:
         """Return what each region brings to the day-ahead stage for these intervals. Raises CommitmentError.
 
@@ -334,6 +340,7 @@ class ScenarioMarket:
             day_ahead=self.planning.is_priced,
             stores=outlook.records(numbers) if outlook else None,
             effort=effort or self.planning.effort,
+            is_whole_market=is_whole_market,
         )
 
     def expecting(self, **parts: Any) -> ScenarioMarket:

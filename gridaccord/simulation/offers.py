@@ -24,7 +24,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
 from gridaccord.scenario.cases import Row
-from gridaccord.scenario.day_ahead.reserves import named_holders
+from gridaccord.scenario.day_ahead.inputs import unplanned_holders
 from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.units import has_quadratic_costs
@@ -77,7 +77,7 @@ class OfferTables:
         case, parameters, first = market.case, market.parameters, market.intervals[0]
         if market.ahead:
             # Awards change the offers of holders, so these fit no table either.
-            strategic = {*strategic, *named_holders(case)}
+            strategic = {*strategic, *unplanned_holders(case)}
         strategic = {*strategic, *(unit for unit, name in case.grid.resource_names.items() if name in market.budgeted)}
         at_first = {offer.id: offer for offer in parameters.unit_offers(case, first)}
         planned, names = parameters.planned_in(first), case.grid.resource_names

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import MILLION, Assets
+from coordinator.commitment.model import Assets
 from coordinator.commitment.stage import Say
 from coordinator.commitment.unit_rows import is_possible
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models, names_of
@@ -38,7 +38,7 @@ from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning, given_stores_warning
-from gridaccord.scenario.day_ahead.reserves import counted_for
+from gridaccord.scenario.day_ahead.reserves import counted_for, shortfall
 from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
@@ -357,9 +357,7 @@ class DayInPlanning:
 
     def _diagnose(self, outcome: Outcome, day: RegionDay) -> Iterator[Diagnostic]:
         if outcome.planned.misses:
-            missing_mw = outcome.planned.turn.missing_w / MILLION
-            problem = f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
-            yield PLAN_SHORTFALL(problem, [self._region])
+            yield PLAN_SHORTFALL(shortfall(outcome.planned, [day]), [self._region])
         if warning := gap_warning(day, outcome.planned.turn):
             yield warning
         has_units = any(decision.on for decision in outcome.planned.turn.decisions)

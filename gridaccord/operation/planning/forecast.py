@@ -248,7 +248,7 @@ class RegionForecast:
         self.expected = self._span(self._numbers)
 
     def _span(self, numbers: range) -> RegionDay:
-        day = self._market.region_days(numbers.start, len(numbers), self._known)[self._region]
+        day = self._market.region_days(numbers.start, len(numbers), self._known, is_whole_market=False)[self._region]
         stores = tuple(replace(store, has_fine_energy=self._has_fine_energy) for store in day.assets.stores)
         return replace(day, assets=replace(day.assets, stores=stores))
 

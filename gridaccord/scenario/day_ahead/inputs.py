@@ -26,7 +26,15 @@ from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.case_plan import StoreSite, case_intervals
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
-from gridaccord.scenario.day_ahead.reserves import paying_sites, region_reserves, required_parts_w, reserve_rows
+from gridaccord.scenario.day_ahead.reserves import (
+    named_holders,
+    paying_sites,
+    region_reserves,
+    required_parts_w,
+    reserve_rows,
+    stand_in_holders,
+    without_reserve,
+)
 from gridaccord.scenario.day_ahead.stores import record_of
 from gridaccord.scenario.stores import CaseStore
 from gridaccord.scenario.units import within_limits
@@ -76,6 +84,11 @@ def committed_units(case: Case) -> dict[str, UnitRules]:
     }
 
 
+def unplanned_holders(case: Case) -> set[str]:
+    """Return the ids of the resources that may hold reserve without being planned."""
+    return named_holders(case) | stand_in_holders(case, committed_units(case))
+
+
 def store_name(store: StoreRow) -> str:
     """Return the name that a store of the case has in plans and in runs."""
     return store.resource
@@ -104,6 +117,7 @@ def region_days(
     day_ahead: bool = False,
     stores: Sequence[tuple[Store, str]] | None = None,
     effort: Effort = USUAL_EFFORT,
+    is_whole_market: bool = True,
 ) -> dict[str, RegionDay]:
     """Return each region's inputs for the intervals of one day. Units begin in the state that the case gives.
 
@@ -111,6 +125,7 @@ def region_days(
     of planned units are left out. Regions share the required reserve by their demand. The quadratic cost of a
     planned unit gets `segments` equal steps. Without `segments`, it gets ten, which may be refined. With `day_ahead`,
     the day gets prices, and buys all reserves of the case. `stores` and their buses replace those of the case.
+    Unless the case `is_whole_market`, other regions may hold its reserve.
 
     Raises CommitmentError, OfferError.
     """
@@ -134,7 +149,9 @@ def region_days(
     of_all = next((row for row in rows if row.id == RESERVE[1] and not day_ahead), ReserveRow(""))
     reserve_w = required_parts_w(case, of_all, intervals, own, region_of_site)
     holders = [unit for unit, _ in units], {store.name: site for store, site in stores}
-    bought = region_reserves(case, intervals, own, region_of_site, *holders) if day_ahead else {}
+    unplanned = (unplanned_holders(case) if is_whole_market else named_holders(case)) if day_ahead else set()
+    bought = region_reserves(case, intervals, own, region_of_site, *holders, unplanned) if day_ahead else {}
+    idle = [*without_reserve(case, unplanned.union(committed_units(case)), is_bought=day_ahead)]
     return {
         region: RegionDay(
             region,
@@ -150,6 +167,7 @@ def region_days(
             reserves=bought.get(region),
             reserve_sites=paying_sites(case, region_of_site, region) if day_ahead else (),
             effort=effort,
+            without_reserve={unit.id: reason for unit, reason in idle if region_of_site.get(unit.bus) == region},
             curved={} if segments else {name: own for name, own in curved[region].items() if _is_curved(own, rules)},
         )
         for region in regions

@@ -41,6 +41,7 @@ from gridaccord.scenario import codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.handover import UnitStates, taken_over
 from gridaccord.scenario.day_ahead.inputs import days
+from gridaccord.scenario.day_ahead.reserves import shortfall
 from gridaccord.scenario.day_ahead.stores import with_reachable_limits
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import some_of
@@ -334,8 +335,7 @@ def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[Diagnostic]:
         return problem.changed(message=message, subjects=problem.subjects or starts)
 
     if short := [day for day in planned if day.misses]:
-        missing_mw = short[0].missing_w / MILLION
-        problem = f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
+        problem = shortfall(next(iter(short[0].stage.planned.values())), short[0].inputs.values())
         yield line(short, codes.PLAN_SHORTFALL(problem))
     if unsettled := [day for day in planned if not next(iter(day.stage.planned.values())).is_settled]:
         problem = f"limits or losses still changed after {MOST_REHEARSALS} rehearsals"

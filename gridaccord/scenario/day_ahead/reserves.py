@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, NO_LIMIT_W, Unit
+from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.reserves import Holder, Requirement, Reserves
+from coordinator.commitment.stage import Planned
 from coordinator.market.offers import Offer
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.stores import CaseStore
 from gridaccord_base.diagnostics import Diagnostic
-from topology.grid import ELECTRICITY, RESERVE, Case, ReserveOffer, ReserveRow, load_name
+from gridaccord_base.text import some_of
+from topology.grid import ELECTRICITY, RESERVE, Case, ReserveOffer, ReserveRow, Resource, load_name
 from topology.units import watts
 
 _Offers = Mapping[str, Sequence[Sequence[Offer]]]
@@ -30,6 +34,55 @@ def named_holders(case: Case) -> set[str]:
     """Return the ids of the resources that the case names for reserve. They may hold it without being planned."""
     offering = (offer.id for offer in case.commitment.reserve_offers)
     return {*offering, *(unit for row in case.commitment.reserves for unit in row.units)}
+
+
+def stand_in_holders(case: Case, planned: Collection[str]) -> set[str]:
+    """Return the generators that hold a reserve for which no planned unit, store or named resource counts.
+
+    Such a reserve would be short beside any headroom. `planned` has the ids of the planned units.
+    """
+    named = named_holders(case)
+    units = [unit for unit in case.grid.resources if case.grid.carrier_of.get(unit.bus) == ELECTRICITY]
+    holders = [(unit.id, unit.bus) for unit in units if unit.id in planned or unit.id in named]
+    holders += ((store.id, store.bus) for store in case.stores if case.grid.carrier_of.get(store.bus) == ELECTRICITY)
+    holders += ((load_name(bus.id), bus.id) for bus in case.grid.buses if load_name(bus.id) in named)
+    unheld = {row.id for row in reserve_rows(case)}.difference(*(counted_for(case, *holder) for holder in holders))
+    return {
+        unit.id for unit in units if unheld and unit.max_mw > 0 and unheld & {*counted_for(case, unit.id, unit.bus)}
+    }
+
+
+def without_reserve(case: Case, holding: Collection[str], *, is_bought: bool) -> Iterator[tuple[Resource, str]]:
+    """Yield each unit that supplies electricity but is not among the ids that are `holding` reserve, and the reason."""
+    grid = case.grid
+    plants = {one.id for one in grid.converters if any(grid.carrier_of[bus] == ELECTRICITY for bus, _ in one.outputs)}
+    file = "reserve_offers.csv" if is_bought else "units.csv"
+    for unit in grid.resources if reserve_rows(case) else ():
+        if unit.in_service and unit.bus in plants:
+            yield unit, "converters cannot hold it"
+        elif (
+            unit.in_service
+            and unit.max_mw > 0
+            and grid.carrier_of.get(unit.bus) == ELECTRICITY
+            and unit.id not in holding
+        ):
+            yield unit, f"a unit without a minimum or a ramp needs a row in commitment/{file}"
+
+
+def shortfall(planned: Planned, days: Iterable[RegionDay]) -> str:
+    """Return what a plan misses. If reserve may be short, name the units that hold none."""
+    problem = f"the plan misses demand, a limit or the reserve by up to {planned.turn.missing_w / MILLION:,.3f} MW"
+    if planned.priced:
+        totals = map(planned.priced.terms.total, range(len(planned.priced.terms.intervals)))
+        pairs_w = (pair for total in totals for pair in zip(total.required_w, total.held_w, strict=True))
+        may_lack_reserve = any(required_w > held_w + TOLERANCE_W for required_w, held_w in pairs_w)
+    else:
+        may_lack_reserve = any(planned.reserve_w)
+    reasons = {unit: why for day in days for unit, why in day.without_reserve.items() if may_lack_reserve}
+    for reason in dict.fromkeys(reasons.values()):
+        units = [unit for unit in reasons if reasons[unit] == reason]
+        problem += f"; no reserve comes from {some_of(units)}, because {reason}"
+    return problem
 
 
 def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[Diagnostic]:
@@ -69,11 +122,12 @@ def region_reserves(
     region_of_site: Mapping[str, str],
     planned: Sequence[Unit],
     bus_of_store: Mapping[str, str],
+    stand_ins: Collection[str] = (),
 ) -> dict[str, Reserves]:
     """Return the reserves of each region. Planned units and stores hold them, and all that the case names for this."""
     rows, holders = reserve_rows(case), {region: list[Holder]() for region in offers}
     given = {one.id: one for one in case.commitment.reserve_offers}
-    named = named_holders(case)
+    named = named_holders(case).union(stand_ins)
     offering = {one.id for own in offers.values() for each in own for one in each}
     most_w = {one.name: one.max_reserve_w for one in planned}
     ids = {CaseStore.of(row).resource: row.id for row in case.stores}

@@ -30,11 +30,10 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import differs
-from gridaccord.scenario.day_ahead.inputs import committed_units, region_days
+from gridaccord.scenario.day_ahead.inputs import committed_units, region_days, unplanned_holders
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
-from gridaccord.scenario.day_ahead.reserves import named_holders
 from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.conflicts import with_possible_units
@@ -136,7 +135,9 @@ class MarketDays:
             if name in strategic:
                 self.units[name].as_offered = partial(self._offered, name)
         self.stores = RunningStores(market)
-        holders = sorted(market.case.grid.resource_names.get(holder, holder) for holder in named_holders(market.case))
+        holders = sorted(
+            market.case.grid.resource_names.get(holder, holder) for holder in unplanned_holders(market.case)
+        )
         self.bidders = {
             name: Committed(tables.curves[name], Course()) for name in (*strategic, *holders) if name in tables.curves
         }
