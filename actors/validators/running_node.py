@@ -62,6 +62,8 @@ class RunningNode(ABC):
 
     def heights(self) -> dict[str, int]:
         """Return the height of the last stored block of each chain that the node validates, or follows at others."""
+        if not self.is_serving:  # A node that was killed may still be opening its ledgers.
+            return {chain.genesis.name: 0 for chain in self._node.own_copies}
         return {chain.genesis.name: chain.durable_state.header.height for chain in self._node.own_copies}
 
     def equivocate(self) -> None:

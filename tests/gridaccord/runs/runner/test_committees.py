@@ -245,6 +245,7 @@ def test_regions_refuse_a_decision_that_moves_money(tmp_path, monkeypatch, group
     assert not [*dispute_alerts(west / "chains/hub")]
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_a_run_on_ray_survives_a_killed_validator_in_each_region(tmp_path):
     kills = [{"kind": "kill_validators", "interval": 1, "validators": name} for name in ("alpha", "golf", "lima")]
