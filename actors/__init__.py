@@ -2,7 +2,6 @@
 
 codes        the codes of this package's diagnostics
 fleet/       the model of a region's devices: offers, dispatch, readings
-look_ahead/  one linear program that plans all stores together
 cluster/     the machines and processes on which the actors run
 simulated/   a clock and a network for many nodes in one thread
 devices/     the actors of devices, each with some fleets

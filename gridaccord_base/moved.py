@@ -32,6 +32,11 @@ MODULES = {
     "actors.gateway.csv_file": "gridaccord.operation.gateway.adapters.csv_file",
     "actors.gateway.mqtt": "gridaccord.operation.gateway.adapters.mqtt",
     "actors.gateway.sunspec": "gridaccord.operation.gateway.adapters.sunspec",
+    "actors.look_ahead": "gridaccord.scenario.look_ahead",
+    "actors.look_ahead.budgets": "coordinator.commitment.programs.whole_period",
+    "actors.look_ahead.grid_rows": "coordinator.commitment.programs.grid_rows",
+    "actors.look_ahead.periods": "coordinator.commitment.programs.periods",
+    "actors.look_ahead.program": "coordinator.commitment.programs.look_ahead",
     "actors.members": "gridaccord.cli.consortium.members",
     "actors.openadr": "gridaccord.operation.openadr",
     "actors.origin": "gridaccord.cli.accounts.origin",
@@ -54,6 +59,11 @@ MODULES = {
     "actors.sweep": "gridaccord.studies.sweep",
     "actors.trace": "gridaccord.cli.proofs.trace",
     "actors.whole_files": "gridaccord.locking",
+    "coordinator.commitment.day_program": "coordinator.commitment.programs.day_program",
+    "coordinator.commitment.program": "coordinator.commitment.programs.solver",
+    "coordinator.commitment.reserve_rows": "coordinator.commitment.programs.reserve_rows",
+    "coordinator.commitment.room_rows": "coordinator.commitment.programs.room_rows",
+    "coordinator.commitment.unit_rows": "coordinator.commitment.programs.unit_rows",
     "coordinator.congestion_rent": "coordinator.market.coupling.congestion_rent",
     "coordinator.consensus.boundary": "coordinator.consensus.core.boundary",
     "coordinator.consensus.certify": "coordinator.consensus.core.certify",
@@ -295,6 +305,15 @@ MODULES = {
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""
 
 NAMES = {
+    "coordinator.commitment.programs.periods": dict.fromkeys(
+        ("StoreSite", "followers"), "gridaccord.scenario.look_ahead.sites"
+    ),
+    "coordinator.commitment.programs.solver": dict.fromkeys(
+        ("Terms", "times"), "coordinator.commitment.programs.formulation"
+    ),
+    "coordinator.commitment.programs.unit_rows": dict.fromkeys(
+        ("add_store", "check_possible", "is_possible"), "coordinator.commitment.programs.feasibility"
+    ),
     "coordinator.market.flowgate_program": {
         "solve_flowgates": "coordinator.market.flowgate_prices",
         **dict.fromkeys(

@@ -22,7 +22,7 @@ import pytest
 import gridaccord as ga
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT, environment
-from coordinator.commitment.program import Program
+from coordinator.commitment.programs.solver import Program
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch

@@ -249,7 +249,7 @@ class Committed(Bidder):
         """Return the cost, at the prices to which the position holds the unit."""
         position = self.course.positions[number]
         curve = held(self.cost(number), position)
-        return _anchored(curve, position) if position.anchors else curve
+        return anchored(curve, position.power_w, position.held_micro_per_mwh) if position.anchors else curve
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Note the output."""
@@ -339,14 +339,14 @@ def held(curve: Curve, position: Position) -> Curve:
     return replace(curve, steps=tuple(steps))
 
 
-def _anchored(curve: Curve, position: Position) -> Curve:
-    """Return an offer that has the day-ahead price for a few watts on both sides of the position, even at a limit."""
-    if not curve.fixed_w <= position.power_w <= curve.highest_w:
+def anchored(curve: Curve, power_w: int, price_micro: int, margin_micro: int = HELD_MICRO_PER_MWH) -> Curve:
+    """Return an offer that has a plan's price for a few watts on both sides of its power, even at a limit."""
+    if not curve.fixed_w <= power_w <= curve.highest_w:
         return curve
-    low_w = position.power_w - ANCHOR_W
+    low_w = power_w - ANCHOR_W
     below = as_curve(within(as_output(curve), Band(min(curve.fixed_w, low_w), low_w)))
-    above = as_curve(within(as_output(curve), Band(position.power_w + ANCHOR_W, curve.highest_w)))
-    slivers = (Step(ANCHOR_W, position.held_micro_per_mwh + side * HELD_MICRO_PER_MWH) for side in (-1, 1))
+    above = as_curve(within(as_output(curve), Band(power_w + ANCHOR_W, curve.highest_w)))
+    slivers = (Step(ANCHOR_W, price_micro + side * margin_micro) for side in (-1, 1))
     steps = sorted((*below.steps, *slivers, *above.steps), key=lambda step: step.price_micro_per_mwh)
     return replace(below, steps=tuple(steps))
 

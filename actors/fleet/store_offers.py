@@ -137,6 +137,9 @@ def _bids(
             sliver_w = _SLIVER_W
         aimed_w = planned_w
     room_w = max(full_w + beyond_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
+    if plans_to_spill(store, number, target):
+        # Spilling the inflow makes room for power from the grid.
+        room_w = max(room_w, min(planned_w, reaching(capacity - limits.used_wh * UNITS_PER_WH)))
     needed_w = reaching(target.lowest_level) - beyond_w
     if 0 < needed_w <= _SLIVER_W and not aimed_w:
         needed_w = 0

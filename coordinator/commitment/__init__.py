@@ -1,21 +1,17 @@
 """The day-ahead stage: regions decide which units run, before the market clears each interval.
 
-Validators need only the modules before `program`, and most of `pricing`. These load no solver.
+Validators need only the modules before `programs`, and most of `pricing`. These load no solver.
 
 model        units, stores and their plan
-costs        what a plan costs, and the side payments that keep units from a loss
 storage      the energy in a store that follows a plan
+costs        what a plan costs, and the side payments that keep units from a loss
 check        checks that a plan keeps every limit
 bands        the power that units may offer in each interval, given the plan
 reserves     the reserves that a day-ahead market buys, and their holders
 disclosure   what a region publishes, and how it reads its own plan from the last turn
 horizon      joins a day and its look-ahead, and cuts a plan back to the day
 rounding     turns the solver's powers into a plan in whole watts
-program      a mixed-integer program, and the calls of its solver
-unit_rows    the variables and constraints of a unit or a store
-reserve_rows  the variables and constraints of reserves
-room_rows    the constraints that commit room for the largest loss of power
-day_program  the program of a day, built from all disclosures
+programs/    the programs over time, and their rules
 turn/        a region's turn: it decides about its own units
 rehearsal/   couples the intervals of a day in advance, to find the limits and losses of the grid
 pricing/     prices and positions, their certificate, and their payments

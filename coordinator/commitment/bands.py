@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from coordinator.commitment.costs import cost_micro_per_h, switches
 from coordinator.commitment.model import Assets, Output, Plan, State, Unit, UnitPlan
-from coordinator.commitment.storage import energies_wh
+from coordinator.commitment.storage import last_energies_wh
 
 _LONGEST = 2**32 - 1
 
@@ -120,12 +120,9 @@ def begun(unit: Unit, state: State) -> Unit:
 def continued(assets: Assets, earlier: Assets, plan: Plan) -> Assets:
     """Return the assets of a day, beginning in the state in which the plan of the day before leaves them."""
     units = zip(assets.units, earlier.units, plan.units, strict=True)
-    stores = zip(assets.stores, earlier.stores, plan.stores, strict=True)
+    stores = zip(assets.stores, last_energies_wh(earlier, plan), strict=True)
     return replace(
         assets,
         units=tuple(begun(unit, state_after(old, planned)) for unit, old, planned in units),
-        stores=tuple(
-            replace(store, initial_wh=min(max(energies_wh(old, power_w, earlier.duration_s)[-1], 0), store.max_wh))
-            for store, old, power_w in stores
-        ),
+        stores=tuple(replace(store, initial_wh=min(max(left_wh, 0), store.max_wh)) for store, left_wh in stores),
     )

@@ -7,6 +7,7 @@ from itertools import pairwise
 
 from coordinator.commitment.costs import switches
 from coordinator.commitment.model import (
+    ALL_USED,
     INTERVALS_MAX,
     MILLION,
     NO_LIMIT_W,
@@ -14,12 +15,18 @@ from coordinator.commitment.model import (
     CommitmentError,
     Plan,
     Store,
+    StoreInterval,
     Unit,
     UnitPlan,
+    Unused,
 )
-from coordinator.commitment.storage import TOLERANCE_WH, energies_wh
+from coordinator.commitment.storage import TOLERANCE_WH, discharged_w, energies_wh, spillable_w
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules, check_offer
+
+STORE_PRICE_MAX = 10**12
+"""With higher costs, the sums of a plan could overflow."""
+_MOST_GAIN_PPM = 100 * MILLION
 
 
 def check_assets(assets: Assets, rules: MarketRules) -> None:
@@ -62,10 +69,25 @@ def _store_remedies(store: Store, count: int) -> Iterator[str]:
         yield f"give its powers for each of the {count} intervals"
     if not all(0 <= power_w <= NO_LIMIT_W for power_w in (*store.charge_w, *store.discharge_w)):
         yield f"give powers from 0 to {NO_LIMIT_W} W"
-    if not 0 <= store.min_wh <= store.final_wh <= store.max_wh or not 0 <= store.initial_wh <= store.max_wh:
+    if len(store.series) not in (0, len(StoreInterval._fields)) or {*map(len, store.series)} - {0, 1, count}:
+        yield f"give all its series, each with no value, one value, or one for each of the {count} intervals"
+    intervals = store.intervals
+    last = intervals[-1]
+    if not 0 <= last.min_wh <= store.final_wh <= last.max_wh or not 0 <= store.initial_wh <= store.max_wh:
         yield "give a first and a last energy within its limits"
-    if not all(0 < share <= MILLION for share in (store.charge_ppm, store.discharge_ppm, store.kept_ppm)):
-        yield "give efficiencies above 0 and up to 1, and a loss below 1"
+    # A heat pump's gain may vary. It creates no electricity, because it never discharges.
+    most_ppm = MILLION if any(store.discharge_w) or store.is_plain else _MOST_GAIN_PPM
+    for now in dict.fromkeys(intervals):
+        if not (0 < now.charge_ppm <= most_ppm and 0 < now.discharge_ppm <= MILLION and 0 < now.kept_ppm <= MILLION):
+            yield "give efficiencies above 0 and up to 1, and a loss below 1"
+        if not (0 <= now.min_wh <= now.max_wh <= store.max_wh and 0 <= now.solar_w <= NO_LIMIT_W):
+            yield "give levels from 0 to its capacity, and no negative solar power"
+        if max(map(abs, now.prices)) > STORE_PRICE_MAX:
+            yield f"give costs of at most {STORE_PRICE_MAX // MILLION:,} per MWh"
+        if store.burns_fuel and (now.solar_w or any(store.discharge_w)):
+            yield "give a store that burns fuel neither solar panels nor power to discharge"
+    if not all(abs(kink_w) <= NO_LIMIT_W and 0 <= rise <= STORE_PRICE_MAX for kink_w, rise in store.kinks):
+        yield "give a cost that rises with its power"
 
 
 def check_plan(assets: Assets, plan: Plan) -> None:
@@ -73,15 +95,16 @@ def check_plan(assets: Assets, plan: Plan) -> None:
     if (len(plan.units), len(plan.stores)) != (len(assets.units), len(assets.stores)):
         raise CommitmentError(f"the plan must have {len(assets.units)} units and {len(assets.stores)} stores")
     series = [*plan.stores, *(one for unit in plan.units for one in (unit.on, unit.power_w, unit.reserve_w))]
-    if any(len(one) != assets.count for one in series):
+    series += (values for unused in plan.unused for values in (unused.spilled_w, unused.curtailed_w) if values)
+    if any(len(one) != assets.count for one in series) or len(plan.unused) not in (0, len(plan.stores)):
         raise CommitmentError(f"the plan must have {assets.count} intervals for each unit and store")
     for unit, planned in zip(assets.units, plan.units, strict=True):
         for number, problem in broken_limits(unit, planned):
             raise CommitmentError(f"unit {unit.name}, interval {number}: {problem}")
         if planned.end_w and not planned.end_w[0] <= planned.power_w[-1] <= planned.end_w[1]:
             raise CommitmentError(f"unit {unit.name}: its last power is outside the range in which it is to end")
-    for store, power_w in zip(assets.stores, plan.stores, strict=True):
-        for number, problem in _broken_store_limits(store, power_w, assets.duration_s):
+    for store, (power_w, unused) in zip(assets.stores, plan.store_plans, strict=True):
+        for number, problem in _broken_store_limits(store, power_w, unused, assets.duration_s):
             raise CommitmentError(f"store {store.name}, interval {number}: {problem}")
 
 
@@ -124,10 +147,18 @@ def broken_limits(unit: Unit, plan: UnitPlan) -> Iterator[tuple[int, str]]:
         was_on, before_w, held_before_w = is_on, (power_w, power_w), reserve_w
 
 
-def _broken_store_limits(store: Store, power_w: Sequence[int], duration_s: int) -> Iterator[tuple[int, str]]:
-    for number, energy_wh in enumerate(energies_wh(store, power_w, duration_s)):
-        if not -store.charge_w[number] <= power_w[number] <= store.discharge_w[number]:
-            yield number, f"{power_w[number]} W is outside {-store.charge_w[number]} to {store.discharge_w[number]} W"
-        least_wh = store.final_wh if number == len(power_w) - 1 else store.min_wh
-        if not least_wh - TOLERANCE_WH <= energy_wh <= store.max_wh + TOLERANCE_WH:
-            yield number, f"{energy_wh} Wh is outside {least_wh} to {store.max_wh} Wh"
+def _broken_store_limits(
+    store: Store, power_w: Sequence[int], unused: Unused, duration_s: int
+) -> Iterator[tuple[int, str]]:
+    if store.is_plain and unused != ALL_USED:
+        yield 0, "it may spill only the inflow that does not fit"
+    for number, energy_wh in enumerate(energies_wh(store, power_w, duration_s, unused)):
+        now = store.at(number)
+        spilled_w, curtailed_w = unused.at(number)
+        if not (0 <= spilled_w <= spillable_w(store, number, duration_s) and 0 <= curtailed_w <= now.solar_w):
+            yield number, "it spills or curtails power that it does not have"
+        own_w = discharged_w(store, number, power_w[number], unused)
+        if not -store.charge_w[number] <= own_w <= store.discharge_w[number]:
+            yield number, f"{own_w} W is outside {-store.charge_w[number]} to {store.discharge_w[number]} W"
+        if not store.least_wh(number) - TOLERANCE_WH <= energy_wh <= now.max_wh + TOLERANCE_WH:
+            yield number, f"{energy_wh} Wh is outside {store.least_wh(number)} to {now.max_wh} Wh"

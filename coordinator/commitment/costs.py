@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Directive, Output, Unit
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Directive, Output, Store, Unit, Unused
+from coordinator.commitment.storage import discharged_w, energies_wh
 from coordinator.market.fixed_point import divide_half_even
 
 
@@ -108,3 +109,15 @@ def shares_micro(total_micro: int, withdrawn: Sequence[int]) -> list[int]:
         so_far += energy
         ends.append(total_micro * so_far // whole if whole else 0)
     return [ends[place + 1] - ends[place] for place in range(len(withdrawn))]
+
+
+def store_costs_micro_per_h(store: Store, power_w: Sequence[int], unused: Unused, duration_s: int) -> list[int]:
+    """Return the cost of a store's plan in each interval: for fuel and wear, for spilling and for holding."""
+    costs = []
+    for number, level_wh in enumerate(energies_wh(store, power_w, duration_s, unused)):
+        own_w = discharged_w(store, number, power_w[number], unused)
+        amounts = max(-own_w, 0), max(own_w, 0), unused.at(number)[0], level_wh
+        exact = sum(price * amount for price, amount in zip(store.at(number).prices, amounts, strict=True))
+        exact += sum(rise * max(amounts[kink_w > 0] - abs(kink_w), 0) for kink_w, rise in store.kinks)
+        costs.append(divide_half_even(exact, MILLION))
+    return costs

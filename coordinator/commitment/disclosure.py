@@ -16,6 +16,7 @@ import numpy as np
 from coordinator.commitment.check import check_plan
 from coordinator.commitment.model import (
     INTERVALS_MAX,
+    MILLION,
     USUAL_EFFORT,
     Assets,
     CommitmentError,
@@ -65,13 +66,20 @@ class Period(Record):
 
     `fixed_w` is what demand, losses and fixed injections add to each row. `reserve_w` is the region's part of the
     required reserve, which units of any region may hold. `doubt_w` is how much its losses may be off.
+    In a study with weights, `weight_ppm` says how often the interval counts, relative to the planned day.
     """
 
+    ADDED = 1
     network: Uint32
     fixed_w: tuple[Int64, ...]
     steps: tuple[tuple[Uint32, Int64, Int64], ...]
     reserve_w: Int64
     doubt_w: Int64
+    weight_ppm: Int64 = MILLION
+
+    @property
+    def weight(self) -> float:
+        return self.weight_ppm / MILLION
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,6 +229,8 @@ class RegionDay:
     """The plan commits room for the loss of each of these."""
     without_reserve: Mapping[str, str] = field(default_factory=dict)
     """Why each of these units holds no reserve. Only messages use this."""
+    weights_ppm: Sequence[int] = ()
+    """The `weight_ppm` of each interval, if these differ."""
 
     @property
     def listed(self) -> Assets:
@@ -280,8 +290,10 @@ def disclosure_of(day: RegionDay, networks: Sequence[PrivateRows], states: Seque
         return replace(span.assets, units=units, stores=tuple(_nameless(span.assets.stores[at]) for at in store_order))
 
     def periods(span: RegionDay, own: Sequence[GridState]) -> tuple[Period, ...]:
-        given = zip(span.offers, span.reserve_w, own, strict=True)
-        return tuple(_period(offers, w, state, networks[state.network], alias) for offers, w, state in given)
+        given = zip(span.offers, span.reserve_w, span.weights_ppm or [MILLION] * len(own), own, strict=True)
+        return tuple(
+            _period(offers, w, weight, state, networks[state.network], alias) for offers, w, weight, state in given
+        )
 
     return Disclosure(
         day.region,
@@ -352,6 +364,7 @@ def _rows(network: PrivateRows, sites: Sequence[str]) -> Rows:
 def _period(
     offers: Sequence[Offer],
     reserve_w: int,
+    weight_ppm: int,
     state: GridState,
     network: PrivateRows,
     alias: Mapping[tuple[str, str], int],
@@ -367,7 +380,7 @@ def _period(
     fixed_w = np.rint(network.site_factors @ site_w + network.fixed_w).astype(np.int64)
     steps = tuple((site, width_w, price) for (site, price), width_w in sorted(widths.items()))
     doubt_w = round(LOSS_DOUBT * np.abs(state.loss_w).sum())
-    return Period(state.network, tuple(fixed_w.tolist()), steps, reserve_w, doubt_w)
+    return Period(state.network, tuple(fixed_w.tolist()), steps, reserve_w, doubt_w, weight_ppm)
 
 
 def own_plan(day: RegionDay, turn: bytes) -> Plan:
@@ -375,11 +388,12 @@ def own_plan(day: RegionDay, turn: bytes) -> Plan:
     last = Turn.decode(turn)
     plans = {decision.region: plan for decision, plan in zip(last.decisions, last.plans, strict=False)}
     assets, found = day.assets, plans.get(day.region)
-    if found is None or (len(found.units), len(found.stores)) != (len(assets.units), len(assets.stores)):
+    if found is None or (len(found.units), len(found.store_plans)) != (len(assets.units), len(assets.stores)):
         raise CommitmentError(f"the turn has no plan for the units of region {day.region}; let every region decide")
-    plan = Plan(
-        tuple(found.units[place] for place in np.argsort(_order(day.listed.units))),
-        tuple(found.stores[place] for place in np.argsort(_order(day.listed.stores))),
+    stores = found.store_plans
+    plan = Plan.of(
+        (found.units[place] for place in np.argsort(_order(day.listed.units))),
+        [stores[place] for place in np.argsort(_order(day.listed.stores))],
     )
     check_plan(assets, plan)
     return plan

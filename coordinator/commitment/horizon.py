@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
-from coordinator.commitment.disclosure import Disclosure
+from coordinator.commitment.disclosure import Disclosure, RegionDay
 from coordinator.commitment.model import Assets, Store, Unit, UnitPlan
+from coordinator.commitment.reserves import Requirement, Reserves
 
 
 def whole(disclosure: Disclosure) -> Disclosure:
@@ -13,13 +15,29 @@ def whole(disclosure: Disclosure) -> Disclosure:
     if (ahead := disclosure.ahead) is None:
         return disclosure
     assets, periods = joined(disclosure.assets, ahead.assets), disclosure.periods + ahead.periods
-    if reserves := disclosure.reserves:
-        later_w, none_w = {one.name: one.required_w for one in ahead.requirements}, (0,) * ahead.assets.count
-        both = (
-            replace(one, required_w=one.required_w + later_w.get(one.name, none_w)) for one in reserves.requirements
-        )
-        reserves = replace(reserves, requirements=tuple(both))
+    reserves = disclosure.reserves and _reserves(disclosure.reserves, ahead.requirements, ahead.assets.count)
     return replace(disclosure, assets=assets, periods=periods, ahead=None, reserves=reserves)
+
+
+def joined_days(day: RegionDay, later: RegionDay) -> RegionDay:
+    """Return two consecutive days of a region as one."""
+    return replace(
+        day,
+        assets=joined(day.assets, later.assets),
+        offers=[*day.offers, *later.offers],
+        reserve_w=[*day.reserve_w, *later.reserve_w],
+        reserves=day.reserves
+        and later.reserves
+        and _reserves(day.reserves, later.reserves.requirements, later.assets.count),
+        weights_ppm=[*day.weights_ppm, *later.weights_ppm],
+        listed_as=day.listed,
+    )
+
+
+def _reserves(day: Reserves, later: Sequence[Requirement], count: int) -> Reserves:
+    later_w = {one.name: one.required_w for one in later}
+    both = (replace(one, required_w=one.required_w + later_w.get(one.name, (0,) * count)) for one in day.requirements)
+    return replace(day, requirements=tuple(both))
 
 
 def joined(day: Assets, ahead: Assets) -> Assets:
@@ -41,7 +59,7 @@ def _store(day: Store, ahead: Store) -> Store:
         charge_w=day.charge_w + ahead.charge_w,
         discharge_w=day.discharge_w + ahead.discharge_w,
         inflow_w=day.inflow_w + ahead.inflow_w,
-    )
+    ).with_intervals(day.intervals + ahead.intervals)
 
 
 def lasting_unit(unit: Unit) -> Unit:
@@ -52,7 +70,8 @@ def lasting_unit(unit: Unit) -> Unit:
 def lasting_store(store: Store, count: int) -> Store:
     """Return the look-ahead of a store that stays as it is in the last interval of its day."""
     charge_w, discharge_w, inflow_w = (one[-1:] * count for one in (store.charge_w, store.discharge_w, store.inflow_w))
-    return replace(store, charge_w=charge_w, discharge_w=discharge_w, inflow_w=inflow_w)
+    series = tuple(values[-1:] for values in store.series)
+    return replace(store, charge_w=charge_w, discharge_w=discharge_w, inflow_w=inflow_w, series=series)
 
 
 def binding_part(unit: Unit, plan: UnitPlan, count: int, next_reserve_w: int) -> UnitPlan:

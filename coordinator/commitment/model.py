@@ -5,8 +5,8 @@ Power is in W, energy in Wh, and money in micro-units. Times are counted in inte
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from typing import Annotated, NamedTuple
 
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
@@ -22,6 +22,8 @@ LARGE_FROM = 4000
 """A day is large if its units times its intervals exceed this."""
 SMALL_UP_TO = 240
 """A day is small if its units times its intervals, with those of the look-ahead, are at most this."""
+SEARCHED_UP_TO = 1000
+"""One search covers several days if their units times their intervals are at most this."""
 DEFAULT_NODES = 200
 NODES_MAX = 10**9
 GAP_MAX = 0.2
@@ -32,6 +34,10 @@ UNSEEN_GAP = 5e-5
 
 Powers = Annotated[tuple[Int64, ...], Size(1, INTERVALS_MAX)]
 """One power for each interval of the day."""
+Series = Annotated[tuple[Int64, ...], Size(0, INTERVALS_MAX)]
+"""A value for each interval, or a single value for all. Without any, a default applies."""
+Kinks = Annotated[tuple[tuple[Int64, Int64], ...], Size(0, 256)]
+"""Each kink has an injection in W, and the extra price of each MWh that is farther from zero."""
 
 
 class CommitmentError(GridAccordError, ValueError):
@@ -109,15 +115,38 @@ class Unit(Record):
         return (self.must_run or number in self.must_run_in) and self.output(number) is not None
 
 
+class StoreInterval(NamedTuple):
+    """A store in one interval. Prices are per MWh: at its bus, spilled, or held for an hour."""
+
+    min_wh: int
+    max_wh: int
+    charge_ppm: int
+    discharge_ppm: int
+    kept_ppm: int
+    solar_w: int = 0
+    charge_price: int = 0
+    discharge_price: int = 0
+    spill_price: int = 0
+    holding_price: int = 0
+
+    @property
+    def prices(self) -> tuple[int, int, int, int]:
+        return self.charge_price, self.discharge_price, self.spill_price, self.holding_price
+
+
 @dataclass(frozen=True, slots=True)
 class Store(Record):
     """A store. It must end the day with at least `final_wh`. Inflow that does not fit is spilled.
 
     Efficiencies are in parts per million. `kept_ppm` is the share of the energy that is left after one interval.
     Unless a store `has_fine_energy`, each interval rounds its energy down to a Wh, as before protocol version 4.
+
+    * series      none, or one for each field of `StoreInterval`. An empty series leaves the store's own value, or 0
+    * burns_fuel  the store injects while it fills, and a cooler removes the heat that does not fit
+    * is_sealed   the store must discharge the energy for which it will have no room
     """
 
-    ADDED = 1
+    ADDED = 5
     name: str
     min_wh: Int64
     max_wh: Int64
@@ -130,6 +159,51 @@ class Store(Record):
     discharge_ppm: Uint32 = MILLION
     kept_ppm: Uint32 = MILLION
     has_fine_energy: bool = False
+    series: Annotated[tuple[Series, ...], Size(0, len(StoreInterval._fields))] = ()
+    kinks: Kinks = ()
+    burns_fuel: bool = False
+    is_sealed: bool = False
+
+    @property
+    def is_plain(self) -> bool:
+        """True if a chain before protocol version 7 can hold the store."""
+        return not (self.series or self.kinks or self.burns_fuel or self.is_sealed)
+
+    def at(self, number: int) -> StoreInterval:
+        """Return the limits, losses and prices in the interval with this number."""
+        usual = StoreInterval(self.min_wh, self.max_wh, self.charge_ppm, self.discharge_ppm, self.kept_ppm)
+        if not self.series:
+            return usual
+        pairs = zip(self.series, usual, strict=True)
+        return StoreInterval._make([values[number % len(values)] if values else default for values, default in pairs])
+
+    @property
+    def intervals(self) -> list[StoreInterval]:
+        return [*map(self.at, range(len(self.inflow_w)))]
+
+    def least_wh(self, number: int) -> int:
+        """Return the lowest energy after an interval."""
+        return self.final_wh if number == len(self.inflow_w) - 1 else self.at(number).min_wh
+
+    def with_intervals(self, intervals: Sequence[StoreInterval]) -> Store:
+        """Return the store with these values, in as few series as possible."""
+        pairs = zip(zip(*intervals, strict=True), replace(self, series=()).at(0), strict=True)
+        series = tuple(values if len({*values}) > 1 else tuple({*values} - {usual}) for values, usual in pairs)
+        return replace(self, series=series if any(series) else ())
+
+
+@dataclass(frozen=True, slots=True)
+class Unused(Record):
+    """The least that a store spills in each interval, and the solar power that it curtails. An empty series is 0."""
+
+    spilled_w: Series = ()
+    curtailed_w: Series = ()
+
+    def at(self, number: int) -> tuple[int, int]:
+        return self.spilled_w[number] if self.spilled_w else 0, self.curtailed_w[number] if self.curtailed_w else 0
+
+
+ALL_USED = Unused()
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,10 +268,24 @@ class UnitPlan(Record):
 
 @dataclass(frozen=True, slots=True)
 class Plan(Record):
-    """A region's plan, in the order of its `Assets`. The power of a store is positive if it discharges."""
+    """A region's plan, in the order of its `Assets`. The power of a store is positive if it injects.
 
+    `unused` has an entry for each store, or none if all of them use what they can.
+    """
+
+    ADDED = 1
     units: tuple[UnitPlan, ...]
     stores: tuple[Powers, ...] = ()
+    unused: tuple[Unused, ...] = ()
+
+    @staticmethod
+    def of(units: Iterable[UnitPlan], stores: Sequence[tuple[Powers, Unused]]) -> Plan:
+        unused = tuple(unused for _, unused in stores)
+        return Plan(tuple(units), tuple(power_w for power_w, _ in stores), unused if {*unused} - {ALL_USED} else ())
+
+    @property
+    def store_plans(self) -> list[tuple[Powers, Unused]]:
+        return [*zip(self.stores, self.unused or [ALL_USED] * len(self.stores), strict=False)]
 
     def reserve_w(self, number: int) -> int:
         """Return the reserve that the region holds in the interval with this number."""

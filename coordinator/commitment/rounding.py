@@ -5,11 +5,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from math import ceil, floor
+from typing import NamedTuple
 
 from coordinator.commitment.bands import own_limits
 from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Plan, Store, Unit, UnitPlan
-from coordinator.commitment.storage import TOLERANCE_WH, energy_after, units_per_wh
+from coordinator.commitment.model import (
+    ALL_USED,
+    MILLION,
+    SECONDS_PER_HOUR,
+    Plan,
+    Powers,
+    Store,
+    Unit,
+    UnitPlan,
+    Unused,
+)
+from coordinator.commitment.storage import TOLERANCE_WH, energy_after, spillable_w, units_per_wh
 
 _IMBALANCE_W = 10
 """Beyond this, the stores of a region use the tolerance of their energy rather than that of the balance."""
@@ -46,8 +57,40 @@ def with_required_reserve(plans: Sequence[Plan], required_w: Sequence[int]) -> t
     )
 
 
+class StoreFlows(NamedTuple):
+    """A store in a solution, in MW in each interval. It discharges less than 0 while it charges."""
+
+    discharged: Sequence[float]
+    solar: Sequence[float]
+    spilled: Sequence[float]
+
+    def unused(self, store: Store, duration_s: int) -> Unused:
+        """Return the unused power in whole watts. Only a sealed store or one with costs spills before it is full."""
+        intervals = store.intervals
+        spills_early = not store.burns_fuel and (store.is_sealed or any(any(now.prices) for now in intervals))
+        spilled_w = tuple(
+            min(max(round(spilled_mw * MILLION), 0), spillable_w(store, number, duration_s))
+            for number, spilled_mw in enumerate(self.spilled if spills_early else ())
+        )
+        pairs = zip(intervals, self.solar, strict=True)
+        curtailed_w = tuple(now.solar_w - min(max(round(used_mw * MILLION), 0), now.solar_w) for now, used_mw in pairs)
+        return Unused(spilled_w if any(spilled_w) else (), curtailed_w if any(curtailed_w) else ())
+
+    def rounded(self, store: Store, duration_s: int, excess_w: list[float]) -> tuple[Powers, Unused]:
+        """Return the store's plan at its meter. `excess_w` is as in `store_plan`."""
+        unused = self.unused(store, duration_s)
+        if store.burns_fuel:
+            return tuple(-own_w for own_w in store_plan(store, self.discharged, duration_s)), unused
+        own = enumerate(store_plan(store, self.discharged, duration_s, excess_w, unused))
+        return tuple(own_w + store.at(number).solar_w - unused.at(number)[1] for number, own_w in own), unused
+
+
 def store_plan(
-    store: Store, power_mw: Sequence[float], duration_s: int, excess_w: list[float] | None = None
+    store: Store,
+    power_mw: Sequence[float],
+    duration_s: int,
+    excess_w: list[float] | None = None,
+    unused: Unused = ALL_USED,
 ) -> tuple[int, ...]:
     """Return the powers in whole watts, reduced where they would overfill or drain the store.
 
@@ -61,14 +104,20 @@ def store_plan(
         wanted_w = round(wanted_mw * MILLION, 2)
         power_w = min(max(round(wanted_w - excess_w[number]), floor(wanted_w)), ceil(wanted_w))
         power_w = min(max(power_w, -store.charge_w[number]), store.discharge_w[number])
-        after = energy_after(store, number, energy, power_w, duration_s, per_wh)
-        least_wh = store.final_wh if number == len(power_mw) - 1 else store.min_wh
+        now = store.at(number)
+        spilled_w, _ = unused.at(number)
+        after = energy_after(store, number, energy, power_w, duration_s, per_wh, spilled_w)
+        least_wh = store.final_wh if number == len(power_mw) - 1 else now.min_wh
         spare_wh = TOLERANCE_WH // 2 if abs(excess_w[number]) > _IMBALANCE_W else 0
-        if power_w < 0 and (surplus := after - (store.max_wh + spare_wh) * per_wh) > 0:
-            power_w = min(power_w + surplus * SECONDS_PER_HOUR * MILLION // (duration_s * store.charge_ppm * per_wh), 0)
+        surplus = after - (now.max_wh + spare_wh) * per_wh
+        if surplus > 0 and power_w >= 0 and store.is_sealed:
+            more_w = surplus * SECONDS_PER_HOUR * now.discharge_ppm // (duration_s * MILLION * per_wh)
+            power_w = min(power_w + more_w, store.discharge_w[number])
+        elif surplus > 0 and power_w < 0:
+            power_w = min(power_w + surplus * SECONDS_PER_HOUR * MILLION // (duration_s * now.charge_ppm * per_wh), 0)
         elif (lacking := (least_wh - spare_wh) * per_wh - after) > 0:
             power_w = max(power_w - lacking * SECONDS_PER_HOUR // (duration_s * per_wh), -store.charge_w[number])
         powers_w.append(power_w)
         excess_w[number] += power_w - wanted_w
-        energy = energy_after(store, number, energy, power_w, duration_s, per_wh)
+        energy = energy_after(store, number, energy, power_w, duration_s, per_wh, spilled_w)
     return tuple(powers_w)

@@ -7,13 +7,12 @@ finds new limits or other losses, the plans are adjusted. Regions decide again o
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from coordinator.commitment.check import check_assets, check_plan, check_reserve
-from coordinator.commitment.day_program import LIMIT_DOUBT, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan, is_large
@@ -30,7 +29,10 @@ from coordinator.commitment.pricing.refinement import (
 from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
 from coordinator.commitment.pricing.sharing import Sharing, planned_uplift_micro
 from coordinator.commitment.pricing.sold_losses import sold_losses
-from coordinator.commitment.pricing.step import bids_of, price_day, price_day_with_uplift
+from coordinator.commitment.pricing.step import Grid, bids_of, price_day, price_day_with_uplift
+from coordinator.commitment.programs.day_program import LIMIT_DOUBT, is_in_doubt
+from coordinator.commitment.programs.feasibility import check_possible, is_possible
+from coordinator.commitment.programs.unit_rows import can_follow
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, extreme_rehearsal, rehearsal, rehearse
 from coordinator.commitment.rehearsal.feeder_limits import FeederLimits
 from coordinator.commitment.reserves import check_reserves
@@ -49,7 +51,6 @@ from coordinator.commitment.turn import (
 )
 from coordinator.commitment.turn import Say as Say
 from coordinator.commitment.turn import quiet as quiet
-from coordinator.commitment.unit_rows import can_follow, check_possible, is_possible
 from coordinator.consensus.errors import DecodeError
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
@@ -95,6 +96,7 @@ def region_stage(
     prices_losses: bool = True,
     finds_borders: bool = True,
     checks: Checks = OWN_CHECKS,
+    grids: dict[str, Grid] | None = None,
 ) -> Generator[Rehearsal | Refinement | PlanRefinement | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
 
@@ -106,7 +108,7 @@ def region_stage(
     One that `refines` yields a `Refinement` before it finds prices, and then receives a `Focus`. In a day without
     prices, it yields a `PlanRefinement` before it rehearses a plan, and then receives a `Turn` and a `Focus`.
     Unless it `prices_losses`, losses stay a fixed demand and no round for shedding follows, as in earlier releases.
-    These also lack the two last rounds, in which a stage `finds_borders`.
+    These also lack the two last rounds, in which a stage `finds_borders`. `grids` receives the region's last rows.
 
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
@@ -161,6 +163,8 @@ def region_stage(
     if defers_bound and turn.bound_micro is None:
         turn = checks.run(with_new_bound, turn, earlier if is_settled else disclosures, rules, day.effort)
     planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
+    if grids is not None:
+        grids[day.region] = known.networks, known.states
     leader = order[0]
     has_loss_rows = day.reserves is not None and prices_losses and known.has_losses
     grid = known.with_marginal_losses(order) if has_loss_rows else (known.networks, known.states)
@@ -330,10 +334,15 @@ def _is_as_expected(earlier: Sequence[Disclosure], later: Sequence[Disclosure]) 
 
 @dataclass(frozen=True)
 class Stage:
-    """The outcome of each region, and the size of all disclosures and turns."""
+    """The outcome of each region, and the size of all disclosures and turns.
+
+    A stage that has run in this process knows the `grids` of the regions, and its `rules`.
+    """
 
     planned: Mapping[str, Planned]
     bytes_sent: int
+    grids: Mapping[str, Grid] = field(default_factory=dict, compare=False)
+    rules: MarketRules = field(default_factory=MarketRules)
 
 
 def plan_day(
@@ -345,7 +354,8 @@ def plan_day(
     """
     names, refines = [day.region for day in days], any(day.curved for day in days)
     checks = Checks(are_shared=True)
-    regions = [region_stage(day, names, rules, say, refines=refines, checks=checks) for day in days]
+    grids: dict[str, Grid] = {}
+    regions = [region_stage(day, names, rules, say, refines=refines, checks=checks, grids=grids) for day in days]
     replies: Sequence[Any] = [None] * len(days)
     planned, bytes_sent, rehearsals = {}, 0, 0
     while True:
@@ -357,7 +367,7 @@ def plan_day(
             except StopIteration as end:
                 planned[name] = end.value
         if planned:
-            return Stage(planned, bytes_sent)
+            return Stage(planned, bytes_sent, grids, rules)
         if isinstance(said[0], Rehearsal):
             if said[0].is_extreme:
                 say("finding the limits of stores in feeders")

@@ -30,7 +30,7 @@ from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid, Priced
 from coordinator.commitment.pricing.sharing import Sharing
 from coordinator.commitment.reserves import Holder
-from coordinator.commitment.storage import energies_wh
+from coordinator.commitment.storage import last_energies_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Uint32
 from coordinator.ledger.machine.versions import Rule
@@ -344,7 +344,7 @@ class DayAhead:
                 model, state = units[unit.name], state_after(unit, planned)
                 is_eased = Rule.EASED_FIRST_STATE.applies(self.records.view)
                 units[unit.name] = begun(model, state) if is_eased else replace(model, before=state)
-        for store, power_w in zip(earlier.assets.stores, earlier.plan.stores, strict=True):
+        for store, last_wh in zip(earlier.assets.stores, last_energies_wh(earlier.assets, earlier.plan), strict=True):
             if store.name in kept and store.name in stores:
-                left_wh = max(energies_wh(store, power_w, earlier.assets.duration_s)[-1], 0)
+                left_wh = max(last_wh, 0)
                 stores[store.name] = replace(stores[store.name], initial_wh=min(left_wh, stores[store.name].max_wh))

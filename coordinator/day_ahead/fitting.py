@@ -15,6 +15,7 @@ from dataclasses import replace
 
 from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
+from coordinator.commitment.storage import power_range_w
 from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
 from coordinator.day_ahead.pooling import contribute_without_bills
 from coordinator.day_ahead.reserve import hold_reserve
@@ -79,7 +80,7 @@ def _within_plan(
     region = RegionIntervals(context)
     number = planned.intervals.index(gate)
     bidding = planned.assets.stores if DayAhead(context.records).rules(planned.day).has(Rule.PLANNED_STORES_BID) else ()
-    store_limits = {store.name: Band(-store.charge_w[number], store.discharge_w[number]) for store in bidding}
+    store_limits = {store.name: Band(*power_range_w(store, number)) for store in bidding}
     for name, output in _planned_offers(planned, number):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
         if resource is None or (released is not None and released <= gate):

@@ -1,4 +1,4 @@
-"""Keeps the records of protocol versions 4 to 6 from chains whose nodes may be unable to decode them."""
+"""Keeps the records of protocol versions 4 to 7 from chains whose nodes may be unable to decode them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import cache, partial
 from typing import get_args, get_type_hints
 
-from coordinator.commitment.model import INTERVALS_MAX, Store
+from coordinator.commitment.model import ALL_USED, INTERVALS_MAX, Store
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.books import DayPlan
 from coordinator.day_ahead.results import Result
@@ -20,32 +20,28 @@ _fields: Callable[[type], dict[str, object]] = cache(partial(get_type_hints, inc
 
 def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()) -> None:
     """Raise DecodeError, as earlier releases do, if a record or one of its stores needs a later version."""
-    if not Rule.FINE_STORED_ENERGY.applies(view) and any(store.has_fine_energy for store in stores):
-        raise DecodeError(
-            f"this store needs protocol version {Rule.FINE_STORED_ENERGY.since}; raise the chain's version"
-        )
-    may_shed = isinstance(record, DayPlan) and record.priced and record.priced.book.last_resort_in
-    if may_shed and not Rule.DAY_AHEAD_SHEDDING.applies(view):
-        problem = f"a plan that sheds demand needs protocol version {Rule.DAY_AHEAD_SHEDDING.since}"
-        raise DecodeError(f"{problem}; raise the chain's version")
-    has_loss_flows = isinstance(record, DayPlan) and record.priced and record.priced.loss_flows
-    if has_loss_flows and not Rule.DAY_AHEAD_LOSSES.applies(view):
-        problem = f"a plan with marginal losses needs protocol version {Rule.DAY_AHEAD_LOSSES.since}"
-        raise DecodeError(f"{problem}; raise the chain's version")
-    if isinstance(record, DayPlan) and record.expects_trade and not Rule.PLANS_EXPECT_TRADE.applies(view):
-        problem = f"a plan that expects trade needs protocol version {Rule.PLANS_EXPECT_TRADE.since}"
-        raise DecodeError(f"{problem}; raise the chain's version")
-    if isinstance(record, DayPlan) and record.sharing and not Rule.SHARED_BY_DEMAND.applies(view):
-        problem = f"a plan that shares its charges needs protocol version {Rule.SHARED_BY_DEMAND.since}"
-        raise DecodeError(f"{problem}; raise the chain's version")
-    priced = record.priced if isinstance(record, DayPlan) else None
+    for rule, subject in _needs(record, tuple(stores)):
+        if not rule.applies(view) and (rule is not Rule.LONG_DAYS or _is_too_long(record, None)):
+            raise DecodeError(f"{subject} needs protocol version {rule.since}; raise the chain's version")
+
+
+def _needs(record: Record, stores: tuple[Store, ...]) -> list[tuple[Rule, str]]:
+    """Return the rules that a record may need, each with the subject of its refusal."""
+    plan = record if isinstance(record, DayPlan) else None
+    priced = plan and plan.priced
     terms = record.terms if isinstance(record, Result) else priced and priced.terms
-    if terms and terms.borders and not Rule.RENT_BY_LINE.applies(view):
-        problem = f"a result with flows between regions needs protocol version {Rule.RENT_BY_LINE.since}"
-        raise DecodeError(f"{problem}; raise the chain's version")
-    if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
-        problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"
-        raise DecodeError(f"{problem}; raise the chain's version")
+    leaves_power = (plan and plan.plan.unused) or (priced and any(sold.unused != ALL_USED for sold in priced.positions))
+    uses = (
+        (Rule.FINE_STORED_ENERGY, "this store", any(store.has_fine_energy for store in stores)),
+        (Rule.ANY_STORE, "this store", leaves_power or not all(store.is_plain for store in stores)),
+        (Rule.DAY_AHEAD_SHEDDING, "a plan that sheds demand", priced and priced.book.last_resort_in),
+        (Rule.DAY_AHEAD_LOSSES, "a plan with marginal losses", priced and priced.loss_flows),
+        (Rule.PLANS_EXPECT_TRADE, "a plan that expects trade", plan and plan.expects_trade),
+        (Rule.SHARED_BY_DEMAND, "a plan that shares its charges", plan and plan.sharing),
+        (Rule.RENT_BY_LINE, "a result with flows between regions", terms and terms.borders),
+        (Rule.LONG_DAYS, f"a day of over {EARLIER_INTERVALS_MAX} intervals", True),
+    )
+    return [(rule, subject) for rule, subject, is_used in uses if is_used]
 
 
 def _is_too_long(value: object, hint: object) -> bool:

@@ -9,6 +9,7 @@ from coordinator.commitment.model import Assets, CommitmentError, Unit
 from coordinator.commitment.pricing.certificate import check_bid, check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.reserves import Reserves, check_reserves
+from coordinator.commitment.storage import power_range_w
 from coordinator.day_ahead.books import (
     DERATE_KEY,
     INSTRUCTIONS_KEY,
@@ -70,7 +71,8 @@ def on_models(context: Context, content: bytes) -> None:
         _check_costs(unit)
         _check_connection(region, unit.name, 0, max((one.max_w for one in unit.outputs if one), default=0))
     for store in assets.stores:
-        _check_connection(region, store.name, -max(store.charge_w), max(store.discharge_w))
+        limits_w = [limit_w for number in range(assets.count) for limit_w in power_range_w(store, number)]
+        _check_connection(region, store.name, min(limits_w), max(limits_w))
     for bid in models.bids:
         lowest_w, highest_w = min(one.min_w for one in bid.outputs), max(one.max_w for one in bid.outputs)
         _check_connection(region, bid.name, lowest_w, highest_w)

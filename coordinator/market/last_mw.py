@@ -133,7 +133,7 @@ def choose_prices(
     """
     demand_w = int(np.abs(market.demand_w()).astype(np.int64).sum()) // intervals
     grain = grain_w(demand_w, market.supply.ratio.max(initial=1)) + market.rounded_inputs
-    room = _magnified(market, room_w, grain)
+    room = _magnified(market, room_w, grain, intervals)
     range_w = room_w.rows[1] - room_w.rows[0]
     can_go_down, can_go_up = room.columns[:, : len(market.accepted_w)] != 0
     can_shrink = np.where(market.accepted_w > 0, can_go_down, can_go_up)
@@ -168,7 +168,7 @@ def reached_bounds(room_w: FloatArray, grain: int = MOST_GRAIN_W) -> BoolArray:
     return np.asarray(np.rint(np.abs(room_w)) <= np.minimum(grain, _NARROW_SHARE * (room_w[1] - room_w[0])))
 
 
-def _magnified(market: SolvedMarket, room_w: Room, grain: int) -> Room:
+def _magnified(market: SolvedMarket, room_w: Room, grain: int, intervals: int) -> Room:
     """Return the bounds of the first moves. The room to a reached bound is zero, and any other is beyond an easing."""
     row_grain = min(grain + market.rounded_columns, market.most_grain_w)
     grain = min(grain, market.most_grain_w)
@@ -181,8 +181,10 @@ def _magnified(market: SolvedMarket, room_w: Room, grain: int) -> Room:
     group = _groups(market.supply, columns_w.shape[1])
     near_w = np.where(is_reached, np.abs(columns_w), 0).sum(axis=0)
     is_reached &= np.bincount(group, near_w)[group] <= market.most_grain_w
-    columns = np.where(is_reached, 0, columns_w * _MOVE_PER_W)
-    rows = np.where(np.abs(rows_w) <= row_grain, 0, rows_w * _MOVE_PER_W)
+    # A store adds up the easings of all intervals.
+    move_per_w = _MOVE_PER_W * intervals
+    columns = np.where(is_reached, 0, columns_w * move_per_w)
+    rows = np.where(np.abs(rows_w) <= row_grain, 0, rows_w * move_per_w)
     return _within_reach(columns, rows)
 
 
@@ -244,6 +246,9 @@ def _followed(market: SolvedMarket, room: Room) -> tuple[BoolArray, BoolArray]:
     known = -1
     while (count := int(can_follow.sum())) > known:
         known = count
+        # A chain of stores needs a pass for each interval, so the columns that can add nothing are dropped.
+        is_open = np.bincount(column, ~can_follow.all(axis=0)[row])[column] > 0
+        row, column, ratio = (part[is_open] for part in (row, column, ratio))
         for sign, bound in zip((-1, 1), room.columns, strict=True):
             rises = (sign * ratio > 0).astype(np.int64)
             is_blocked = ~can_follow[1 - rises, row]

@@ -148,9 +148,12 @@ class LinearProgram:
         """Replace the upper bounds of consecutive columns from `first` on. Their lower bounds become zero."""
         self.set_column_bounds(np.arange(first, first + len(upper)), np.zeros_like(upper), upper)
 
+    def set_costs(self, columns: IntArray, cost: FloatArray) -> None:
+        self._highs.changeColsCost(len(columns), columns.astype(np.int32), cost)
+
     def change_columns(self, columns: IntArray, cost: FloatArray, upper: FloatArray) -> None:
         """Replace the costs and upper bounds of some columns. Their lower bounds become zero."""
-        self._highs.changeColsCost(len(columns), columns.astype(np.int32), cost)
+        self.set_costs(columns, cost)
         self.set_column_bounds(columns, np.zeros_like(upper), upper)
 
     def add_elastic_rows(
@@ -297,7 +300,7 @@ class LinearProgram:
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
-    def chosen_duals(self, market: SolvedMarket, unit_w: float) -> FloatArray:
+    def chosen_duals(self, market: SolvedMarket, unit_w: float, intervals: int = 1) -> FloatArray:
         """Return the duals that the price rule chooses for the last optimum. Raises SolverError.
 
         A column's value of 1 stands for `unit_w`. The program has its own bounds again afterwards.
@@ -314,7 +317,7 @@ class LinearProgram:
             return moved.columns / _MOVE_UNIT, moved.rows / _MOVE_UNIT
 
         with self.seen_from_optimum() as room:
-            choose_prices(market, Room(room.columns * unit_w, room.rows * unit_w), solve)
+            choose_prices(market, Room(room.columns * unit_w, room.rows * unit_w), solve, intervals)
         return duals
 
     @contextmanager
@@ -336,14 +339,25 @@ class LinearProgram:
 
     def search_whole(self, count: int) -> IntArray | None:
         """Search briefly for integer values of the first `count` columns. Return the best values found, or None."""
-        whole = np.full(count, highspy.HighsVarType.kInteger.value, dtype=np.uint8)
-        self._highs.changeColsIntegrality(count, np.arange(count, dtype=np.int32), whole)
-        self._set("mip_max_nodes", _SEARCH_NODES)
+        found = self.search(np.arange(count), _SEARCH_NODES)
+        return found and np.rint(found[0].columns[:count]).astype(np.int64)
+
+    def search(self, columns: IntArray, nodes: int, gap: float = 1e-4) -> tuple[Solution, float] | None:
+        """Make these columns whole. Return the best solution found and a bound for its objective, or None."""
+        whole = np.full(len(columns), highspy.HighsVarType.kInteger.value, dtype=np.uint8)
+        self._highs.changeColsIntegrality(len(columns), columns.astype(np.int32), whole)
+        self._set("mip_max_nodes", nodes)
+        self._set("mip_rel_gap", gap)
         self._set("mip_heuristic_run_feasibility_jump", False)
         run_solver(self._highs)
         if self._highs.getInfo().primal_solution_status != highspy.SolutionStatus.kSolutionStatusFeasible.value:
             return None
-        return np.rint(self._solution().columns[:count]).astype(np.int64)
+        return self._solution(), self._highs.getInfo().mip_dual_bound
+
+    def expect_search(self) -> None:
+        """Presolve, and let HiGHS choose its algorithm. A search gains much from both."""
+        self._set("presolve", "on")
+        self._set("solver", "choose")
 
     def _solution(self) -> Solution:
         solution = self._highs.getSolution()

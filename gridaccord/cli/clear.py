@@ -22,7 +22,7 @@ from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.inputs.series_files.cases import described
 from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, WEEK_H, read_scenario
 from gridaccord.simulation.security.verdict import security_lines
 from gridaccord.strictness import strictness_of
 from gridaccord.studies.clearing import display
@@ -198,7 +198,7 @@ DayAheadOption = Annotated[
     ),
 ]
 LookAhead = Annotated[
-    int, typer.Option(min=0, max=LOOK_AHEAD_MAX_H, help="The hours after each day that its plan takes into account.")
+    int, typer.Option(min=0, max=WEEK_H, help="The hours after each day that its plan takes into account.")
 ]
 
 

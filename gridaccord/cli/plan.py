@@ -20,7 +20,7 @@ from coordinator.day_ahead.books import DayPlan, names_of
 from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Home
-from gridaccord.cli.clear import Co2Price, LookAhead, PlanGap, PlanNodes
+from gridaccord.cli.clear import Co2Price, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.cli.strict_check import stop_if_refused
 from gridaccord.operation.planning.day import Request, Result
@@ -28,7 +28,7 @@ from gridaccord.operation.planning.forecast import Forecast, read_priced_case
 from gridaccord.operation.planning.planner import Planner
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
-from gridaccord.scenario.scenario import LOOK_AHEAD_H
+from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
@@ -55,7 +55,10 @@ def plan(
     as_json: AsJson = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     allow_unread: Annotated[bool, typer.Option("--allow-unread", help="Go on without unreadable records.")] = False,
-    look_ahead: LookAhead = LOOK_AHEAD_H,
+    look_ahead: Annotated[
+        int,
+        typer.Option(min=0, max=LOOK_AHEAD_MAX_H, help="The hours after each day that its plan takes into account."),
+    ] = LOOK_AHEAD_H,
     day_ahead: Annotated[
         bool, typer.Option("--day-ahead", help="Also sell energy and reserve for the day. All regions must give this.")
     ] = False,

@@ -13,6 +13,8 @@ from math import ceil
 from typing import NamedTuple
 
 from actors.fleet.plan import PlannedStore
+from coordinator.commitment.model import Assets, Unit, Worth
+from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Step
 from gridaccord_base.diagnostics import Diagnostic
@@ -24,6 +26,15 @@ _HELD_MICRO_PER_MWH = 500
 """This is less than a store asks for leaving its plan, so units and not stores absorb any deviation."""
 _SLIVER_W = 4
 """These watts on both sides of the planned power have the exact price, which they set if the unit is marginal."""
+_UNWANTED_PER_MWH = 1000
+"""A unit that is to be off costs this much more for each MW of its size. So only a shortage starts it."""
+
+
+class Outline(NamedTuple):
+    """The units that run in an interval, and the energy that each store must have afterwards, with its water value."""
+
+    running: frozenset[str]
+    worths: Mapping[str, Worth]
 
 
 class Shares(NamedTuple):
@@ -55,8 +66,8 @@ class Allotment:
     last_levels: Mapping[str, LastLevel] = field(default_factory=dict)
     firmness: float = 0.0
     """Leaving the planned power costs this further share of the mark-up."""
-    for_commitment: Allotment | None = None
-    """The allotment with which units are committed. The outer one dispatches the units that then run."""
+    outline: Mapping[int, Outline] = field(default_factory=dict)
+    """With committed units: the course of the whole period, by the start of the interval."""
     gap_cost: float = 0.0
     """The most that another commitment could save within the budgets, beyond the gaps of the days."""
     warnings: tuple[Diagnostic, ...] = ()
@@ -67,8 +78,26 @@ class Allotment:
     def between(self, start_s: int, end_s: int) -> Allotment:
         """Return the allotment of the intervals in this time."""
         shares = {time_s: own for time_s, own in self.shares.items() if start_s <= time_s < end_s}
-        for_commitment = self.for_commitment and self.for_commitment.between(start_s, end_s)
-        return replace(self, shares=shares, for_commitment=for_commitment)
+        return replace(self, shares=shares, outline={time_s: self.outline[time_s] for time_s in shares if self.outline})
+
+    def committed(self, assets: Assets, first_s: int, *, is_ahead: bool) -> Assets:
+        """Return the assets of a plan from this time on, whose units run as in the `outline` if they can."""
+        if not self.outline:
+            return assets
+        numbers = range(assets.count)
+
+        def steered(unit: Unit) -> Unit:
+            is_on = [unit.name in self.outline[first_s + number * assets.duration_s].running for number in numbers]
+            outputs = [*map(unit.output, numbers)]
+            for number, output in enumerate(outputs):
+                if output and not is_on[number]:
+                    extra_micro = output.max_w * _UNWANTED_PER_MWH
+                    outputs[number] = replace(output, min_cost_micro_per_h=output.min_cost_micro_per_h + extra_micro)
+            unit = replace(unit, outputs=tuple(outputs))
+            forced = replace(unit, must_run_in=tuple(at for at in numbers if is_on[at] or at in unit.must_run_in))
+            return forced if is_ahead or is_possible(forced, assets.count, assets.duration_s) else unit
+
+        return replace(assets, units=tuple(map(steered, assets.units)))
 
     def in_parts(self, parts: int, duration_s: int) -> Allotment:
         """Return the allotment for real time, which divides each interval into `parts` of this duration."""

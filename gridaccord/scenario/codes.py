@@ -142,8 +142,15 @@ STORE_OUTSIDE_PLAN = Code(
     "store-outside-plan",
     Kind.INEXACT_RESULT,
     "a plan takes the power of some stores as given, so these stores cannot save a start or ease a ramp",
-    "compare with stores that have no costs and no own source, and whose size and losses are constant",
+    "raise the protocol version to 7, or begin a new run",
     MARKET,
+)
+PRICES_WITHOUT_RAMPS = Code(
+    "prices-without-ramps",
+    Kind.EVENT,
+    "a ramp binds, but each price sees only the band of power that the plan leaves in its interval",
+    "use `day_ahead`",
+    is_note=True,
 )
 PLAN_GAP = Code(
     "plan-gap",

@@ -253,7 +253,12 @@ def _market(
         notes += (codes.SOLVED_CENTRALLY.counted(problem, central),)
     for key, store in scenario.stores.items():
         notes += tuple(doubt.at(key) for doubt in doubts_about(store, clock))
-    planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))
+    planning = Planning(
+        scenario.commitment,
+        scenario.look_ahead_h,
+        Effort(scenario.plan_gap, scenario.plan_nodes),
+        is_before_0_8=bool(choices and choices.is_before_0_8),
+    )
     ends_s = (intervals[0].start_s, intervals[-1].end_s) if case.cycle_values else ()
     return ScenarioMarket(
         case,

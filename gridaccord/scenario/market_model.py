@@ -7,13 +7,13 @@ from dataclasses import dataclass, field, replace
 from statistics import fmean
 from typing import Any, NamedTuple
 
-from actors.fleet.bidders import as_curve
+from actors.fleet.bidders import anchored, as_curve
 from actors.fleet.plan import Course, FleetPlan, PlannedStore, Target
 from actors.fleet.previews import Previews
 from actors.fleet.roles import Identity
-from actors.look_ahead.outlook import SpreadsOf
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import USUAL_EFFORT, Effort
+from coordinator.commitment.pricing.ramps import Anchor
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer, OfferBook, build_book
 from gridaccord.scenario.allotment import Allotment
@@ -44,6 +44,7 @@ from gridaccord.scenario.horizon import (
     check_store_series,
     networks_of,
 )
+from gridaccord.scenario.look_ahead.outlook import SpreadsOf
 from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.scenario import (
     Fault,
@@ -74,6 +75,11 @@ class Planning(NamedTuple):
     """Whether one program plans the stores even in a long study, so that each price is optimal."""
     left: tuple[UnitStates, ...] = ()
     """The true states as the warm-up ends: in this market's plan, and then in that of any zonal market before it."""
+    prices_ramps: bool = False
+    """True if a market without positions takes the prices of binding ramps from its plans, unlike a chain."""
+    is_before_0_8: bool = False
+    """True for a run or a chain of an earlier release. Its plans move only plain stores, and only named units and
+    planned ones hold reserve."""
 
 
 class Expectation(NamedTuple):
@@ -242,23 +248,34 @@ class ScenarioMarket:
     @property
     def marked_up_in_plans(self) -> Collection[str]:
         """The units that are committed with the price of a budget on top of their costs."""
-        allotment = self.allotment
-        return self.budgeted if allotment and any((allotment.for_commitment or allotment).prices) else ()
+        return self.budgeted if any(self.budget_prices) else ()
 
     @property
     def budget_prices(self) -> tuple[float, ...]:
         return self.allotment.prices if self.allotment else ()
 
     def within_budgets(self, name: str, number: int, offer: Curve) -> Curve:
-        """Return an offer with the shadow prices of budgets. Until units are committed, these are provisional."""
+        """Return an offer with the shadow prices of budgets."""
         if (allotment := self.allotment) is None:
             return offer
-        if allotment.for_commitment and self.unplanned is None:
-            allotment = allotment.for_commitment
         return allotment.offer(name, self.intervals[number].start_s, offer, self.parameters.rules)
+
+    def ramp_anchors(self, number: int) -> Mapping[str, Anchor]:
+        """Return the units that set the price of a binding ramp in an interval."""
+        if self.planning.prices_ramps and isinstance(plans := self.parameters.planned, DayPlans):
+            day, place = plans.place(self.intervals[number].start_s)
+            return day.ramp_anchors.get(place, {})
+        return {}
+
+    def with_ramp_price(self, name: str, number: int, offer: Curve) -> Curve:
+        anchor = self.ramp_anchors(number).get(name)
+        return anchored(offer, *anchor, margin_micro=1) if anchor else offer
 
     def expected_offer(self, name: str, number: int, honest: Curve) -> Curve:
         """Return what plans expect a resource to offer, given its honest offer."""
+        return self.with_ramp_price(name, number, self._previewed_offer(name, number, honest))
+
+    def _previewed_offer(self, name: str, number: int, honest: Curve) -> Curve:
         previews = self.expectation.previews
         if previews is None or name not in previews:
             return self.within_budgets(name, number, honest)
@@ -273,7 +290,7 @@ class ScenarioMarket:
         previews = self.expectation.previews or ()
         return [
             self.expected_offer(one.id, number, Curve.of(one)).offer(one.id, one.bus)
-            if one.id in previews or one.id in self.budgeted
+            if one.id in previews or one.id in self.budgeted or one.id in self.ramp_anchors(number)
             else one
             for one in self.offers(number)
         ]
@@ -306,6 +323,7 @@ class ScenarioMarket:
                 seam_values=self.seam_values,
                 excerpts=self.excerpts,
                 is_exact=self.planning.is_exact or any(self.budget_prices),
+                moves_any_store=not self.planning.is_before_0_8,
                 previews=previews,
                 revision=revision,
                 leader=leader,
@@ -340,7 +358,7 @@ class ScenarioMarket:
             day_ahead=self.planning.is_priced,
             stores=outlook.records(numbers) if outlook else None,
             effort=effort or self.planning.effort,
-            is_whole_market=is_whole_market,
+            is_whole_market=is_whole_market and not self.planning.is_before_0_8,
         )
 
     def expecting(self, **parts: Any) -> ScenarioMarket:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from statistics import fmean
 
 import numpy as np
 
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import LARGE_FROM, USUAL_EFFORT, Effort
+from coordinator.commitment.model import LARGE_FROM, MILLION, USUAL_EFFORT, Effort, Worth
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
 from gridaccord.scenario.cases import (
@@ -20,7 +21,7 @@ from gridaccord.scenario.day_ahead.infeeds import infeeds_at_risk
 from gridaccord.scenario.day_ahead.inputs import (
     committed_units,
 )
-from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hours, looking_ahead
+from gridaccord.scenario.day_ahead.look_ahead import days_seen, hours_after, look_ahead_hours, looking_ahead
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
@@ -29,6 +30,7 @@ from topology.arrays import FloatArray
 from topology.regions import RegionCut
 from topology.varying import Values, varied_grid
 
+_LEAST_WEIGHT = 0.001
 _BRIEF_EFFORT = Effort(gap=0.02, nodes=1)
 _BRIEF_FROM = 600
 """With fewer choices, a full search is quick. A large day needs its nodes to find any good plan."""
@@ -101,7 +103,7 @@ class DayPlanner:
     def _look_ahead(self, day: range) -> range:
         market = self.market
         hours = look_ahead_hours(market.case, market.planning.look_ahead_h, has_stores=bool(market.outlook().followers))
-        return hours_after(market.intervals, day, hours)
+        return hours_after(market.intervals, day, hours, days_seen(hours))
 
     def _inputs(self, first: int, count: int, newer: NewerForecast | None = None) -> dict[str, RegionDay]:
         market = self.market
@@ -111,14 +113,36 @@ class DayPlanner:
             given = {region: replace(day, infeeds=infeeds) for region, day in given.items()}
         later = self._look_ahead(range(first, first + count))
         ahead = market.region_days(later.start, len(later), newer, self._effort_in(later.start)) if later else {}
-        worth_of = market.outlook().recorded_values(later.stop, later.start if market.planning.is_priced else None)
+        day_h = self._mean_weight_h(first, count)
+        worth_of = self._worths(later, self._mean_weight_h(min(later.stop, len(market.intervals) - 1), count) / day_h)
+        given = self._weighted(given, range(first, first + count), day_h)
+        ahead = self._weighted(ahead, later, day_h)
         for day in given.values() if later else ():
             # A strategy may count its calls, so its copy must hear of the day before the look-ahead.
             self.as_offered(day, first)
-        ahead = {region: self.as_offered(day, later.start) for region, day in ahead.items()}
+        ahead = {region: self.as_offered(day, later.start, is_ahead=True) for region, day in ahead.items()}
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
 
-    def as_offered(self, day: RegionDay, first: int) -> RegionDay:
+    def _mean_weight_h(self, first: int, count: int) -> float:
+        return fmean(timed.hours for timed in self.market.intervals[first : first + count]) or 1.0
+
+    def _weighted(self, days: Mapping[str, RegionDay], numbers: range, day_h: float) -> dict[str, RegionDay]:
+        """Return inputs whose intervals count relative to the planned day. Even one without a weight needs a plan."""
+        shares = (max(self.market.intervals[number].hours / day_h, _LEAST_WEIGHT) for number in numbers)
+        weights_ppm = [round(share * MILLION) for share in shares]
+        return {region: replace(day, weights_ppm=weights_ppm) for region, day in days.items()}
+
+    def _worths(self, later: range, weight: float) -> Mapping[str, Worth]:
+        """Return the value of the energy after a look-ahead. A plan of the whole period prescribes that energy."""
+        market = self.market
+        if market.allotment and (outline := market.allotment.outline):
+            day_end, end = (outline[market.intervals[stop - 1].start_s].worths for stop in (later.start, later.stop))
+            if end:
+                return {name: replace(day_end[name], least_wh=worth.least_wh) for name, worth in end.items()}
+        is_priced = market.planning.is_priced or market.planning.prices_ramps
+        return market.outlook().recorded_values(later.stop, later.start if is_priced else None, weight)
+
+    def as_offered(self, day: RegionDay, first: int, *, is_ahead: bool = False) -> RegionDay:
         """Return the day that begins with this interval, with the previews of strategies and budgets' prices."""
         previews = self.market.expectation.previews
         if previews is None and not self.market.allotment:
@@ -135,6 +159,9 @@ class DayPlanner:
         strategic = {name for name in names if previews and name in previews}
         offered = with_strategies(day, {*strategic, *self.market.budgeted}, ask)
         unrefined = {*strategic, *self.market.marked_up_in_plans}
+        if allotment := self.market.allotment:
+            assets = allotment.committed(offered.assets, self.market.intervals[first].start_s, is_ahead=is_ahead)
+            offered = replace(offered, assets=assets)
         return replace(offered, curved={name: costs for name, costs in day.curved.items() if name not in unrefined})
 
     def _cut_with(self, values: Values) -> RegionCut:

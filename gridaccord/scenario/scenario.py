@@ -81,6 +81,8 @@ from topology.imports.pandapower_series import without_controlled_series
 
 DEFAULT_WINDOW_PER_MWH = 3.0
 LOOK_AHEAD_H, LOOK_AHEAD_MAX_H = 12, 24
+WEEK_H = 168
+"""A scenario may look this far ahead. The plans of a consortium end with the next day."""
 DEFAULT_MIN_MARGIN = 0.7
 Share = Annotated[float, Field(ge=0, le=1)]
 _Model = TypeVar("_Model", bound=BaseModel)
@@ -443,7 +445,7 @@ class Scenario(Strict):
     """Whether the market keeps the voltages and currents of feeders within their limits."""
     commitment: bool = False
     """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
-    look_ahead_h: Annotated[int, Field(ge=0, le=LOOK_AHEAD_MAX_H)] = LOOK_AHEAD_H
+    look_ahead_h: Annotated[int, Field(ge=0, le=WEEK_H)] = LOOK_AHEAD_H
     """With `commitment`, the hours after each day that its plan takes into account. They bind nobody.
 
     The default, 12, becomes 24 for a case with stores and at most ten planned units.

@@ -8,9 +8,8 @@ market       the coupling of all regions in one process
 book         the offers of an interval, as arrays
 operation    the costs and energies that follow from offers and their dispatch
 offers       the offers of all intervals: from tables, or from stores and strategies
-cycles       the energy with which cyclic stores begin and end
 budget_horizon   all intervals as one program with limits on CO2 and energy
-budget_ramps     the program of budgets for a given commitment, with the true ramps of units
+cycles       the energy with which cyclic stores begin and end
 budget_planning  allots these budgets before the first interval, also with unit commitment
 budget_meter     counts how much of each budget a simulation has used
 kept_rules   finds the ignored ramps and rules of commitment that hold anyway

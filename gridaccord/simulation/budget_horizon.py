@@ -1,21 +1,35 @@
-"""Turns all intervals of a market into one program with budgets, and its optimum into an allotment."""
+"""Turns all intervals of a market into one program, and its optimum into an allotment of the budgets."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from itertools import pairwise
+from itertools import compress, pairwise
 from math import ceil, inf
 
 import numpy as np
 
-from actors.look_ahead.budgets import BudgetPeriod, BudgetPlan, BudgetProgram, BudgetRow, Ramp
-from actors.look_ahead.coarse import columns_of
-from actors.look_ahead.outlook import EXACT_COLUMNS
-from actors.look_ahead.periods import StoreLimits
+from coordinator.commitment.model import SEARCHED_UP_TO, SECONDS_PER_HOUR, UnitPlan, Worth
+from coordinator.commitment.programs.periods import StoreLimits
+from coordinator.commitment.programs.whole_period import (
+    BudgetPeriod,
+    BudgetPlan,
+    BudgetProgram,
+    BudgetRow,
+    PlacedUnit,
+)
+from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.offers import MICRO, StepKind
-from gridaccord.scenario.allotment import Allotment, LastLevel, Shares
+from gridaccord.scenario.allotment import Allotment, LastLevel, Outline, Shares
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.day_ahead.inputs import committed_units, idle_offers, units_at_sites
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.stores import recorded_worth
+from gridaccord.scenario.look_ahead.coarse import columns_of
+from gridaccord.scenario.look_ahead.outlook import EXACT_COLUMNS
+from gridaccord.scenario.look_ahead.sites import store_limits
 from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.simulation.offers import OfferTables
 from topology.arrays import FloatArray, IntArray
@@ -30,13 +44,20 @@ class BudgetHorizon:
     """The program of a market that has no allotment yet. The stores named in `cyclic` choose their first energy.
 
     If the program would be too large, a sample of the intervals stands for all, and the horizon is not `is_exact`.
-    Only an exact horizon can keep `ramps`, which are by resource.
+    Only an exact horizon `has_units` with all their rules. They run as in the `days`, or else the program commits them.
     """
 
     def __init__(
-        self, market: ScenarioMarket, cyclic: Collection[str] = (), ramps: Mapping[str, Sequence[Ramp]] | None = None
+        self,
+        market: ScenarioMarket,
+        cyclic: Collection[str] = (),
+        *,
+        has_units: bool = False,
+        days: Sequence[PlannedDay] = (),
     ) -> None:
         case = market.case
+        if has_units:
+            market = market.with_offers(dict.fromkeys((timed.start_s for timed in market.intervals), idle_offers(case)))
         self._market = market
         self._tables = OfferTables(market, ())
         self.sites = self._tables.outlook.followers
@@ -49,20 +70,24 @@ class BudgetHorizon:
         self._groups = list(_groups(market.intervals, max(stride, 1)))
         self._rows = [self._add_row(budget) for budget in case.budgets]
         self._budgeted_places = dict(self._places)
-        self._ramps = {self._places.setdefault(name, len(self._places)): own for name, own in (ramps or {}).items()}
+        self._units = list(self._placed_units(days)) if has_units else []
+        # Starts count as often as their day.
+        self._day_weights = np.ones(len(self._hours))
+        for day in market.days if has_units else ():
+            self._day_weights[day] = self._hours[day].mean() * SECONDS_PER_HOUR / market.intervals[0].duration_s
         self._unit_of_resource = np.array([self._places.get(name, -1) for name in self._tables.names])
         self._resource_of_unit = np.array([*map(self._tables.names.index, self._places)], dtype=np.int64)
         self._periods = [self._period(place, group) for place, group in enumerate(self._groups)]
 
     def program(self) -> BudgetProgram:
-        limits = StoreLimits.of([site.store for site in self.sites], range(len(self._hours)))
+        limits = store_limits([site.store for site in self.sites], range(len(self._hours)))
         if not self.is_exact:
             limits = StoreLimits.joined([limits.merged(group) for group in self._groups])
         rules = self._market.parameters.rules
-        program = BudgetProgram(self._periods, self._rows, self.sites, limits, self._is_cyclic, rules)
-        for place, ramps in self._ramps.items():
-            program.keep_ramps(place, ramps)
-        return program
+        first_wh = np.array([site.store.stored_wh for site in self.sites], dtype=np.float64)
+        return BudgetProgram(
+            self._periods, self._rows, self.sites, limits, first_wh, self._is_cyclic, rules, self._units
+        )
 
     @property
     def highest_per_mwh(self) -> FloatArray:
@@ -82,6 +107,42 @@ class BudgetHorizon:
         shares = map(Shares, power_w, mark_up_micro, self._co2_price_parts(plan.prices))
         by_start = dict(zip((interval.start_s for interval in market.intervals), shares, strict=True))
         return Allotment(self._budgeted_places, by_start, tuple(plan.prices.tolist()), dict(self._last_levels(plan)))
+
+    def committed_allotment(self, plan: BudgetPlan, days: Sequence[PlannedDay] = ()) -> Allotment:
+        """Return an `allotment` that also tells each day which units run, and what it leaves in the stores."""
+        if days:
+            running = [
+                frozenset(unit.name for _, unit, own in day.units if own.on[at])
+                for day in days
+                for at in range(len(day.intervals))
+            ]
+        else:
+            running = [frozenset(compress(self._places, is_on)) for is_on in plan.is_on]
+        outline = {}
+        for number, timed in enumerate(self._market.intervals):
+            worths = {}
+            for column, site in enumerate(self.sites if self.is_exact else ()):
+                value_micro = round(plan.stores.value_per_mwh[number, column] * MICRO)
+                worths[site.store.name] = recorded_worth(
+                    site.store, Worth(int(plan.stores.level_wh[number, column])), value_micro
+                )
+            outline[timed.start_s] = Outline(running[number], worths)
+        return replace(self.allotment(plan), outline=outline)
+
+    def _placed_units(self, days: Sequence[PlannedDay]) -> Iterator[PlacedUnit]:
+        market = self._market
+        planned = defaultdict[str, list[tuple[bool, int, int]]](list)
+        for _, unit, own in (entry for day in days for entry in day.units):
+            planned[unit.name] += zip(own.on, own.power_w, own.reserve_w, strict=True)
+        for stretch in _groups(market.intervals, len(market.intervals)):
+            numbers = range(stretch[0], stretch[-1] + 1)
+            intervals = market.intervals[numbers.start : numbers.stop]
+            for unit, site in units_at_sites(
+                market.case, intervals, market.parameters.rules, market.parameters.segments
+            ):
+                plan = UnitPlan(*zip(*planned[unit.name][numbers.start : numbers.stop], strict=True)) if days else None
+                place = self._places.setdefault(unit.name, len(self._places))
+                yield PlacedUnit(unit, place, market.case.grid.site_position[site], numbers, plan)
 
     def _co2_price_parts(self, prices: FloatArray) -> Sequence[float | None]:
         per_t = [
@@ -133,7 +194,25 @@ class BudgetHorizon:
             weight_h=float(self._hours[group].sum()),
         )
         follows_gap = place > 0 and intervals[group.item(0) - 1].end_s != intervals[group.item(0)].start_s
-        return BudgetPeriod(period, tag - 1, book.fixed_w[self._resource_of_unit], follows_gap)
+        return BudgetPeriod(
+            period, tag - 1, book.fixed_w[self._resource_of_unit], follows_gap, self._day_weights.item(number)
+        )
+
+
+def searched_program(
+    market: ScenarioMarket, cyclic: Collection[str]
+) -> tuple[BudgetHorizon, BudgetProgram, float] | None:
+    """Commit all units over the whole period. Return the horizon, its program and a bound, or None if that fails.
+
+    It fails if the search would be too large, or if the series of a unit break its rules between two days.
+    """
+    choices = len(committed_units(market.case)) * len(market.intervals)
+    if market.planning.is_committed and 0 < choices <= SEARCHED_UP_TO:
+        with suppress(InfeasibleError, SolverError):
+            if (horizon := BudgetHorizon(market, cyclic, has_units=True)).is_exact:
+                program = horizon.program()
+                return horizon, program, program.commit(market.planning.effort)
+    return None
 
 
 def _groups(intervals: Sequence[MarketInterval], length: int) -> Iterator[IntArray]:

@@ -10,12 +10,13 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.plan import MILLION
-from actors.look_ahead.outlook import SeamState, cycle_state
-from actors.look_ahead.periods import followers
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.look_ahead.outlook import SeamState, cycle_state, state_of_cycle
+from gridaccord.scenario.look_ahead.sites import followers
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.simulation.budget_horizon import searched_program
 from gridaccord.simulation.offers import OfferTables
 from topology.grid import Case
 
@@ -58,6 +59,10 @@ def cheapest_cycles(
     is_cyclic = np.array([name in cyclic for name in names])
     if not is_cyclic.any():
         return NO_CYCLES
+    # A store that begins full enough may save a start.
+    if searched := searched_program(replace(market, case=replace(market.case, budgets=())), cyclic):
+        horizon, program, _ = searched
+        return cycles_of(market, state_of_cycle(horizon.sites, *program.cycle(is_cyclic, leaves_room=True)))
     outlook = OfferTables(market, ()).outlook
     numbers = range(len(market.intervals))
     state = cycle_state(numbers, outlook.period, outlook.followers, outlook.rules, is_cyclic, is_exact=is_exact(market))

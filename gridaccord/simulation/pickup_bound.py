@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.program import Program, Solved, Terms, times
+from coordinator.commitment.programs.formulation import Terms, times
+from coordinator.commitment.programs.solver import Program, Solved
 from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.direct.program import Rows
 from coordinator.market.errors import InfeasibleError, SolverError

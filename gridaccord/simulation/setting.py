@@ -18,11 +18,11 @@ from actors.fleet.previews import Previews
 from actors.fleet.roles import Role
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.offers import MICRO, Offer
+from coordinator.market.offers import MICRO
 from coordinator.market.tree.layout import Tree, check_supported
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row
-from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
+from gridaccord.scenario.day_ahead.inputs import idle_offers, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.day_ahead.store_outlook import Revision, StoreOutlook
 from gridaccord.scenario.horizon import without_gaps
@@ -69,18 +69,11 @@ def _with_demand(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, .
     )
 
 
-def _idle_offers(case: Case) -> dict[str, Offer]:
-    """Return an empty offer for each unit that a day-ahead stage plans."""
-    planned, names = committed_units(case), case.grid.resource_names
-    sites = {names[unit.id]: unit.bus for unit in case.grid.resources if unit.id in planned}
-    return {name: Offer(name, site, 0, ()) for name, site in sites.items()}
-
-
 def _with_idle_units(market: ScenarioMarket) -> ScenarioMarket:
     """Return a market that has places for the offers of plans, if it is to get any."""
     if not market.planning.is_committed:
         return market
-    return market.with_offers(dict.fromkeys((one.start_s for one in market.intervals), _idle_offers(market.case)))
+    return market.with_offers(dict.fromkeys((one.start_s for one in market.intervals), idle_offers(market.case)))
 
 
 def _plans_of(market: ScenarioMarket) -> DayPlans:
@@ -133,7 +126,8 @@ class Setting:
         """In a case with budgets: the weighted hours that `cut` has left out at the start."""
         self.say = say if DayPlanner(market).takes_long else quiet
         by_id = stores_known_by_id(market.case)
-        market = market.reshaped(reshapes)
+        # Another rule may pay for offers, and the price of a ramp is no offer of its unit.
+        market = replace(market.reshaped(reshapes), planning=market.planning._replace(prices_ramps=self.rule is nodal))
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(self.rule)}`"})
         if self.groups is not None:
@@ -297,7 +291,7 @@ class Setting:
     @property
     def committed_units(self) -> Collection[str]:
         """The resources that a plan switches on and off."""
-        return _idle_offers(self.market.case).keys()
+        return idle_offers(self.market.case).keys()
 
     @property
     def honest_outlook(self) -> StoreOutlook:

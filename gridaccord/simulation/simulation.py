@@ -18,7 +18,6 @@ from actors.fleet.previews import Previews
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import offer_from_target
 from actors.fleet.strategies import LiveStrategy, MarkUps
-from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -35,6 +34,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.voltages import Voltages
 from gridaccord.scenario.day_ahead.planning import Account
+from gridaccord.scenario.look_ahead.inventory import Inventory
 from gridaccord.simulation import codes
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.budget_meter import BudgetMeter
@@ -167,7 +167,7 @@ class Simulation:
         committed = self.stages.bidders if self.stages else {}
         target_of = self.stages.stores.target if self.stages else self._target
         store_class = Store if setting.pays_lmps else Asking
-        fitted = self._fitted if self.stages or setting.market.allotment else None
+        fitted = self._fitted if self.days or setting.market.allotment else None
         self._bidders = Bidders(setting.tables, strategic, committed, target_of, store_class, fitted)
         if self.stages:
             self.stages.stores.bidders = self._bidders.stores
@@ -215,9 +215,11 @@ class Simulation:
         return Strategies(classes, briefings, setting.foreknowledge.running)
 
     def _fitted(self, name: str, number: int, offer: Curve) -> Curve:
-        """Return an offer with the prices of its budgets, and with room for its awarded reserve."""
+        """Return an offer with the prices of its budgets and ramps, and with room for its awarded reserve."""
         offer = self.setting.market.within_budgets(name, number, offer)
-        return self.stages.reserve.fitted(name, number, offer) if self.stages else offer
+        if self.stages:
+            return self.stages.reserve.fitted(name, number, offer)
+        return self.setting.market.with_ramp_price(name, number, offer)
 
     def _target(self, name: str, number: int) -> Target:
         return self.setting.target(name, number)

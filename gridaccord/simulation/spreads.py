@@ -14,11 +14,11 @@ from functools import partial
 
 import numpy as np
 
-from actors.look_ahead.outlook import SpreadsOf
-from actors.look_ahead.periods import Spreads
-from actors.look_ahead.program import Plan
+from coordinator.commitment.programs.look_ahead import Plan
+from coordinator.commitment.programs.periods import Spreads
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step
+from gridaccord.scenario.look_ahead.outlook import SpreadsOf
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import DirectClearing

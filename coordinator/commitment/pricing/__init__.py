@@ -1,6 +1,6 @@
 """Day-ahead prices and positions: the optimum of a linear program in which it is decided when units run.
 
-Only the last five modules need a solver.
+Only the last six modules need a solver.
 
 result       what a region offers, and what it gets
 blocks       the variables and constraints of one resource, in integers
@@ -12,6 +12,7 @@ settlement   the payments that follow
 sharing      what a plan says about the charges that its regions share
 solving      finds the optimum for all regions
 step         a region's part in the last round of the stage
+ramps        the prices of binding ramps in a day without this market
 refinement   places the steps of quadratic costs at the positions
 borders      the flows between regions that the positions cause, and their worth
 sold_losses  the flows and losses of a region's positions

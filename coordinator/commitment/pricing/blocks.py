@@ -10,10 +10,20 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from coordinator.commitment.bands import Band, own_limits, within
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, Output, Plan, Store, Unit, UnitPlan
+from coordinator.commitment.model import (
+    MILLION,
+    SECONDS_PER_HOUR,
+    Assets,
+    Output,
+    Plan,
+    Store,
+    StoreInterval,
+    Unit,
+    UnitPlan,
+)
 from coordinator.commitment.pricing.result import Bid, Book, Position
 from coordinator.commitment.reserves import NO_SIDES, Side
-from coordinator.commitment.storage import energies_wh
+from coordinator.commitment.storage import discharged_w, energies_wh, spillable_w
 from coordinator.market.offers import MarketRules
 
 ONE = MILLION * MILLION
@@ -56,19 +66,23 @@ class Block:
         self.choices: list[Choice] = []
         self.tolerance_w = TOLERANCE_W
         self.last_energy_row: int | None = None
+        self.flows: list[tuple[Sum, Sum, Sum]] = []
+        """A store's own power, its solar power and its spill, in each interval."""
 
     def add_unit(self, unit: Unit, plan: UnitPlan) -> None:
         limits = [own_limits(unit, plan.on, number) for number in range(len(plan.on))]
+        # A plan without awards has already chosen the units that hold its reserve.
+        held_w = [0] * len(limits) if self.sides[0].most_w else plan.reserve_w
         for number, limit in enumerate(limits):
             output = unit.output(number) if plan.on[number] else None
             low_w, high_w = plan.end_w if plan.end_w and number == len(limits) - 1 else limit
-            band = Band(max(low_w, limit.low_w), min(high_w, limit.high_w))
+            band = Band(max(low_w, limit.low_w), min(high_w, limit.high_w - held_w[number]))
             self._add_output(within(output, band) if output else Output(0), limit, unit.max_reserve_w)
             if number and plan.on[number - 1] and plan.on[number]:
                 before, now = self.choices[-2:]
                 rise, fixed_rise_w = [*now.power, *_negated(before.power)], now.fixed_w - before.fixed_w
                 if unit.ramp_up_w < limit.high_w - limits[number - 1].low_w:
-                    self._at_most([*rise, *now.up], unit.ramp_up_w - fixed_rise_w)
+                    self._at_most([*rise, *now.up], unit.ramp_up_w - held_w[number] - fixed_rise_w)
                 if unit.ramp_down_w < limits[number - 1].high_w - limit.low_w:
                     self._at_most([*_negated(rise), *now.down], unit.ramp_down_w + fixed_rise_w)
 
@@ -85,35 +99,93 @@ class Block:
             return energy_wh * SECONDS_PER_HOUR // duration_s
 
         self.tolerance_w = max(TOLERANCE_W, 2 * as_w(TOLERANCE_W))
-        gain, drain = store.charge_ppm * MILLION, ONE * MILLION // store.discharge_ppm
-        least, most, first = as_w(store.min_wh), as_w(store.max_wh), as_w(store.initial_wh)
-        before, ends_wh = self._variable(first, first, 0, first), energies_wh(store, self.position.power_w, duration_s)
-        fullest = first * ONE
-        # The certificate's tolerance grows with each range, so a huge store counts only what a day can move.
-        moved_w = sum(store.charge_w) + sum(store.discharge_w) * drain // ONE + sum(map(abs, store.inflow_w))
-        reach = 2 * (moved_w + self.tolerance_w) if store.has_fine_energy else _ENDLESS_W
-        for number, (power_w, end_wh) in enumerate(zip(self.position.power_w, ends_wh, strict=True)):
-            is_free, inflow_w = number not in self.position.limited, store.inflow_w[number]
-            limit = Band(-store.charge_w[number], store.discharge_w[number])
-            charge = self._variable(0, -limit.low_w if is_free else max(-power_w, 0), 0, max(-power_w, 0))
-            discharge = self._variable(0, limit.high_w if is_free or power_w > 0 else 0, 0, max(power_w, 0))
-            last = min(as_w(max(end_wh, store.final_wh)), most)
-            lowest = max(last if number == len(ends_wh) - 1 else least, as_w(end_wh) - reach)
-            if store.has_fine_energy:
-                # Rounding must not ask for more energy than the store can have by then.
-                fullest = min(fullest * store.kept_ppm // MILLION - limit.low_w * gain + inflow_w * ONE, most * ONE)
-                lowest = min(lowest, fullest // ONE)
-            energy = self._variable(lowest, min(most, as_w(end_wh) + reach), 0, as_w(end_wh))
-            flows = [(energy, ONE), (before, -store.kept_ppm * MILLION), (charge, -gain), (discharge, drain)]
+        ends_w = [*map(as_w, energies_wh(store, self.position.power_w, duration_s, self.position.unused))]
+        first = as_w(store.initial_wh)
+        before = self._variable(first, first, 0, first)
+        for number, (now, (lowest, highest)) in enumerate(
+            zip(store.intervals, self._levels(store, ends_w, duration_s), strict=True)
+        ):
+            gain, drain = _gain_and_drain(now)
+            charge, discharge = self._add_directions(store, number)
+            energy = self._variable(lowest, highest, now.holding_price * duration_s // SECONDS_PER_HOUR, ends_w[number])
+            flows = [(energy, ONE), (before, -now.kept_ppm * MILLION), (charge, -gain), (discharge, drain)]
+            inflow_w = store.inflow_w[number]
+            most_spilled_w = spillable_w(store, number, duration_s)
+            spill: Sum = []
+            if most_spilled_w and not store.is_plain:
+                spilled_w = min(max(inflow_w - self.value(flows), 0), most_spilled_w)
+                spill.append((self._variable(0, most_spilled_w, now.spill_price, spilled_w), ONE))
             self.last_energy_row = len(self.constraints)
-            self.constraints.append(Constraint(flows, min(inflow_w, 0), inflow_w))
-            now = self._add_choice(0, [(discharge, ONE), (charge, -ONE)], limit, limit.high_w - limit.low_w)
-            for up, _ in now.up:
-                self._at_most([(up, drain), (energy, -ONE)], -least)
+            self.constraints.append(
+                Constraint(flows + spill, inflow_w if spill else inflow_w - most_spilled_w, inflow_w)
+            )
+            own = [(discharge, ONE), (charge, -ONE)]
+            # A plant that follows its heat holds no reserve.
+            limit = Band(0, 0) if store.burns_fuel else Band(-store.charge_w[number], store.discharge_w[number])
+            choice = self._add_choice(
+                0, _negated(own) if store.burns_fuel else [*own], limit, limit.high_w - limit.low_w
+            )
+            for up, _ in choice.up:
+                self._at_most([(up, drain), (energy, -ONE)], -as_w(now.min_wh))
             # A reservoir makes room by spilling.
-            for down, _ in now.down if max(store.inflow_w) <= 0 else ():
-                self._at_most([(down, gain), (energy, ONE)], most)
+            for down, _ in choice.down if max(store.inflow_w) <= 0 else ():
+                self._at_most([(down, gain), (energy, ONE)], max(as_w(now.max_wh), highest))
+            used_w = now.solar_w - self.position.unused.at(number)[1]
+            solar = [(self._variable(0, now.solar_w, 0, used_w), ONE)] if now.solar_w else []
+            choice.power.extend(solar)
+            self.flows.append((own, solar, spill))
             before = energy
+
+    def value(self, terms: Sum) -> int:
+        """Return a sum at the resource's position."""
+        return sum(self.variables[variable].value * coefficient for variable, coefficient in terms) // ONE
+
+    def _levels(self, store: Store, ends_w: Sequence[int], duration_s: int) -> Iterator[tuple[int, int]]:
+        """Yield the lowest and the highest energy after each interval."""
+        intervals = store.intervals
+        # The certificate's tolerance grows with each range, so a huge store counts only what a day can move.
+        drained = sum(
+            _gain_and_drain(now)[1] * power_w for now, power_w in zip(intervals, store.discharge_w, strict=True)
+        )
+        charged = sum(
+            max(_gain_and_drain(now)[0], ONE) * power_w for now, power_w in zip(intervals, store.charge_w, strict=True)
+        )
+        moved_w = (charged + drained) // ONE + sum(map(abs, store.inflow_w))
+        reach = 2 * (moved_w + self.tolerance_w) if store.has_fine_energy else _ENDLESS_W
+        fullest = emptiest = store.initial_wh * SECONDS_PER_HOUR // duration_s * ONE
+        for number, (now, end_w) in enumerate(zip(intervals, ends_w, strict=True)):
+            gain, drain = _gain_and_drain(now)
+            least, most = (
+                level_wh * SECONDS_PER_HOUR // duration_s for level_wh in (store.least_wh(number), now.max_wh)
+            )
+            lowest = max(min(max(end_w, least), most) if number == len(ends_w) - 1 else least, end_w - reach)
+            inflow = store.inflow_w[number] * ONE
+            # Rounding must not ask for more energy than the store can have by then, nor for less.
+            if store.has_fine_energy:
+                fullest = min(fullest * now.kept_ppm // MILLION + store.charge_w[number] * gain + inflow, most * ONE)
+                lowest = min(lowest, fullest // ONE)
+            if not store.is_plain:
+                lost = store.discharge_w[number] * drain + spillable_w(store, number, duration_s) * ONE
+                emptiest = max(emptiest * now.kept_ppm // MILLION + inflow - lost, lowest * ONE)
+                most = max(most, -(-emptiest // ONE))
+            yield lowest, min(most, end_w + reach)
+
+    def _add_directions(self, store: Store, number: int) -> tuple[int, int]:
+        """Return the variables of charging and discharging. The power beyond each kink bears the rise of the cost."""
+        now = store.at(number)
+        own_w = discharged_w(store, number, self.position.power_w[number], self.position.unused)
+        is_free = number not in self.position.limited
+        charged_w = max(-own_w, 0)
+        charge = self._variable(0, store.charge_w[number] if is_free else charged_w, now.charge_price, charged_w)
+        discharge = self._variable(
+            0, store.discharge_w[number] * (is_free or own_w > 0), now.discharge_price, max(own_w, 0)
+        )
+        for kink_w, rise in store.kinks:
+            direction = discharge if kink_w > 0 else charge
+            _, most_w, _, power_w = self.variables[direction]
+            excess = self._variable(0, max(most_w - abs(kink_w), 0), rise, max(power_w - abs(kink_w), 0))
+            self._at_most([(direction, ONE), (excess, -ONE)], abs(kink_w))
+        return charge, discharge
 
     def _add_output(self, output: Output, limit: Band, most_up_w: int) -> None:
         power, left_w = [], self.position.power_w[len(self.choices)] - output.min_w
@@ -149,6 +221,11 @@ class Block:
 def has_last_resort(output: Output, rules: MarketRules) -> bool:
     """Return whether a step sheds or curtails fixed power. No owner may ask for its price."""
     return any(abs(price) == rules.value_of_lost_load_micro_per_mwh for _, price in output.steps)
+
+
+def _gain_and_drain(now: StoreInterval) -> tuple[int, int]:
+    """Return the coefficients of charging and discharging in the balance of a store."""
+    return now.charge_ppm * MILLION, ONE * MILLION // now.discharge_ppm
 
 
 def _negated(terms: Sum) -> Sum:

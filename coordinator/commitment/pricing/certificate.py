@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from coordinator.commitment.check import check_plan
 from coordinator.commitment.disclosure import FACTOR_ONE
 from coordinator.commitment.model import Assets, CommitmentError, Plan
-from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks
+from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, blocks
 from coordinator.commitment.pricing.last_resort import as_cleared
 from coordinator.commitment.pricing.result import Bid, Book, Flows, Part, Priced, Terms, with_positions
 from coordinator.commitment.reserves import NO_SIDES, check_reserves, shortage_price
@@ -113,18 +113,14 @@ def _check_fixed(priced: Priced, prices: Mapping[str, Sequence[int]]) -> None:
             raise CommitmentError(f"interval {number}: the demand or its prices differ from the disclosed sums")
 
 
-def _value(block: Block, terms: Sum) -> int:
-    return sum(block.variables[variable].value * coefficient for variable, coefficient in terms) // ONE
-
-
 def _broken(block: Block) -> Iterator[str]:
     position, tolerance_w = block.position, block.tolerance_w
     for number, choice in enumerate(block.choices):
-        found = choice.fixed_w + _value(block, choice.power), _value(block, choice.up), _value(block, choice.down)
+        found = choice.fixed_w + block.value(choice.power), block.value(choice.up), block.value(choice.down)
         if found != (position.power_w[number], position.up_w[number], position.down_w[number]) or min(found[1:]) < 0:
             yield f"in interval {number}, its position or its award is outside its offer"
     ranges = [(one.value, one.low, one.high) for one in block.variables]
-    for value, low, high in (*ranges, *((_value(block, terms), low, high) for terms, low, high in block.constraints)):
+    for value, low, high in (*ranges, *((block.value(terms), low, high) for terms, low, high in block.constraints)):
         if (low is not None and value < low - tolerance_w) or (high is not None and value > high + tolerance_w):
             yield "it could not deliver its positions and awards"
 

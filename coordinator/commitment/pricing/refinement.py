@@ -14,12 +14,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.day_program import DayProgram, is_in_doubt
 from coordinator.commitment.disclosure import RegionDay, Turn, disclosed_order, disclosure_of, own_plan, site_aliases
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Plan, Unit
+from coordinator.commitment.model import MILLION, Output, Plan, Unit
 from coordinator.commitment.pricing.solving import Market
 from coordinator.commitment.pricing.step import Grid, market_of
-from coordinator.commitment.program import Program, Solved, Terms
+from coordinator.commitment.programs.day_program import DayProgram, is_in_doubt
+from coordinator.commitment.programs.formulation import Terms
+from coordinator.commitment.programs.solver import Program, Solved
 from coordinator.commitment.rehearsal import rehearsal
 from coordinator.commitment.turn.deciding import dispatch, rounded_turn
 from coordinator.market.costs import DEFAULT_SEGMENTS
@@ -89,12 +90,11 @@ def refine_plans(
     disclosures = [disclosure_of(day, *request.grid) for day, request in zip(days, in_order, strict=True)]
     turn = requests[0].turn
     decided = {decision.region: decision.on for decision in turn.decisions}
-    hours = days[0].assets.duration_s / SECONDS_PER_HOUR
     powers_w: dict[DayProgram, list[Focus]] = {}
 
     def solve(program: DayProgram) -> Solved:
         by_region = [_planned_curves(program, place, day, turn, rules) for place, day in enumerate(days)]
-        powers_w[program] = _settle(program.program, lambda: program.relaxed().values, by_region, rules, hours)
+        powers_w[program] = _settle(program.program, lambda: program.without_waste().values, by_region, rules)
         return program.relaxed()
 
     program, solved = dispatch(disclosures, decided, rules, solve)
@@ -132,16 +132,15 @@ def _settle(
     solve: Callable[[], FloatArray],
     by_region: Sequence[Mapping[str, Sequence[_Curve | None]]],
     rules: MarketRules,
-    hours: float = 1.0,
 ) -> list[Focus]:
-    """Solve until each curve has its narrowest steps at its power. The program's costs count for `hours`."""
+    """Solve until each curve has its narrowest steps at its power."""
     curves = [curve for named in by_region for in_day in named.values() for curve in in_day if curve and curve.power]
     for curve in curves:
         below_mw = (curve.offer.fixed_w - curve.least_w) / MILLION
         curve.row = program.row(curve.power, below_mw, below_mw)
     unsettled = curves
     for _ in range(MOST_PASSES):
-        _set_steps(program, unsettled, hours)
+        _set_steps(program, unsettled)
         values = solve().tolist()
         unsettled = [curve for curve in curves if curve.moves_focus(values, rules)]
         if not unsettled:
@@ -160,6 +159,7 @@ class _Curve:
     least_w: int
     power: Terms
     power_w: int
+    weight_h: float = 1.0
     row: int = 0
     steps: list[int] = field(default_factory=list)
 
@@ -224,14 +224,16 @@ def _planned_curves(
             for number, offer in enumerate(offers, first):
                 if offer and name in units and units[name].most[number]:
                     stepped = first_steps(offer, None if first else plans[name].power_w[number])
-                    curves[name][number] = _Curve(stepped, 0, units[name].power[number], 0)
+                    curves[name][number] = _Curve(stepped, 0, units[name].power[number], 0, program.weight_h[number])
                 elif offer and (name, number) in column_of:
                     stepped = first_steps(offer, None)
-                    curves[name][number] = _Curve(stepped, stepped.fixed_w, [(column_of[name, number], 1)], 0)
+                    curves[name][number] = _Curve(
+                        stepped, stepped.fixed_w, [(column_of[name, number], 1)], 0, program.weight_h[number]
+                    )
     return curves
 
 
-def _set_steps(program: Program, curves: Sequence[_Curve], hours: float) -> None:
+def _set_steps(program: Program, curves: Sequence[_Curve]) -> None:
     """Give the program the present steps of these curves. It keeps its basis and its limits."""
     lacking = [curve for curve in curves for _ in curve.offer.steps[len(curve.steps) :]]
     for curve, column in zip(lacking, program.columns_in([curve.row for curve in lacking], -1), strict=True):
@@ -240,7 +242,7 @@ def _set_steps(program: Program, curves: Sequence[_Curve], hours: float) -> None
     steps = [step for curve in curves for _, step in zip_longest(curve.steps, curve.offer.steps, fillvalue=(0, 0))]
     width_mw, prices = np.array(steps, dtype=np.float64).reshape(-1, 2).T.copy() / MILLION
     program.bound(columns, np.zeros(len(columns)), width_mw)
-    program.set_costs(columns, prices * hours)
+    program.set_costs(columns, prices * [curve.weight_h for curve in curves for _ in curve.steps])
 
 
 _Stepped = Mapping[str, Sequence[Offer | None]]

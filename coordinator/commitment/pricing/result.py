@@ -8,7 +8,7 @@ from hashlib import sha256
 from typing import Annotated
 
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds
-from coordinator.commitment.model import INTERVALS_MAX, Output, Plan, Powers
+from coordinator.commitment.model import ALL_USED, INTERVALS_MAX, Output, Plan, Powers, Unused
 from coordinator.commitment.reserves import Reserves
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32
 from coordinator.market.fixed_point import divide_half_even
@@ -166,6 +166,7 @@ class Position(Record):
     in the intervals `limited`. There it keeps the direction of its position, and charges no more than that.
     """
 
+    ADDED = 1
     name: str
     site: str
     power_w: Powers
@@ -173,6 +174,7 @@ class Position(Record):
     down_w: Powers
     duals: tuple[tuple[Uint32, Int64], ...] = ()
     limited: tuple[Uint32, ...] = ()
+    unused: Unused = ALL_USED
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,8 +217,7 @@ class Priced(Record):
 def with_positions(plan: Plan, positions: Sequence[Position]) -> Plan:
     """Return a plan with the power and the upward reserve of these positions."""
     units = zip(plan.units, positions, strict=False)
-    return replace(
-        plan,
-        units=tuple(replace(unit, power_w=own.power_w, reserve_w=own.up_w) for unit, own in units),
-        stores=tuple(own.power_w for own in positions[len(plan.units) : len(plan.units) + len(plan.stores)]),
+    return Plan.of(
+        (replace(unit, power_w=own.power_w, reserve_w=own.up_w) for unit, own in units),
+        [(own.power_w, own.unused) for own in positions[len(plan.units) : len(plan.units) + len(plan.stores)]],
     )

@@ -9,14 +9,15 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE
-from coordinator.commitment.model import MILLION, Assets, Plan, Store, Unit, is_large
+from coordinator.commitment.model import ALL_USED, MILLION, Assets, Plan, Store, Unit, is_large
 from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks, has_last_resort
 from coordinator.commitment.pricing.certificate import missed_price, part_of
 from coordinator.commitment.pricing.result import Book, Cleared, Position, Priced, Terms
-from coordinator.commitment.program import Program
-from coordinator.commitment.program import Terms as Expression
+from coordinator.commitment.programs.formulation import Terms as Expression
+from coordinator.commitment.programs.formulation import times
+from coordinator.commitment.programs.solver import Program
 from coordinator.commitment.reserves import shortage_price, total_requirements
-from coordinator.commitment.rounding import store_plan, unit_plan
+from coordinator.commitment.rounding import StoreFlows, store_plan, unit_plan
 from coordinator.market.flowgate_program import LOSS_ROW
 from coordinator.market.last_mw import SolvedMarket, Supply
 from coordinator.market.offers import MarketRules
@@ -24,6 +25,8 @@ from topology.arrays import FloatArray
 
 _NOTHING_MW = 1e-7
 _TIE_PER_MWH = 1e-5
+_KEEPING_PER_MWH = 4e-7
+"""The solver notices this price, but it rounds to no micro-unit."""
 _SHED_FIRST_PER_MWH = 5e-5
 """A missed balance costs this much more than shedding. That is within the tolerance of the certificate."""
 _ROUNDED_STORE_W = 4
@@ -63,16 +66,16 @@ class _Shared(NamedTuple):
 
 
 def solve(
-    regions: Sequence[Region], empty: Terms, rules: MarketRules, most_grain_w: int
+    regions: Sequence[Region], empty: Terms, rules: MarketRules, easing_w: int
 ) -> tuple[Terms, list[tuple[Position, ...]]]:
     """Return the shared result and the positions of each region. Of the intervals in `empty`, only the network counts.
 
     The prices follow the rule of `last_mw`. If a store is marginal, the price nearest to its water value comes first.
-    Raises InfeasibleError, SolverError.
+    A bound counts as reached from at most `easing_w` away. Raises InfeasibleError, SolverError.
     """
     market = Market(regions, empty, rules)
     market.optimum()
-    market.find_prices(most_grain_w)
+    market.find_prices(easing_w)
     positions = [market.positions(region, placed) for region, placed in zip(regions, market.placed, strict=True)]
     terms = replace(empty, intervals=tuple(map(market.cleared, empty.intervals, market.shared)))
     parts = (part_of(Priced(region.book, terms, own, ())) for region, own in zip(regions, positions, strict=True))
@@ -112,7 +115,7 @@ class Market:
             self._values = self.program.relaxed().values
         return self._values
 
-    def find_prices(self, most_grain_w: int) -> None:
+    def find_prices(self, easing_w: int) -> None:
         free_mw = np.full(len(self._releases), np.inf)
         self.program.bound(np.array(self._releases), -free_mw, free_mw)
         every = [one for placed in self.placed for one in placed]
@@ -131,7 +134,7 @@ class Market:
             supply=Supply(row.astype(np.int64), column.astype(np.int64), ratio),
             is_offer=is_offer,
             accepted_w=accepted_w,
-            most_grain_w=most_grain_w,
+            most_grain_w=easing_w,
             wishes=self._top_ups,
             # The energy with which each store must end is rounded too.
             rounded_inputs=len(stores) * _ROUNDED_STORE_W,
@@ -172,6 +175,10 @@ class Market:
     def _prefer_plan(self, placed: _Placed) -> None:
         """Break a store's ties towards its plan. Other powers may overload a line that no rehearsal has found."""
         program = self.program
+        for _, solar, spill in placed.block.flows:
+            # Among equal positions, a store keeps its solar power and its inflow.
+            for column, sign in (*times(-1, placed.expression(solar)), *placed.expression(spill)):
+                program.add_cost(column, sign * _KEEPING_PER_MWH)
         for choice, planned_w in zip(placed.block.choices, placed.block.position.power_w, strict=True):
             self._releases.append(program.column(0, 0))
             away = [(program.column(0, np.inf, _TIE_PER_MWH), sign) for sign in (1.0, -1.0)]
@@ -259,16 +266,22 @@ class Market:
 
     def _waste(self, store: Store, placed: _Placed, duration_s: int) -> Iterator[tuple[int, dict[int, float]]]:
         """Yield new upper bounds where a store charges and discharges at once, or else has spilled for room."""
-        columns = [[column for column, _ in placed.expression(one.power)] for one in placed.block.choices]
+        columns = [[column for column, _ in placed.expression(own)] for own, _, _ in placed.block.flows]
         both = [number for number, own in enumerate(columns) if self._values[own].min() > _NOTHING_MW]
-        if both and min(store.charge_ppm, store.discharge_ppm) < MILLION:
+        if both and (min(store.charge_ppm, store.discharge_ppm) < MILLION or not store.is_plain):
             yield from ((number, {min(columns[number], key=self._values.item): 0.0}) for number in both)
             return
-        wanted_mw = [self._values.item(discharge) - self._values.item(charge) for discharge, charge in columns]
-        for number, power_w in enumerate(store_plan(store, wanted_mw, duration_s)):
-            if power_w > wanted_mw[number] * MILLION + TOLERANCE_W // 2:
+        flows = self._flows(placed)
+        for number, power_w in enumerate(
+            store_plan(store, flows.discharged, duration_s, None, flows.unused(store, duration_s))
+        ):
+            if 0 >= power_w > flows.discharged[number] * MILLION + TOLERANCE_W // 2:
                 discharge, charge = columns[number]
                 yield number, {charge: -power_w / MILLION} | ({discharge: 0.0} if power_w else {})
+
+    def _flows(self, placed: _Placed) -> StoreFlows:
+        by_kind = zip(*placed.block.flows, strict=True)
+        return StoreFlows._make([self._megawatts(placed, terms) for terms in in_day] for in_day in by_kind)
 
     def cleared(self, empty: Cleared, shared: _Shared) -> Cleared:
         return replace(
@@ -286,12 +299,12 @@ class Market:
             choices = one.block.choices
             power_w = tuple(own.fixed_w + self._watts(one, own.power) for own in choices)
             up_w = tuple(max(self._watts(one, own.up), 0) for own in choices)
+            unused = ALL_USED
             if isinstance(model, Unit):
                 kept = unit_plan(model, region.plan.units[place].on, [own / MILLION for own in power_w])
                 power_w, up_w = kept.power_w, tuple(map(min, up_w, kept.reserve_w))
             elif isinstance(model, Store):
-                wanted_mw = [self._megawatts(one, choice.power) for choice in choices]
-                power_w = store_plan(model, wanted_mw, region.assets.duration_s, excess_w)
+                power_w, unused = self._flows(one).rounded(model, region.assets.duration_s, excess_w)
             duals = (
                 (row, dual)
                 for row, (at, constraint) in enumerate(zip(one.rows, one.block.constraints, strict=True))
@@ -299,7 +312,7 @@ class Market:
             )
             down_w = tuple(max(self._watts(one, own.down), 0) for own in choices)
             position, limited = one.block.position, tuple(sorted(self._limited.get(id(one), ())))
-            found.append(Position(position.name, position.site, power_w, up_w, down_w, tuple(duals), limited))
+            found.append(Position(position.name, position.site, power_w, up_w, down_w, tuple(duals), limited, unused))
         return tuple(found)
 
     def _watts(self, placed: _Placed, terms: Sum) -> int:

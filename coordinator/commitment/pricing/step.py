@@ -22,7 +22,7 @@ from coordinator.commitment.disclosure import (
     disclosed_order,
     site_aliases,
 )
-from coordinator.commitment.model import MILLION, CommitmentError, Output, Plan, Worth
+from coordinator.commitment.model import ALL_USED, MILLION, CommitmentError, Output, Plan, Worth
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.certificate import check_region, check_terms, site_prices
 from coordinator.commitment.pricing.result import (
@@ -39,7 +39,7 @@ from coordinator.commitment.pricing.result import (
 from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.commitment.pricing.solving import Market, Region, solve
 from coordinator.commitment.reserves import Reserves, total_requirements
-from coordinator.commitment.storage import energies_wh
+from coordinator.commitment.storage import last_energies_wh
 from coordinator.commitment.turn import OWN_CHECKS, Checks, MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record
@@ -62,11 +62,7 @@ class Solution(Record):
 
 def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> bytes:
     """Return the message of the first region. Raises InfeasibleError, SolverError."""
-
-    regions = [
-        region._replace(water_values=tuple(_water_values(region, disclosure.worths, rules)))
-        for region, disclosure in zip(map(_region, disclosures, plans), disclosures, strict=True)
-    ]
+    regions = _valued_regions(disclosures, plans, rules)
 
     def solved(most_grain_w: int) -> bytes:
         terms, positions = solve(regions, _empty_terms(disclosures), rules, most_grain_w)
@@ -77,6 +73,22 @@ def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: Ma
         checked(message := solved(MOST_GRAIN_W), disclosures, plans, rules)
         return message
     return solved(0)
+
+
+def planned_prices(
+    disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules
+) -> list[list[tuple[int, ...]]]:
+    """Return the prices that the market would find, by region, disclosed site and interval. Raises SolverError."""
+    regions = _valued_regions(disclosures, plans, rules)
+    terms, _ = solve(regions, _empty_terms(disclosures), rules, MOST_GRAIN_W)
+    return [[prices for _, prices in site_prices(region.book, terms)] for region in regions]
+
+
+def _valued_regions(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> list[Region]:
+    return [
+        region._replace(water_values=tuple(_water_values(region, disclosure.worths, rules)))
+        for region, disclosure in zip(map(_region, disclosures, plans), disclosures, strict=True)
+    ]
 
 
 def _water_values(region: Region, worths: Sequence[Worth], rules: MarketRules) -> Iterator[tuple[str, int]]:
@@ -99,8 +111,9 @@ def checked(message: bytes, disclosures: Sequence[Disclosure], plans: Sequence[P
         plan = with_positions(region.plan, positions)
         priced = Priced(region.book, found.terms, positions, site_prices(region.book, found.terms))
         check_region(region.assets, plan, priced, rules)
-        for store, *powers in zip(region.assets.stores, region.plan.stores, plan.stores, strict=True):
-            planned_wh, left_wh = (energies_wh(store, power_w, empty.duration_s)[-1] for power_w in powers)
+        for planned_wh, left_wh in zip(
+            *(last_energies_wh(region.assets, own) for own in (region.plan, plan)), strict=True
+        ):
             if left_wh < planned_wh - TOLERANCE_W - 2 * region.assets.count:
                 raise CommitmentError("it leaves less energy in a store than the plan")
     return found
@@ -185,13 +198,16 @@ def _region(disclosure: Disclosure, plan: Plan) -> Region:
     )
     fixed_w, zeros = tuple(one.fixed_w for one in disclosure.periods), (0,) * assets.count
     factors = tuple(one.factors for one in disclosure.networks)
-    powers = (*(one.power_w for one in plan.units), *plan.stores, *[zeros] * len(sites))
+    powers = (*((one.power_w, ALL_USED) for one in plan.units), *plan.store_plans, *[(zeros, ALL_USED)] * len(sites))
     placed = enumerate(zip((*map(str, disclosure.sites), *sites), powers, strict=True))
     return Region(
         replace(assets, units=units, stores=stores),
         plan,
         Book(disclosure.region, bids, disclosure.reserves or Reserves(), sites, factors, fixed_w, fixed_w),
-        tuple(Position(str(place), site, power_w, zeros, zeros) for place, (site, power_w) in placed),
+        tuple(
+            Position(str(place), site, power_w, zeros, zeros, unused=unused)
+            for place, (site, (power_w, unused)) in placed
+        ),
     )
 
 

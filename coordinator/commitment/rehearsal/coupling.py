@@ -11,6 +11,7 @@ import numpy as np
 from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Plan, Unit
+from coordinator.commitment.storage import power_range_w
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits
 from coordinator.market.coupling.public import PublicNetwork
@@ -118,13 +119,11 @@ def extreme_rehearsal(day: RegionDay, stores: Container[str], price: int) -> Reh
     offers = [list(expected) for expected in rehearsal(day, None).offers]
     for first, span in ((0, day), (day.assets.count, day.ahead)):
         for store in span.assets.stores if span else ():
-            for number, (charge_w, discharge_w) in enumerate(
-                zip(store.charge_w, store.discharge_w, strict=True), first
-            ):
-                if store.name in stores and (range_w := charge_w + discharge_w):
-                    offers[number].append(
-                        Offer(store.name, day.site_of[store.name], -charge_w, (Step(range_w, price),))
-                    )
+            for number in range(len(store.inflow_w)):
+                low_w, high_w = power_range_w(store, number)
+                if store.name in stores and low_w < high_w:
+                    steps = (Step(high_w - low_w, price),)
+                    offers[first + number].append(Offer(store.name, day.site_of[store.name], low_w, steps))
     return Rehearsal(offers, is_extreme=True)
 
 

@@ -10,25 +10,31 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from coordinator.commitment.day_program import DayProgram, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
 from coordinator.commitment.horizon import binding_part
 from coordinator.commitment.model import (
     LARGE_GAP,
     MILLION,
+    SECONDS_PER_HOUR,
     UNSEEN_GAP,
     USUAL_EFFORT,
+    Assets,
     Effort,
     Plan,
+    Powers,
     Unit,
     UnitPlan,
+    Unused,
     gap_between,
 )
-from coordinator.commitment.program import Solved, Terms
-from coordinator.commitment.rounding import store_plan, unit_plan, with_required_reserve
+from coordinator.commitment.programs.day_program import DayProgram, is_in_doubt
+from coordinator.commitment.programs.formulation import Terms
+from coordinator.commitment.programs.solver import Solved
+from coordinator.commitment.programs.store_rows import StoreColumns
+from coordinator.commitment.programs.unit_rows import UnitColumns
+from coordinator.commitment.rounding import StoreFlows, unit_plan, with_required_reserve
 from coordinator.commitment.turn.reading import read_disclosures
 from coordinator.commitment.turn.search import Search, effort_for, is_small_day
-from coordinator.commitment.unit_rows import UnitColumns
 from coordinator.market.errors import InfeasibleError
 from coordinator.market.offers import MarketRules
 
@@ -160,7 +166,7 @@ def dispatch(
     disclosures: Sequence[Disclosure],
     decided: Mapping[str, Sequence[Running]],
     rules: MarketRules,
-    solve: Callable[[DayProgram], Solved] = DayProgram.relaxed,
+    solve: Callable[[DayProgram], Solved] = DayProgram.without_waste,
 ) -> tuple[DayProgram, Solved]:
     """Return the dispatch of all decisions. It keeps the margins for rounding, unless they make it miss something.
 
@@ -209,19 +215,25 @@ def rounded_turn(
         next_reserve_w = round(solved.values[columns.reserve[count : count + 1]].sum() * MILLION)
         return binding_part(unit, unit_plan(unit, on, power_mw(columns.power)), count, next_reserve_w)
 
-    plans = []
-    for one, unit_columns, store_columns in zip(day.disclosures, day.units, day.stores, strict=True):
-        stores = zip(one.assets.stores, store_columns, strict=True)
-        excess_w = [0.0] * count
-        plans.append(
-            Plan(
-                tuple(map(of_unit, one.assets.units, decided[one.region], unit_columns)),
-                tuple(
-                    store_plan(store, power_mw(at.power[:count]), one.assets.duration_s, excess_w)
-                    for store, at in stores
-                ),
-            )
+    def of_stores(assets: Assets, columns: StoreColumns) -> list[tuple[Powers, Unused]]:
+        discharge, charge, solar, spill = (
+            solved.values[part[:count].T] for part in (columns.discharge, columns.charge, columns.solar, columns.spill)
         )
+        flows = map(
+            StoreFlows,
+            (discharge - charge).tolist(),
+            solar.tolist(),
+            (spill * SECONDS_PER_HOUR / assets.duration_s).tolist(),
+        )
+        excess_w = [0.0] * count
+        return [
+            own.rounded(store, assets.duration_s, excess_w) for store, own in zip(assets.stores, flows, strict=True)
+        ]
+
+    plans = [
+        Plan.of(map(of_unit, with_ahead.assets.units, decided[one.region], units), of_stores(one.assets, stores))
+        for one, with_ahead, units, stores in zip(disclosures, day.disclosures, day.units, day.stores, strict=True)
+    ]
     required_w = required_reserve_w(disclosures)
     lacking_w = (least_w - sum(plan.reserve_w(number) for plan in plans) for number, least_w in enumerate(required_w))
     return Turn(

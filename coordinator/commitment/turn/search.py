@@ -10,7 +10,6 @@ from functools import cache, partial
 import numpy as np
 
 from coordinator.commitment.costs import coarse
-from coordinator.commitment.day_program import DayProgram
 from coordinator.commitment.disclosure import Disclosure, Running
 from coordinator.commitment.model import (
     LARGE_GAP,
@@ -22,9 +21,10 @@ from coordinator.commitment.model import (
     is_large,
     is_small,
 )
-from coordinator.commitment.program import Solved
-from coordinator.commitment.unit_rows import UnitColumns
-from coordinator.market.errors import InfeasibleError
+from coordinator.commitment.programs.day_program import DayProgram
+from coordinator.commitment.programs.solver import Solved
+from coordinator.commitment.programs.unit_rows import UnitColumns
+from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
@@ -101,6 +101,24 @@ class Search:
 
     def best(self, region: str, proposed: Commitment) -> Solved:
         """Return a solution in which the free units are wholly on or off. The search begins at `proposed`."""
+        solved = self._searched(region, proposed)
+        day = self.day
+        if not (is_small_day(day.disclosures) and self._effort.nodes and day.wasting(solved).size):
+            return solved
+        # No real store could burn the surplus of a unit's minimum, so the unit may have to stop.
+        if not (directions := np.concatenate([stores.add_directions() for stores in day.stores])).size:
+            return solved
+        self._set_free({*self._whole.tolist()})
+        whole = np.append(self._whole, directions)
+        with suppress(SolverError):
+            while day.add_limits(searched := day.program.search(whole, None, self._tolerance, self._effort.nodes)):
+                pass
+            self.bound = max(self.bound, searched.bound)
+            day.program.bound(directions, *[searched.values[directions].round()] * 2)
+            return searched
+        return solved
+
+    def _searched(self, region: str, proposed: Commitment) -> Solved:
         relaxed = self._relaxed
         if _is_whole(relaxed.values[self._whole]):
             return relaxed

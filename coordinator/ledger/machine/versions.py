@@ -121,6 +121,7 @@ class Rule(Enum):
     BOUND_FILES = 7, "A chain holds a digest of each file that decides its results, such as a grid with its ratings."
     FIRST_WINDOW = 7, "Without earlier prices, a region first publishes only the offers near its own price."
     GRAIN = 7, "Rounding sets no price, and among optimal prices, the market takes those with the lowest bill."
+    ANY_STORE = 7, "A plan moves any store, also one with costs, its own source, or varying limits and losses."
     SUSPENDED_CARRIERS = 7, "In a suspension, every carrier that is not short gets its suspension price."
     SUSPENSION_INSTRUCTS = 7, "For uplift, a suspended schedule counts as an instruction."
     UPLIFT_BY_VALUE = 7, "The demand for a converter's products shares its uplift, by their value."

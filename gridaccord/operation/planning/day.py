@@ -9,8 +9,8 @@ from functools import cache, partial
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets
+from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.commitment.stage import Say
-from coordinator.commitment.unit_rows import is_possible
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models, names_of
 from coordinator.day_ahead.day_grids import DayGrids
 from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
@@ -127,6 +127,7 @@ class DayInPlanning:
             first.levels(self._sites.planned),
             first.outages(),
             has_fine_energy=self._applies(Rule.FINE_STORED_ENERGY),
+            moves_any_store=self._applies(Rule.ANY_STORE),
         )
         self.models = self._models(first)
         self.warnings += first.warnings
@@ -281,6 +282,9 @@ class DayInPlanning:
         unfit = {
             "their owners have not registered them": self.unregistered(on_chain),
             "the plan's grid lacks their buses": [name for name in names if name in stranded],
+            f"the hub needs protocol version {Rule.ANY_STORE.since}": [
+                store.name for store in assets.stores if not (store.is_plain or self._applies(Rule.ANY_STORE))
+            ],
             "they cannot keep their own limits": [
                 unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
             ],

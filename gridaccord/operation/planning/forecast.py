@@ -11,7 +11,6 @@ from functools import cached_property, partial
 from pathlib import Path
 
 from actors.fleet.storage import UNITS_PER_WH
-from actors.look_ahead.periods import StoreSite
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import INTERVALS_MAX, USUAL_EFFORT, Assets, Effort, State
@@ -30,6 +29,7 @@ from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.day_ahead.stores import beginning_at, with_reachable_limits
+from gridaccord.scenario.look_ahead.sites import StoreSite
 from gridaccord.scenario.market_model import Planning, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
@@ -223,6 +223,7 @@ class RegionForecast:
         outages: Values,
         *,
         has_fine_energy: bool,
+        moves_any_store: bool = False,
     ) -> None:
         """`sites` are the region's. `levels` has the energy in its stores as the day begins, in `UNITS_PER_WH`.
 
@@ -232,7 +233,8 @@ class RegionForecast:
         self._sites = sites
         self._has_fine_energy = has_fine_energy
         self._update = partial(with_outages, outages=outages)
-        self._market = _market(forecast, day, known, sites, lines, levels)
+        market = _market(forecast, day, known, sites, lines, levels)
+        self._market = replace(market, planning=market.planning._replace(is_before_0_8=not moves_any_store))
         self.region_of_site = self._market.region_of_site
         first = [timed.start_s for timed in self._market.intervals].index(day.start_s)
         self._numbers = range(first, first + len(forecast.numbers(day)))

@@ -105,4 +105,7 @@ def _connected_store(store: Store, exists: Sequence[bool]) -> Store:
     def connected_w(powers_w: Powers) -> Powers:
         return tuple(power_w if is_there else 0 for power_w, is_there in zip(powers_w, exists, strict=True))
 
+    store = store.with_intervals(
+        [now._replace(solar_w=now.solar_w * is_there) for now, is_there in zip(store.intervals, exists, strict=False)]
+    )
     return replace(store, charge_w=connected_w(store.charge_w), discharge_w=connected_w(store.discharge_w))

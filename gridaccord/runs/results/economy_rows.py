@@ -8,7 +8,7 @@ from dataclasses import replace
 from actors.fleet.production import costs_per_h, per_mwh
 from actors.fleet.roles import Identity
 from coordinator.commitment.bands import bands
-from coordinator.commitment.costs import as_operated, switches, switching_costs_micro
+from coordinator.commitment.costs import as_operated, store_costs_micro_per_h, switches, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Output
 from coordinator.commitment.pricing.result import Priced
@@ -161,7 +161,10 @@ def _planned_costs_per_h(
         curve = Curve.of((output or Output(0)).offer(name, ""))
         return sum(costs_per_h(identities[name], curve, position_w[name][number]))
 
-    costs = {store.name: [0.0] * len(numbers) for store in planned.assets.stores}
+    costs = {
+        store.name: [micro / MICRO for micro in store_costs_micro_per_h(store, *own, priced.duration_s)]
+        for store, own in zip(planned.assets.stores, planned.plan.store_plans, strict=True)
+    }
     costs |= {bid.name: [per_h(bid.name, bid.output(at), at) for at in numbers] for bid in priced.book.bids if bid.name}
     for at, offers in enumerate(true.offers if true else ()):
         for one in (one for one in offers if one.id in costs):

@@ -17,7 +17,6 @@ import numpy as np
 from actors.fleet.production import per_mwh
 from actors.fleet.roles import Identity, Role
 from actors.fleet.storage import UNITS_PER_WH
-from actors.look_ahead.inventory import Inventory
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules
@@ -39,6 +38,7 @@ from gridaccord.runs.results.tables import PRODUCTION_FIGURES, Row
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.run_market import stored_choices
 from gridaccord.scenario.forecast import expected_prices
+from gridaccord.scenario.look_ahead.inventory import Inventory
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.operation import tables_of_offers
 from topology.arrays import BoolArray, FloatArray

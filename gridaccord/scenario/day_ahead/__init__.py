@@ -11,4 +11,5 @@ look_ahead  the hours after a day, and the value of what stores have left then
 handover    the states in which units pass from one part of a study to the next
 planning    plans all days in this process
 store_outlook  the look-ahead of stores for a case, also without this stage
+bound       how much more daily plans can cost than one commitment of all days
 """

@@ -174,6 +174,13 @@ def region_days(
     }
 
 
+def units_at_sites(
+    case: Case, intervals: Sequence[MarketInterval], rules: MarketRules, segments: int | None
+) -> Iterator[tuple[Unit, str]]:
+    """Yield the planned units in any intervals without a gap, each with its site."""
+    return _units(case, intervals, _running_offers(case, intervals, rules, segments or DEFAULT_SEGMENTS))
+
+
 def running_costs(
     case: Case, intervals: Sequence[MarketInterval], rules: MarketRules, segments: int | None, names: Collection[str]
 ) -> dict[str, tuple[Curve, ...]]:
@@ -303,3 +310,10 @@ def _limited(name: str, unit: Resource, rules: UnitRules, hours: float) -> Unit:
         must_run=rules.must_run,
         max_reserve_w=limit_w(rules.max_reserve_mw),
     )
+
+
+def idle_offers(case: Case) -> dict[str, Offer]:
+    """Return an empty offer for each unit that a day-ahead stage plans."""
+    planned, names = committed_units(case), case.grid.resource_names
+    sites = {names[unit.id]: unit.bus for unit in case.grid.resources if unit.id in planned}
+    return {name: Offer(name, site, 0, ()) for name, site in sites.items()}

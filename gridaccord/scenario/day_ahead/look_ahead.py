@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from math import ceil
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.horizon import lasting_store, lasting_unit
-from coordinator.commitment.model import Assets, Worth
+from coordinator.commitment.model import INTERVALS_MAX, Assets, Worth
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, days
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
+from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
 _FEW_UNITS = 10
@@ -25,14 +27,30 @@ def look_ahead_hours(case: Case, asked_h: int, *, has_stores: bool) -> int:
     return LOOK_AHEAD_MAX_H if is_small and asked_h == LOOK_AHEAD_H else asked_h
 
 
-def hours_after(intervals: Sequence[MarketInterval], day: range, hours: int) -> range:
-    """Return the intervals that follow a day without a gap, and begin within these hours and within the next day."""
+def days_seen(hours: int) -> int:
+    """Return the number of later days into which a look-ahead reaches."""
+    return max(ceil(hours / LOOK_AHEAD_MAX_H), 1)
+
+
+def hours_after(intervals: Sequence[MarketInterval], day: range, hours: int, most_days: int = 1) -> range:
+    """Return the intervals that follow a day without a gap, and begin within these hours and days.
+
+    Raises ConfigurationError if a plan cannot hold them.
+    """
     end_s, last = intervals[day[-1]].end_s, day.stop
     while last < len(intervals) and intervals[last].start_s < end_s + hours * SECONDS_PER_HOUR:
+        if intervals[last].start_s != intervals[last - 1].end_s:
+            break
         last += 1
-    if last == day.stop or intervals[day.stop].start_s != end_s:
+    if last == day.stop:
         return range(day.stop, day.stop)
-    return range(day.stop, day.stop + len(days(intervals[day.stop : last])[0]))
+    count = days(intervals[day.stop : last])[:most_days][-1].stop
+    if count > INTERVALS_MAX:
+        most_h = INTERVALS_MAX * intervals[day.stop].duration_s // SECONDS_PER_HOUR
+        raise ConfigurationError(
+            f"`look_ahead_h`: a plan sees at most {INTERVALS_MAX} later intervals; give at most {most_h} hours"
+        )
+    return range(day.stop, day.stop + count)
 
 
 def with_refilled_stores(assets: Assets) -> Assets:

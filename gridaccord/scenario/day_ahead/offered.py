@@ -10,7 +10,7 @@ from actors.fleet.minimums import is_withheld
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Output, Unit
-from coordinator.commitment.unit_rows import is_possible
+from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
 

@@ -25,6 +25,7 @@ from coordinator.commitment.model import (
     gap_between,
     is_small,
 )
+from coordinator.commitment.pricing.ramps import Anchor, ramp_anchors, tight_intervals
 from coordinator.commitment.pricing.refinement import with_focus, with_true_cost
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
@@ -223,6 +224,19 @@ class PlannedDay:
             for unit, plan in zip(day.assets.units, self.stage.planned[region].plan.units, strict=True):
                 yield region, unit, plan
 
+    @cached_property
+    def ramping_units(self) -> list[str]:
+        """The units that use up a ramp in a day without day-ahead prices."""
+        return [] if self.priced else [unit.name for _, unit, plan in self.units if any(tight_intervals(unit, plan))]
+
+    @cached_property
+    def ramp_anchors(self) -> Mapping[int, Mapping[str, Anchor]]:
+        """The prices at these units, by the number of the interval. Raises SolverError."""
+        if not (self.ramping_units and self.stage.grids):
+            return {}
+        regions = [(self.inputs[region], self.stage.grids[region]) for region in sorted(self.inputs)]
+        return ramp_anchors(regions, next(iter(self.stage.planned.values())).turn.plans, self.stage.rules)
+
     @property
     def cost(self) -> PlanCost | None:
         """The expected cost and its bound. The plans of earlier releases have none."""
@@ -324,8 +338,11 @@ def _lower(planned: Output, final: Output) -> Output:
     return Output(planned.min_w, steps if len(steps) <= STEPS_MAX else planned.steps, min_cost)
 
 
-def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[Diagnostic]:
-    """Yield what the plans could not achieve. Each kind of problem gets one line, about its first day."""
+def plan_warnings(planned: Sequence[PlannedDay], priced_ramps_s: Container[int] = ()) -> Iterator[Diagnostic]:
+    """Yield what the plans could not achieve. Each kind of problem gets one line, about its first day.
+
+    `priced_ramps_s` has the starts of the days whose prices include their ramps.
+    """
 
     def line(affected: Sequence[PlannedDay], problem: Diagnostic) -> Diagnostic:
         others = len(affected) - 1
@@ -344,6 +361,10 @@ def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[Diagnostic]:
         yield line(wide, first_gap)
     if stores := next((day.given_stores for day in planned if day.given_stores and any(day.units)), ()):
         yield given_stores_warning(stores)
+    if banded := [day for day in planned if day.ramping_units and day.intervals[0].start_s not in priced_ramps_s]:
+        units = banded[0].ramping_units
+        problem = f"the ramps of {some_of(units)} bind, but the prices leave out their cost"
+        yield line(banded, codes.PRICES_WITHOUT_RAMPS(problem, units, codes.PRICES_WITHOUT_RAMPS.remedy))
     if cut := [day for day in planned if day.cut_off]:
         problem = counted("units whose series break a ramp or minimum time at once", cut[0].cut_off)
         yield line(cut, codes.SERIES_BREAK_UNIT_RULES(problem, (unit for day in cut for unit in day.cut_off)))

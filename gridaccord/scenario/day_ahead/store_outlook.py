@@ -16,17 +16,18 @@ from actors.fleet.plan import MILLION, PlannedStore, Target
 from actors.fleet.previews import Previews
 from actors.fleet.storage import UNITS_PER_WH, expected_powers_w, stored_after
 from actors.fleet.store_offers import offer_from_target
-from actors.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
-from actors.look_ahead.periods import Period, StoreLimits, StoreSite, followers
-from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
 from coordinator.commitment.model import Store, Worth
+from coordinator.commitment.programs.look_ahead import OUTAGE_DOUBT, LookAhead
+from coordinator.commitment.programs.periods import Period
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Offer, OfferBook, Step, tabulate
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, days
 from gridaccord.scenario.day_ahead.planning import DayPlans
-from gridaccord.scenario.day_ahead.stores import ending_at, is_recordable, record_of, recorded_worth
+from gridaccord.scenario.day_ahead.stores import ending_at, energy_per_recorded, is_plain, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
+from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
+from gridaccord.scenario.look_ahead.sites import StoreSite, followers, store_limits
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.varying import Values, of_network, varied_grid
@@ -88,6 +89,7 @@ class StoreOutlook:
     seam_values: WaterValues = field(default_factory=dict)
     excerpts: Excerpts = field(default_factory=dict)
     is_exact: bool = False
+    moves_any_store: bool = True
     previews: Previews | None = None
     revision: Revision | None = None
     leader: StoreOutlook | None = None
@@ -223,20 +225,35 @@ class StoreOutlook:
         plans = ((numbers, self._outlooks[0].excerpt(numbers)) for numbers in stretches if numbers and self.followers)
         return {self.intervals[numbers.start].start_s: excerpt for numbers, excerpt in plans if excerpt}
 
-    def recorded_values(self, stop: int, day_stop: int | None = None) -> dict[str, Worth]:
+    def recorded_values(self, stop: int, day_stop: int | None = None, weight: float = 1.0) -> dict[str, Worth]:
         """Return the `terminal_values` for the day-ahead stage, with the water values before `day_stop`."""
         values: dict[str, Worth] = {}
         if not self._recordable:
             return values
         for site, (name, worth) in zip(self.followers, self.terminal_values(stop).items(), strict=True):
             price = self.target(name, day_stop - 1).value_micro_per_mwh if day_stop else 0
-            values[name] = recorded_worth(site.store, worth, price)
+            values[name] = recorded_worth(site.store, worth, price, weight)
         return values
 
     def water_value(self, name: str, stop: int) -> int:
         """Return the marginal value of a store's energy before the interval `stop`, in micro-units per MWh."""
         is_end = stop in self._ends and self.intervals[stop - 1].end_s not in self.levels_wh
         return 0 if is_end else self.target(name, stop - 1).value_micro_per_mwh
+
+    def number_after_cut(self, time_s: int) -> int | None:
+        """Return the number of the interval that begins at a time, if another one ends then."""
+        number = bisect_right(self.intervals, time_s, key=lambda timed: timed.start_s) - 1
+        return number if number > 0 and self.intervals[number - 1].end_s == time_s else None
+
+    def traded_values(self, time_s: int) -> dict[str, float]:
+        """Return the weighted value of a recorded MWh at a cut or at the end of a cycle, by the name of the store."""
+        values = self.seam_values.get(time_s, {})
+        if not values and (stop := self.number_after_cut(time_s)):
+            values = {name: self.water_value(name, stop) / MILLION for name in self._recordable}
+        near = self.intervals[self.number_after_cut(time_s) or 0]
+        weight = near.hours * SECONDS_PER_HOUR / near.duration_s
+        stores = (site.store for site in self.followers if site.store.name in values)
+        return {store.name: values[store.name] * weight * energy_per_recorded(store) for store in stores}
 
     def records(self, numbers: range) -> list[tuple[Store, str]]:
         """Return the stores that the day-ahead stage plans in these intervals, each with its bus."""
@@ -262,7 +279,7 @@ class StoreOutlook:
             return {}
         numbers = self.within_stretch(numbers)
         periods = [self.period(number, known.intervals[number], known.book_of(number)) for number in numbers]
-        limits = StoreLimits.of([site.store for site in self.followers], numbers)
+        limits = store_limits([site.store for site in self.followers], numbers)
         initial_wh = np.array([max(levels[name], 0) / UNITS_PER_WH for name in self._columns])
         terminal = list(self.terminal_values(numbers.stop).values())
         doubt = OUTAGE_DOUBT if known.intervals[numbers[-1]] != self.intervals[numbers[-1]] else 0.0
@@ -282,9 +299,11 @@ class StoreOutlook:
 
     @cached_property
     def unrecordable(self) -> tuple[str, ...]:
-        """The stores that would follow a day's plan, but whose rules that plan cannot describe."""
-        market_days = days(self.intervals) if self.followers else []
-        return tuple(store.name for store in self._free_stores if not is_recordable(store, market_days))
+        """The stores that would follow a day's plan, but whose rules an earlier protocol cannot describe."""
+        if self.moves_any_store or not self.followers:
+            return ()
+        time = days(self.intervals), self.intervals[0].duration_s
+        return tuple(store.name for store in self._free_stores if not is_plain(store, *time))
 
     @property
     def _free_stores(self) -> list[PlannedStore]:

@@ -16,7 +16,7 @@ from itertools import pairwise
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import switches
 from coordinator.commitment.model import Assets, Output, Unit
-from coordinator.commitment.unit_rows import is_possible
+from coordinator.commitment.programs.feasibility import is_possible
 
 
 def with_possible_units(assets: Assets) -> Assets:

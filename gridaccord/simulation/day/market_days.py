@@ -22,11 +22,12 @@ from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Output, Unit
 from coordinator.commitment.pricing.availability import Derate, derated_w
 from coordinator.commitment.pricing.refinement import Focus, with_focus
+from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.commitment.stage import Say, quiet
-from coordinator.commitment.unit_rows import is_possible
 from coordinator.day_ahead.books import Instruction
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import differs
@@ -55,6 +56,7 @@ from topology.arrays import FloatArray, IntArray
 from topology.units import watts
 from topology.varying import Values
 
+_SAME_MICRO_PER_MWH = 10_000
 TOTALS = (
     "planned_cost",
     "forecast_error_cost",
@@ -123,6 +125,7 @@ class MarketDays:
         self._known_to_stores: _Commitment | None = None
         self._final_offers: dict[str, Output] = {}
         self._forgotten_days = 0
+        self._priced_ramps_s: set[int] = set()
 
     def _add_bidders(self, strategic: Collection[str]) -> None:
         market = self._setting.market
@@ -177,7 +180,7 @@ class MarketDays:
     @property
     def warnings(self) -> tuple[Diagnostic, ...]:
         """What the plans so far could not achieve."""
-        return (*plan_warnings(self.planned[self._forgotten_days :]), *self.accounts.warnings)
+        return (*plan_warnings(self.planned[self._forgotten_days :], self._priced_ramps_s), *self.accounts.warnings)
 
     def forget_warnings(self) -> None:
         """Leave the plans so far out of the `warnings`."""
@@ -286,6 +289,8 @@ class MarketDays:
             self.planned += plans.reached[len(self.planned) : index + 1]
         self._day_ahead = _Commitment(self.planned[index], periods.start, outages)
         self._follow(self._day_ahead)
+        if self._setting.market.planning.prices_ramps and self.day.ramp_anchors:
+            self._priced_ramps_s.add(self.day.intervals[0].start_s)
 
     def _follow(self, commitment: _Commitment) -> None:
         self._latest = commitment
@@ -452,6 +457,9 @@ class MarketDays:
         timed = self._setting.market.intervals[self._opened]
         for name, unit in self.units.items():
             unit.close(round(power_w[self._place[name]]))
+        for name, anchor in self._setting.market.ramp_anchors(self._opened).items():
+            if abs(price[self._place[name]] / (1 << PRICE_BITS) - anchor.price_micro_per_mwh) > _SAME_MICRO_PER_MWH:
+                self._priced_ramps_s.discard(self.day.intervals[0].start_s)
         operated = None
         instructed: list[Instruction] = []
         if self.has_positions and self._opened == self._numbers[-1]:

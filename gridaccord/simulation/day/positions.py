@@ -11,9 +11,9 @@ from actors.fleet.production import costs_per_h
 from actors.fleet.roles import Identity
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH
 from coordinator.commitment.bands import Band
-from coordinator.commitment.costs import day_cost_micro
+from coordinator.commitment.costs import day_cost_micro, store_costs_micro_per_h
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.interval.statements.schedules import Curve
@@ -40,6 +40,9 @@ def planned_costs(
                 flexed_cost += flexed * timed.hours
         for unit, plan in zip(inputs.assets.units, day.stage.planned[region].plan.units, strict=True):
             cost += day_cost_micro(unit, plan.on, sold_w[unit.name], inputs.assets.duration_s) * day.scale
+        for store, own in zip(inputs.assets.stores, day.stage.planned[region].plan.store_plans, strict=True):
+            per_h = store_costs_micro_per_h(store, *own, inputs.assets.duration_s)
+            cost += sum(micro * timed.hours for micro, timed in zip(per_h, day.intervals, strict=True)) / MILLION
     return cost, flexed_cost
 
 

@@ -17,14 +17,15 @@ from actors.fleet.bidders import Store
 from actors.fleet.plan import PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels
 from actors.fleet.store_offers import ROUNDING_W, with_callable_reserve
-from actors.look_ahead.coarse import columns_of
-from actors.look_ahead.periods import Period, StoreLimits
-from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
-from actors.look_ahead.targets import Trajectory, targets_of
-from coordinator.commitment.model import Assets
+from coordinator.commitment.model import SECONDS_PER_HOUR, Assets
+from coordinator.commitment.programs.look_ahead import OUTAGE_DOUBT, LookAhead
+from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MICRO, build_book
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import beginning_at
+from gridaccord.scenario.look_ahead.coarse import columns_of
+from gridaccord.scenario.look_ahead.sites import store_limits
+from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.day.schedules import Expected
 from topology.arrays import FloatArray
@@ -83,12 +84,8 @@ class RunningStores:
         self._position_w = np.array([sold_w[store.name] for store in self._stores], dtype=np.float64).T
         self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO
         self._awards = {is_down: self._awards_of(day, is_down=is_down) for is_down in (False, True)}
-        # The day-ahead market knows one least level for each recorded store. Any other store has sold only its bid.
-        recorded = {record.name for region in day.inputs.values() for record in region.assets.stores}
-        first = numbers.start // self._market.parts
-        self._least_wh = {
-            store.name: store.limits_in(first).least_wh for store in self._forecast if store.name in recorded
-        }
+        self._recorded = {record.name for region in day.inputs.values() for record in region.assets.stores}
+        self._unused = {sold.name: sold.unused for priced in day.priced.values() for sold in priced.positions}
 
     def _awards_of(self, day: PlannedDay, *, is_down: bool) -> tuple[FloatArray, FloatArray]:
         """Return the stores' reserve in one direction, and its price per MW and hour, by period and store."""
@@ -126,8 +123,8 @@ class RunningStores:
         stop = self._outlook.within_stretch(range(first, first + len(expected))).stop
         periods = [*map(self._period, range(first, stop), expected)]
         periods[0] = periods[0]._replace(hours=periods[0].hours * left, weight_h=periods[0].weight_h * left)
-        now = StoreLimits.of(self._stores, range(number, number + left)).merged(np.arange(left))
-        limits = StoreLimits.joined([now, StoreLimits.of(self._forecast, range(first + 1, stop))])
+        now = store_limits(self._stores, range(number, number + left)).merged(np.arange(left))
+        limits = StoreLimits.joined([now, store_limits(self._forecast, range(first + 1, stop))])
         levels = [max(self.bidders[store.name].level, 0) for store in self._stores]
         initial_wh = np.array([level / UNITS_PER_WH for level in levels])
         terminal = list(self._outlook.terminal_values(stop).values())
@@ -137,35 +134,51 @@ class RunningStores:
         rest_of_day = slice(first - self._numbers.start // parts, None)
         position_w = self._position_w[rest_of_day]
         program.prefer(position_w)
-        least_wh = np.minimum(limits.least_wh, [self._least_wh.get(store.name, np.inf) for store in self._stores])
+        least_wh = limits.least_wh[: len(position_w)].copy()
+        for column, store in enumerate(self._forecast):
+            # A call of reserve may take the energy that a recorded store keeps only for the end of the day.
+            if store.name in self._recorded:
+                least_wh[-1, column] = min(
+                    least_wh[-1, column], store.limits_in(max(first + len(least_wh) - 2, 0)).least_wh
+                )
         for is_down, (award_w, reserve_price) in self._awards.items():
             program.keep_awards(award_w[rest_of_day], reserve_price[rest_of_day], least_wh, is_down=is_down)
-        plan = program.plan()
+        plan = program.plan(prices_last_mw=not keeps_positions)
         reserved_wh = program.reserved_wh(plan)
         power_w = position_w if keeps_positions else plan.power_w
         price_per_mwh = self._price_per_mwh if keeps_positions else plan.price_per_mwh
         period_of = np.arange(number, self._numbers.stop) // parts - first
         for column, store in enumerate(self._stores):
+            sold_spill_w = self._unused[store.name].spilled_w if keeps_positions else ()
             trajectory = Trajectory(
                 power_w[period_of, column].tolist(),
                 price_per_mwh[period_of, column].tolist(),
                 reserved_wh[period_of, column].tolist(),
                 float(plan.value_per_mwh[period_of[-1], column]),
+                spilled_wh=[
+                    sold_spill_w[period] * self._duration_s / SECONDS_PER_HOUR for period in period_of if sold_spill_w
+                ],
             )
             lowest = self._lowest[column][number : self._numbers.stop]
             targets = targets_of(store, number, levels[column], trajectory, lowest, self._duration_s)
             up_w = self._awards[False][0][rest_of_day][period_of, column]
-            self.targets[store.name][number:] = self._with_reserve(store, number, targets, up_w)
+            self.targets[store.name][number:] = self._with_reserve(
+                store, number, targets, up_w, least_wh[period_of, column]
+            )
         effort = ceil(len(periods) * columns_of(periods[0], sites) / _COLUMNS_PER_INTERVAL)
         self._next_plan = number + (1 if keeps_positions or effort == 1 else effort * parts)
 
-    def _with_reserve(self, store: PlannedStore, first: int, targets: list[Target], up_w: FloatArray) -> list[Target]:
+    def _with_reserve(
+        self, store: PlannedStore, first: int, targets: list[Target], up_w: FloatArray, least_wh: FloatArray
+    ) -> list[Target]:
         """Return the targets from the interval `first` on, with which a store offers its upward awards."""
-        if (least_wh := self._least_wh.get(store.name)) is None:
+        if store.name not in self._recorded:
             return targets
         return [
-            with_callable_reserve(store, number, target, int(award_w), least_wh, self._duration_s, self._outlook.rules)
-            for number, (target, award_w) in enumerate(zip(targets, up_w, strict=True), first)
+            with_callable_reserve(
+                store, number, target, int(award_w), int(lowest_wh), self._duration_s, self._outlook.rules
+            )
+            for number, (target, award_w, lowest_wh) in enumerate(zip(targets, up_w, least_wh, strict=True), first)
         ]
 
     def _period(self, period: int, expected: Expected) -> Period:

@@ -7,20 +7,13 @@ from typing import NotRequired, TypedDict
 
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.allotment import Allotment
-from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.bound import excess_cost
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.parts.spans import Span
 from gridaccord.studies.study_folder.cost_errors import CostErrors
 from topology.budgets import Usage
 from topology.grid import Budget
 
-_SHORT_SIGHT_H = 0.06
-"""Divided by the hours that a plan looks ahead, this is the share of its day's cost that a longer sight may save.
-
-No search proves this share. It covers what small random markets lose against one program over all their days.
-"""
-_LEAST_SIGHT_H = 3
 _ROUNDING_SHARE = 1e-6
 _GROSS_COSTS = ("production_cost", "flexed_cost", "shed_cost", "withdrawal_value")
 
@@ -34,33 +27,26 @@ class Accuracy(TypedDict):
     pickup: NotRequired[float]
 
 
-def accuracy_of(simulation: Simulation, span: Span, production_cost: float) -> Accuracy:
+def accuracy_of(simulation: Simulation, span: Span) -> Accuracy:
     """Return the accuracy of a part whose last interval has run. Raises SolverError."""
     setting = simulation.setting
     days = simulation.days.planned if simulation.days else []
     own = [day for day in days if span.start_s <= day.intervals[0].start_s < span.end_s]
     gaps = sum((plan.cost - plan.bound) * day.scale * MICRO for day in own if (plan := day.cost))
-    starts_s = {interval.start_s for interval in setting.market.intervals}
-    shares = sum(_short_sight_share(day) for day in own if day.intervals[-1].end_s in starts_s)
     outlook = setting.tables.outlook
     if setting.market.ahead or outlook.revision:
         # News that change a plan have a true cost, so only the plan for the first forecast can err.
         outlook = setting.honest_outlook
+    # An allotment has its own bound.
+    sees_all = setting.market.allotment or (span.is_whole and span.days == 1)
     accuracy = Accuracy(
         plans=gaps,
-        horizon=abs(production_cost) * shares / span.days,
+        horizon=0.0 if sees_all else max(excess_cost(outlook, own) - gaps, 0.0),
         stores=outlook.excess_cost(span.start_s, span.end_s),
     )
     if setting.market.case.grid.terminals:
         accuracy["pickup"] = simulation.pickup_gap_cost
     return accuracy
-
-
-def _short_sight_share(day: PlannedDay) -> float:
-    if not (day.cost and any(day.units)):
-        return 0.0
-    day_h = (day.intervals[-1].end_s - day.intervals[0].start_s) / SECONDS_PER_HOUR
-    return _SHORT_SIGHT_H / max(day.cost.hours - day_h, _LEAST_SIGHT_H)
 
 
 def with_budget_errors(

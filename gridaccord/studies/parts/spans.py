@@ -15,6 +15,7 @@ from uuid import uuid4
 from actors.fleet.plan import PlannedStore
 from actors.fleet.storage import UNITS_PER_WH, stored_after
 from gridaccord.scenario.allotment import Allotment
+from gridaccord.scenario.day_ahead.look_ahead import days_seen
 from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, StoreOutlook, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import DayPlanner
@@ -132,13 +133,14 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
     days = market.days
     midnights_s = [*(market.intervals[day.start].start_s for day in days), market.intervals[-1].end_s]
     firsts = range(0, len(days), scenario.part_days or len(days))
+    later_days = days_seen(scenario.look_ahead_h)
     levels_wh: Levels = {}
     values: WaterValues = {}
     followed: StoreOutlook | None = None
     if len(firsts) > 1:
         _check_gapless(market)
     if len(firsts) > 1 and market.parameters.stores:
-        seams = [(days[at - 1], days[at]) for at in firsts[1:]]
+        seams = [(days[at - 1], range(days[at].start, days[: at + later_days][-1].stop)) for at in firsts[1:]]
         outlook = _undivided_outlook(inputs, case, market)
         planned_wh, values = outlook.states_around(seams)
         followed = outlook if _clears_as_planned(inputs, market) else None
@@ -148,7 +150,12 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
     study_id = uuid4().hex
     spans = []
     for first, stop in pairwise([*firsts, len(days)]):
-        times_s = midnights_s[max(first - 1, 0)], midnights_s[first], midnights_s[stop], midnights_s[: stop + 2][-1]
+        times_s = (
+            midnights_s[max(first - 1, 0)],
+            midnights_s[first],
+            midnights_s[stop],
+            midnights_s[: stop + later_days + 1][-1],
+        )
         own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
         own_values = {at: values[at] for at in own_wh if at in values}
         excerpts = followed.excerpts_of(_numbers(market, *ends) for ends in pairwise(times_s)) if followed else {}
@@ -160,7 +167,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
 def _undivided_outlook(inputs: Inputs, case: Case, market: ScenarioMarket) -> StoreOutlook:
     """Return what the stores of the whole study expect. Without budgets, no unit is committed yet."""
     if _is_honest_and_nodal(inputs):
-        if market.allotment and market.allotment.for_commitment:
+        if market.allotment and market.allotment.outline:
             # The budgets hold only with the levels that suit the committed units.
             market = market.focused()
             market = market.with_plans(DayPlanner(market).planned_days())

@@ -123,7 +123,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         diagnostics=records(diagnostic for diagnostic in diagnostics if diagnostic not in incidents),
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
-        accuracy=accuracy_of(simulation, span, float(result.totals["production_cost"])),
+        accuracy=accuracy_of(simulation, span),
         clock_changes=clock_changes(setting),
         loop_flow_payments=simulation.tally.loop_flow_payments(),
         outline=outline(setting) if span.warm_up_s == span.start_s else None,

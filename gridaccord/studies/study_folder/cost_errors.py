@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NotRequired, TypedDict
 
-from gridaccord.scenario.scenario import LOOK_AHEAD_MAX_H
+from gridaccord.scenario.scenario import WEEK_H
 from gridaccord.studies import codes
 from gridaccord_base.diagnostics import (
     Diagnostic,
@@ -31,7 +31,7 @@ class CostErrors(TypedDict):
     plans: float
     """The cost of each day's commitment, less the bound that its search has proved."""
     horizon: float
-    """An allowance for what plans miss because they end within the next day."""
+    """The most that one commitment of all days could save beyond these gaps."""
     stores: float
     """What the stores could save at most if they planned all intervals together, with the same units running."""
     pickup: NotRequired[float]
@@ -105,9 +105,9 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
     if source == "rounding":
         return ""
     if source == "horizon":
-        if settings.get("look_ahead_h") == LOOK_AHEAD_MAX_H:
+        if settings.get("look_ahead_h") == WEEK_H:
             return "leave out `commitment`"
-        return f"set `look_ahead_h: {LOOK_AHEAD_MAX_H}`, or leave out `commitment`"
+        return f"raise `look_ahead_h` (up to {WEEK_H}), or leave out `commitment`"
     if settings.get("part_days") and (source == "seams" or settings.get("commitment")):
         return "raise `part_days`, or leave it out"
     if settings.get("commitment"):

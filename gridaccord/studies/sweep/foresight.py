@@ -19,12 +19,13 @@ import numpy as np
 
 from actors.fleet.production import profit, stored_price, withdrawal_cost
 from actors.fleet.roles import Role
-from actors.look_ahead.periods import Period, StoreLimits, StoreSite
-from actors.look_ahead.program import LookAhead, Plan
 from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.look_ahead import LookAhead, Plan
+from coordinator.commitment.programs.periods import Period
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, MarketRules, StepKind, build_book, tabulate
+from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
 from gridaccord.scenario.market import ScenarioMarket
 from topology.arrays import FloatArray
 from topology.regions import RegionCut
@@ -124,7 +125,7 @@ class _Horizon:
         value_per_mwh = self.last_value_per_mwh
         if count and end < total:
             periods = periods[: stop - first.number]
-            value_per_mwh = plan.value_per_mwh[len(periods)] * StoreLimits.of(self.stores, [stop]).kept[0]
+            value_per_mwh = plan.value_per_mwh[len(periods)] * store_limits(self.stores, [stop]).kept[0]
         if first.number and count and not self._is_optimal(first, periods, value_per_mwh, plan):
             return None
         cost = first.cost + self._own_costs(plan, range(first.number, first.number + len(periods)))
@@ -160,7 +161,7 @@ class _Horizon:
         return Period(self._cuts[number].network, steps, self.length_h, self.weights_h[number])
 
     def _program(self, first: _Boundary, periods: Sequence[Period], value_per_mwh: FloatArray) -> LookAhead:
-        limits = StoreLimits.of(self.stores, range(first.number, first.number + len(periods)))
+        limits = store_limits(self.stores, range(first.number, first.number + len(periods)))
         steps = zip(limits.most_wh[-1].tolist(), value_per_mwh.tolist(), strict=True)
         terminal = [Worth(0, ((round(most_wh), round(value * MICRO)),)) for most_wh, value in steps]
         return LookAhead(
@@ -176,7 +177,7 @@ class _Horizon:
 
     def _is_optimal(self, first: _Boundary, periods: Sequence[Period], value_per_mwh: FloatArray, plan: Plan) -> bool:
         """Return whether a plan stays optimal in these periods if stores may buy any initial energy at its value."""
-        before = StoreLimits.of(self.stores, [first.number - 1])
+        before = store_limits(self.stores, [first.number - 1])
         relaxed = self._program(first, periods, value_per_mwh)
         relaxed.trade_initial_energy(before.least_wh[0], before.most_wh[0], first.value_per_mwh)
 

@@ -92,7 +92,7 @@ class MarketDay:
     """The results of all intervals of a combination.
 
     `stored_mwh` is the energy in all batteries at the end. `stored_value` = (final energy - initial energy) * price,
-    summed over all stores. The price comes from `actors.look_ahead.inventory`. `foresight` has the lowest cost
+    summed over all stores. The price comes from `look_ahead.inventory`. `foresight` has the lowest cost
     that is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
     """
 

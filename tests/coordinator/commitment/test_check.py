@@ -12,7 +12,7 @@ from coordinator.commitment.bands import bands, begun, continued, offers, state_
 from coordinator.commitment.check import broken_limits, check_assets, check_plan, check_reserve
 from coordinator.commitment.costs import day_cost_micro, shares_micro, side_payment_micro
 from coordinator.commitment.model import Assets, CommitmentError, Output, Plan, State, Store, Unit, UnitPlan
-from coordinator.commitment.unit_rows import can_follow
+from coordinator.commitment.programs.unit_rows import can_follow
 from coordinator.market.offers import MarketRules
 
 MW = EUR = 1_000_000

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from coordinator.commitment.model import Output, State, Unit
-from coordinator.commitment.program import Program
-from coordinator.commitment.unit_rows import UnitColumns, can_follow
+from coordinator.commitment.programs.solver import Program
+from coordinator.commitment.programs.unit_rows import UnitColumns, can_follow
 
 HOURS = 10
 

@@ -6,7 +6,7 @@ import pytest
 
 import gridaccord as ga
 from coordinator.commitment.model import Assets, Output, State, Unit
-from coordinator.commitment.unit_rows import is_possible
+from coordinator.commitment.programs.feasibility import is_possible
 from gridaccord.simulation.day.conflicts import with_possible_units
 from tests.gridaccord.simulation.stages import two_areas
 

@@ -10,12 +10,12 @@ from dataclasses import replace
 from functools import lru_cache
 
 from actors.fleet import storage
-from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore
+from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore, StoreCosts
 from actors.fleet.production import stored_price
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.store_offers import USUAL_RULES, needed_power_w, offer_from_target, with_callable_reserve
-from actors.look_ahead.targets import Trajectory, targets_of
 from coordinator.commitment.model import SECONDS_PER_HOUR
+from coordinator.day_ahead.books import Models
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
@@ -24,6 +24,7 @@ from gridaccord.ledgers.node_ledger import interval_at
 from gridaccord.operation.gateway.bidding.keys import StoreSettings
 from gridaccord.operation.gateway.bidding.market import DAY_S, Day, Market, is_usual, period_of
 from gridaccord.operation.gateway.bidding.reports import Polled
+from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
 
 _RESOLUTION = 0.01
 """Many stores report whole percents. Within this share of the capacity, the schedules tell the level better."""
@@ -85,32 +86,12 @@ class RealStore:
         models = market.models(self._name)
         settings = self._settings
         if models and models.assets.stores and (settings is None or market.day_of(self._name)):
-            (record,) = models.assets.stores
-            kept = (record.kept_ppm / MILLION) ** (starts_s.step / models.assets.duration_s)
-            physics = Physics(record.max_wh, record.charge_ppm, record.discharge_ppm, round(kept * MILLION))
-            limits = []
-            for start_s in starts_s:
-                period = period_of(models, start_s)
-                used_wh = round(-record.inflow_w[period] * starts_s.step / SECONDS_PER_HOUR)
-                least_wh = record.final_wh if start_s + starts_s.step == models.day.end_s else record.min_wh
-                limits.append(Limits(record.charge_w[period], record.discharge_w[period], used_wh, least_wh))
-        else:
-            assert settings is not None, "a store has settings or a registered model"
-            efficiencies = (
-                round(share * MILLION) for share in (settings.charge_efficiency, settings.discharge_efficiency)
-            )
-            physics = Physics._make((settings.capacity_wh, *efficiencies, MILLION))
-            limits = [Limits(settings.charge_w, settings.discharge_w, 0, settings.min_wh)] * len(starts_s)
-        return PlannedStore(
-            self._name,
-            tuple(limits),
-            physics.capacity_wh,
-            stored_wh=0,
-            charge_per_mille=physics.charge_ppm // PER_MILLE,
-            discharge_per_mille=physics.discharge_ppm // PER_MILLE,
-            kept_ppm=physics.kept_ppm,
-            physics=(physics,),
-        )
+            return _registered_store(models, starts_s)
+        assert settings is not None, "a store has settings or a registered model"
+        efficiencies = (round(share * MILLION) for share in (settings.charge_efficiency, settings.discharge_efficiency))
+        physics = Physics._make((settings.capacity_wh, *efficiencies, MILLION))
+        limits = [Limits(settings.charge_w, settings.discharge_w, 0, settings.min_wh)] * len(starts_s)
+        return _planned_store(self._name, settings.capacity_wh, limits, [physics])
 
     def offer(self, market: Market) -> Curve | None:
         """Return the offer from the level at which the interval will begin, or None if that level is unknown."""
@@ -164,8 +145,52 @@ class RealStore:
         # A vehicle keeps the energy for its trip, which the day-ahead market does not know.
         if not (self._settings and self._settings.ready):
             for record in day.models[self._name].assets.stores:
-                target = with_callable_reserve(store, 0, target, sold.up_w[periods[0]], record.min_wh, duration_s)
+                target = with_callable_reserve(
+                    store, 0, target, sold.up_w[periods[0]], record.at(periods[0]).min_wh, duration_s
+                )
         return offer_from_target(store, 0, target, level, duration_s)
+
+
+def _registered_store(models: Models, starts_s: range) -> PlannedStore:
+    (record,) = models.assets.stores
+    limits = []
+    physics = []
+    for start_s in starts_s:
+        period = period_of(models, start_s)
+        now = record.at(period)
+        kept = (now.kept_ppm / MILLION) ** (starts_s.step / models.assets.duration_s)
+        physics.append(Physics(now.max_wh, now.charge_ppm, now.discharge_ppm, round(kept * MILLION)))
+        used_wh = round(-record.inflow_w[period] * starts_s.step / SECONDS_PER_HOUR)
+        least_wh = record.final_wh if start_s + starts_s.step == models.day.end_s else now.min_wh
+        costs = StoreCosts(*now.prices, kinks=record.kinks)
+        limits.append(
+            Limits(
+                record.charge_w[period],
+                record.discharge_w[period],
+                used_wh,
+                least_wh,
+                now.solar_w,
+                costs,
+                record.is_sealed,
+            )
+        )
+    # The price of charging already has the fuel.
+    return replace(
+        _planned_store(record.name, record.max_wh, limits, physics), fuel_micro_per_mwh=0 if record.burns_fuel else None
+    )
+
+
+def _planned_store(name: str, capacity_wh: int, limits: list[Limits], physics: list[Physics]) -> PlannedStore:
+    return PlannedStore(
+        name,
+        tuple(limits),
+        capacity_wh,
+        stored_wh=0,
+        charge_per_mille=physics[0].charge_ppm // PER_MILLE,
+        discharge_per_mille=physics[0].discharge_ppm // PER_MILLE,
+        kept_ppm=physics[0].kept_ppm,
+        physics=tuple(physics),
+    )
 
 
 def _expected_prices(market: Market, name: str, starts_s: range) -> tuple[int, ...]:

@@ -1,7 +1,11 @@
 """A battery can cover a peak of 5 MW, and so avoid a start that costs 5,000."""
 
+from dataclasses import replace
+
 import pytest
 
+from gridaccord.scenario.market import market_of as scenario_market
+from gridaccord.scenario.market_stages import DayPlanner
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.support.diagnostics import raised
 
@@ -10,30 +14,69 @@ COAL = {"coal": ("a", "coal", 0, 105, 1, 20)}
 GAS = {"gas": ("a", "gas", 30, 60, 0.4, 23)}
 STORE_COLUMNS = ["bus", "max_mwh", "charge_mw", "discharge_mw", "charge_efficiency", "discharge_efficiency"]
 OPTIMUM = 20 * (405 + 5 / 0.81)
+KEYS = pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 WEAR = {"discharge_per_mwh:battery": 0.01}
 
 
-def town(series, has_gas=True):
-    series = {"demand:a": [100, 100, 110, 100], **series}
-    market = market_of({"a": "town"}, COAL | GAS if has_gas else COAL, series, starts=has_gas and {"gas": 5000})
-    return market.with_tables(stores=rows(STORE_COLUMNS, battery=("a", 20, 10, 10, 0.9, 0.9)))
+def without_battery(series):
+    return market_of({"a": "town"}, COAL | GAS, {"demand:a": [100, 100, 110, 100], **series}, starts={"gas": 5000})
 
 
-@pytest.mark.parametrize("key", ["commitment", "day_ahead"])
-@pytest.mark.parametrize(("market", "cost"), [(town({}), OPTIMUM), (town(WEAR, has_gas=False), OPTIMUM + 0.05)])
-def test_a_plan_is_exact_without_a_cost_or_without_a_start(market, cost, key):
-    result = market.with_keys(**{key: True}, strict=True).study().simulate()
-    assert result.totals["total_cost"] == pytest.approx(cost, abs=0.01)
+def town(series):
+    return without_battery(series).with_tables(stores=rows(STORE_COLUMNS, battery=("a", 20, 10, 10, 0.9, 0.9)))
 
 
-@pytest.mark.parametrize("key", ["commitment", "day_ahead"])
-@pytest.mark.parametrize("series", [WEAR, {"charge_efficiency:battery": [0.9, 0.9, 0.9, 0.89]}])
-def test_a_plan_that_cannot_move_the_battery_is_inexact(series, key):
-    result = town(series).with_keys(**{key: True}).study().simulate()
-    diagnostic = raised("store-outside-plan", result.diagnostics)
+def cost_of(market, key):
+    return market.with_keys(**{key: True}).study().simulate().totals["total_cost"]
+
+
+@KEYS
+@pytest.mark.parametrize(
+    ("series", "extra"),
+    [
+        ({}, 0),
+        (WEAR, 0.01 * 5),
+        ({"charge_per_mwh:battery": 0.01}, 0.01 * 5 / 0.81),
+        ({"charge_efficiency:battery": [0.9, 0.9, 0.9, 0.89]}, 0),
+        ({"max_mwh:battery": [20, 20, 20, 1]}, 0),
+    ],
+)
+def test_a_cent_costs_a_cent_for_each_mwh_and_an_idle_hour_changes_nothing(series, extra, key):
+    assert cost_of(town(series).with_keys(strict=True), key) == pytest.approx(OPTIMUM + extra, abs=0.002)
+
+
+@KEYS
+def test_a_battery_with_solar_panels_saves_the_start(key):
+    battery = {"name": "roof", "bus": "a", "power_mw": 10, "energy_mwh": 20, "initial": 0, "efficiency": 0.81}
+    market = without_battery({}).with_keys(batteries=[battery | {"solar_mw": 1}])
+    assert cost_of(market, key) == pytest.approx(20 * (3 * 99 + 105 + 4 / 0.81), abs=0.002)
+
+
+@KEYS
+def test_a_plant_with_a_heat_tank_saves_the_start(key):
+    plant = {
+        "name": "works",
+        "bus": "a",
+        "power_mw": 10,
+        "fuel_per_mwh": 20,
+        "tank_mwh": 1,
+        "initial": 0,
+        "drawn_mw": 0,
+    }
+    assert cost_of(without_battery({}).with_keys(chp_plants=[plant]), key) == pytest.approx(
+        20 * 405 + 50 * 5, abs=0.002
+    )
+
+
+def test_a_chain_of_an_earlier_release_cannot_move_the_battery_and_says_so():
+    study = town(WEAR).with_keys(commitment=True).study()
+    market = scenario_market(study.scenario, study.case, on_chains=False, with_plans=False)
+    (day,) = DayPlanner(replace(market, planning=market.planning._replace(is_before_0_8=True))).planned_days()
+    diagnostic = raised("store-outside-plan", list(day.warnings))
     assert (diagnostic.kind, diagnostic.subjects) == ("inexact_result", ("storage-battery",))
 
 
 @pytest.mark.slow
-def test_a_run_marks_such_a_plan_too(tmp_path):
-    assert raised("store-outside-plan", town(WEAR).with_keys(commitment=True).run(tmp_path).diagnostics)
+def test_chains_accept_the_plan_of_a_battery_with_wear(tmp_path):
+    run = town(WEAR).with_keys(day_ahead=True, strict=True).run(tmp_path)
+    assert run.totals["total_cost"] == pytest.approx(OPTIMUM + 0.05, abs=0.01)

@@ -5,11 +5,11 @@ import json
 import pytest
 
 import gridaccord as ga
-from actors.look_ahead import outlook
 from benchmarks.seasonal import seasonal_network
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
 from gridaccord.runs.runner.run_market import stored_case
+from gridaccord.scenario.look_ahead import outlook
 from gridaccord.simulation import cycles
 from gridaccord.studies.study_folder.folder import StudyFolder
 from tests.gridaccord.markets.support.pypsa_networks import cost_and_shed, town, with_dam, with_double_line

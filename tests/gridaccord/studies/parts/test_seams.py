@@ -7,8 +7,8 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from actors.look_ahead import outlook
 from gridaccord.api.studies import StudyWarning
+from gridaccord.scenario.look_ahead import outlook
 from gridaccord.studies.parts import worker
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, in_parts, towns

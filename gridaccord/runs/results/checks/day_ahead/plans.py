@@ -10,7 +10,8 @@ from itertools import accumulate, pairwise
 
 from coordinator.commitment.bands import begun
 from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.model import State, Store, Unit, UnitPlan
+from coordinator.commitment.model import State, Store, Unit, UnitPlan, Unused
+from coordinator.commitment.storage import discharged_w, power_range_w, spillable_w
 from coordinator.day_ahead.books import NAME, SidePayment
 from coordinator.day_ahead.history import PlannedDay
 from coordinator.day_ahead.uplift import carrier_prices, product_values
@@ -109,9 +110,9 @@ class DayAheadChecks:
             if unit.name not in day.released:
                 last_w = None if power_w[-1] is None else (power_w[-1], power_w[-1])
                 ends[planned.day.end_s, unit.name] = State(own.on[-1], lasted, last_w)
-        for store, planned_w in zip(planned.assets.stores, planned.plan.stores, strict=True):
+        for store, (planned_w, unused) in zip(planned.assets.stores, planned.plan.store_plans, strict=True):
             self._registered(region.name, day, store, ends.get((planned.day.start_s, store.name)))
-            left_wh = self._store(region.name, day, store, planned_w, powers(store.name))
+            left_wh = self._store(region.name, day, store, planned_w, unused, powers(store.name))
             if store.name not in day.released:
                 ends[planned.day.end_s, store.name] = left_wh
         if day.lines is not None:
@@ -151,24 +152,29 @@ class DayAheadChecks:
             self.commitments.add_condition(lasted >= least, intervals[first], region, unit.name, problem)
         return min(found[-1][2], 2**32 - 1)
 
-    def _store(self, region: str, day: PlannedDay, store: Store, planned_w: Sequence[int], power_w: Powers) -> Fraction:
+    def _store(
+        self, region: str, day: PlannedDay, store: Store, planned_w: Sequence[int], unused: Unused, power_w: Powers
+    ) -> Fraction:
         """Check that a store's plan keeps its limits, and check its schedules. Return its last planned energy in Wh."""
         intervals = day.planned.intervals
         energy_wh, hours = Fraction(store.initial_wh), Fraction(intervals[0].duration_s, _HOUR_S)
         for number, (interval, wanted_w, got_w) in enumerate(zip(intervals, planned_w, power_w, strict=True)):
             if got_w is not None and day.rules.has(Rule.PLANNED_STORES_BID):
-                excess_w = max(0, got_w - store.discharge_w[number], -got_w - store.charge_w[number])
+                low_w, high_w = power_range_w(store, number)
+                excess_w = max(0, got_w - high_w, low_w - got_w)
                 self.limits.add_deviation(excess_w, interval, region, f"{store.name}, scheduled power")
             elif got_w is not None:
                 self.limits.add_deviation(abs(got_w - wanted_w), interval, region, f"{store.name}, planned power")
-            beyond_w = max(0, wanted_w - store.discharge_w[number], -wanted_w - store.charge_w[number])
+            own_w = discharged_w(store, number, wanted_w, unused)
+            beyond_w = max(0, own_w - store.discharge_w[number], -own_w - store.charge_w[number])
             self.limits.add_deviation(beyond_w, interval, region, f"{store.name}, highest power")
-            factor = Fraction(store.charge_ppm, _MILLION) if wanted_w < 0 else Fraction(_MILLION, store.discharge_ppm)
-            energy_wh = energy_wh * store.kept_ppm / _MILLION - wanted_w * factor * hours
-            energy_wh = min(energy_wh + store.inflow_w[number] * hours, max(energy_wh, Fraction(store.max_wh)))
-            least_wh = store.final_wh if interval == intervals[-1] else store.min_wh
-            is_within = least_wh - _STORE_WH <= energy_wh <= store.max_wh + _STORE_WH
-            problem = f"it holds {round(energy_wh)} Wh, outside {least_wh} to {store.max_wh} Wh"
+            now = store.at(number)
+            factor = Fraction(now.charge_ppm, _MILLION) if own_w < 0 else Fraction(_MILLION, now.discharge_ppm)
+            energy_wh = energy_wh * now.kept_ppm / _MILLION + (store.inflow_w[number] - own_w * factor) * hours
+            wanted_spill_wh = max(energy_wh - now.max_wh, unused.at(number)[0] * hours, Fraction(0))
+            energy_wh -= min(wanted_spill_wh, spillable_w(store, number, interval.duration_s) * hours)
+            is_within = store.least_wh(number) - _STORE_WH <= energy_wh <= now.max_wh + _STORE_WH
+            problem = f"it holds {round(energy_wh)} Wh, outside {store.least_wh(number)} to {now.max_wh} Wh"
             self.commitments.add_condition(is_within, interval, region, store.name, problem)
         return energy_wh
 

@@ -1,4 +1,9 @@
-"""The variables and constraints of a unit or a store, in MW and in whole units of money.
+"""The variables and constraints of a unit, in MW and in whole units of money.
+
+    switching      on - on before = start - stop
+    minimum times  the starts in the last `min_up` intervals <= on; the stops in the last `min_down` intervals <= 1 - on
+    power          minimum * on <= power; power + reserve <= maximum * on, and less near a start or a stop
+    ramps          power + reserve - power before <= ramp up; power before - power <= ramp down
 
 The formulation is tight: its relaxation is close to the integer optimum. See Knueven, Ostrowski and Watson, "On
 mixed-integer programming formulations for the unit commitment problem", INFORMS J. Computing 32(4), 2020.
@@ -7,42 +12,70 @@ mixed-integer programming formulations for the unit commitment problem", INFORMS
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import pairwise
+from typing import NamedTuple
 
 import numpy as np
 
 from coordinator.commitment.check import broken_limits
 from coordinator.commitment.costs import switches, switching_costs_micro
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, CommitmentError, Output, Store, Unit, Worth
-from coordinator.commitment.program import Program, Terms, times
+from coordinator.commitment.model import (
+    MILLION,
+    SECONDS_PER_HOUR,
+    Output,
+    State,
+    Unit,
+)
+from coordinator.commitment.programs.formulation import Formulation, Terms, times
 from coordinator.commitment.rounding import unit_plan
-from coordinator.market.errors import InfeasibleError
 from topology.arrays import FloatArray
 
 _PARTLY = 1e-6
+
+
+class Weights(NamedTuple):
+    """The factors of costs in each interval: of those per hour, and of starts and stops."""
+
+    running: Sequence[float]
+    switching: Sequence[float]
 
 
 class UnitColumns:
     """Adds a unit to a program. `on` and `reserve` have a column for each interval, and `power` an expression.
 
     `decided` fixes when the unit runs. The plan leaves the share `spare` of each ramp to the market.
+    A unit that `begins_anyhow` may have been on or off before, so the program bounds the cost from any state.
     """
 
     def __init__(
-        self, program: Program, unit: Unit, count: int, duration_s: int, decided: Sequence[bool] | None, spare: float
+        self,
+        program: Formulation,
+        unit: Unit,
+        count: int,
+        duration_s: int,
+        decided: Sequence[bool] | None,
+        spare: float,
+        weights: Weights | None = None,
+        *,
+        begins_anyhow: bool = False,
     ) -> None:
+        if begins_anyhow:
+            unit = replace(unit, before=State(unit.output(0) is not None, max(unit.min_up, unit.min_down)))
+        self._begins_anyhow = begins_anyhow
         self._program, self._unit, self._count = program, unit, count
         self._outputs = [unit.output(number) or Output(0) for number in range(count)]
         # A unit whose limits change may need its whole ramp to follow them.
         usable = 1 - spare if len(unit.outputs) == 1 else 1
         self._up_w, self._down_w = unit.ramp_up_w * usable, unit.ramp_down_w * usable
         hours = duration_s / SECONDS_PER_HOUR
-        self.least, self.most = _possible(unit, count)
+        running, self._switching = weights or Weights([hours] * count, [1.0] * count)
+        self.least, self.most = possible_states(unit, count)
         if decided is not None:
             self.least = self.most = np.array(decided, dtype=np.float64)
         self.on = [
-            program.column(least, most, output.min_cost_micro_per_h * hours / MILLION)
-            for least, most, output in zip(self.least, self.most, self._outputs, strict=True)
+            program.column(least, most, output.min_cost_micro_per_h * weight / MILLION)
+            for least, most, output, weight in zip(self.least, self.most, self._outputs, running, strict=True)
         ]
         start_cost = unit.start_costs[0][1] if unit.start_costs else 0
         self.shortest_run_cost = (start_cost + unit.min_up * hours * self._outputs[0].min_cost_micro_per_h) / MILLION
@@ -52,7 +85,7 @@ class UnitColumns:
         self.power: list[Terms] = []
         self.reserve: list[int] = []
         for number in range(count):
-            self._add_power(number, hours)
+            self._add_power(number, running[number])
             if not self._is_fixed or self.most[max(number - 1, 0) : number + 1].any():
                 self._add_ramps(number)
 
@@ -79,17 +112,20 @@ class UnitColumns:
         start, stop = [program.column(0, 0)] * self._count, [program.column(0, 0)] * self._count
         costs_micro = switching_costs_micro(self._unit, on)
         for number, _ in switches(self._unit, on):
-            (start if on[number] else stop)[number] = program.column(1, 1, costs_micro[number] / MILLION)
+            (start if on[number] else stop)[number] = program.column(
+                1, 1, costs_micro[number] * self._switching[number] / MILLION
+            )
         return start, stop
 
     def _add_switches(self) -> tuple[list[int], list[int]]:
         program, unit = self._program, self._unit
-        self._stop = [program.column(0, 1, unit.stop_cost_micro / MILLION) for _ in self.on]
+        self._stop = [program.column(0, 1, unit.stop_cost_micro * weight / MILLION) for weight in self._switching]
         self._start = [self._new_start(number) for number in range(self._count)]
         for number, on in enumerate(self.on):
             before = [(self.on[number - 1], -1.0)] if number else []
             was_on = 0 if number else int(unit.before.on)
-            program.row([(on, 1), *before, (self._start[number], -1), (self._stop[number], 1)], was_on, was_on)
+            if number or not self._begins_anyhow:
+                program.row([(on, 1), *before, (self._start[number], -1), (self._stop[number], 1)], was_on, was_on)
             starts = self._start[max(0, number + 1 - unit.min_up) : number + 1]
             program.row([*((one, 1) for one in starts), (on, -1)], high=0, is_lazy=True)
             stops = self._stop[max(0, number + 1 - unit.min_down) : number + 1]
@@ -99,12 +135,12 @@ class UnitColumns:
     def _new_start(self, number: int) -> int:
         """Add a start at its highest possible cost, and a rebate for each warmer start that a recent stop allows."""
         program, unit = self._program, self._unit
-        longest_off = number if unit.before.on else number + unit.before.intervals
+        longest_off = number if unit.before.on or self._begins_anyhow else number + unit.before.intervals
         costs = [pair for place, pair in enumerate(unit.start_costs) if not place or pair[0] <= longest_off]
-        start = program.column(0, 1, costs[-1][1] / MILLION if costs else 0)
+        start = program.column(0, 1, costs[-1][1] * self._switching[number] / MILLION if costs else 0)
         for (_, warm), (cold_from, cold) in pairwise(costs):
             if stops := self._stop[max(0, number + 1 - cold_from) : max(0, number + 1 - unit.min_down)]:
-                rebate = program.column(0, 1, (warm - cold) / MILLION)
+                rebate = program.column(0, 1, (warm - cold) * self._switching[number] / MILLION)
                 program.row([(rebate, 1), (start, -1)], high=0)
                 program.row([(rebate, 1), *((stop, -1) for stop in stops)], high=0)
         return start
@@ -166,7 +202,7 @@ class UnitColumns:
             program.row([*rise, *times(1 / MILLION, most)], low=0, is_lazy=True)
 
 
-def _possible(unit: Unit, count: int) -> tuple[FloatArray, FloatArray]:
+def possible_states(unit: Unit, count: int) -> tuple[FloatArray, FloatArray]:
     """Return for each interval whether a unit has to run, and whether it can."""
     most = np.array([unit.output(number) is not None for number in range(count)], dtype=float)
     least, before = np.array([unit.has_to_run(number) for number in range(count)], dtype=float), unit.before
@@ -196,79 +232,3 @@ def _keeps_times(unit: Unit, on: Sequence[bool]) -> bool:
 def can_follow(unit: Unit, on: tuple[bool, ...]) -> bool:
     """Return whether a unit that runs in these intervals has powers that keep all its rules."""
     return not any(broken_limits(unit, unit_plan(unit, on, [0.0] * len(on))))
-
-
-class StoreColumns:
-    """Adds a store to a program. `power` has an expression for each interval. `energy` has a column for each end of an
-    interval, after that for the first energy.
-
-    The store keeps its limits in the first `binding` intervals. Later, a column of `lacking` may make up for energy.
-    """
-
-    def __init__(self, program: Program, store: Store, duration_s: int, binding: int, wear_per_mwh: float) -> None:
-        self._program, self._store = program, store
-        hours, kept = duration_s / SECONDS_PER_HOUR, store.kept_ppm / MILLION
-        self.energy = [program.column(store.initial_wh / MILLION, store.initial_wh / MILLION)]
-        self.power: list[Terms] = []
-        self.lacking: list[int] = []
-        for number, inflow_w in enumerate(store.inflow_w):
-            charge, discharge = (
-                program.column(0, most_w[number] / MILLION, wear_per_mwh)
-                for most_w in (store.charge_w, store.discharge_w)
-            )
-            least_wh = store.final_wh if number == binding - 1 else store.min_wh
-            self.energy.append(program.column(least_wh / MILLION, store.max_wh / MILLION))
-            flows = [(charge, -hours * store.charge_ppm / MILLION), (discharge, hours * MILLION / store.discharge_ppm)]
-            if number >= binding:
-                self.lacking.append(program.column(0, np.inf))
-                flows.append((self.lacking[-1], -1))
-            inflow_mwh = inflow_w * hours / MILLION
-            program.row([(self.energy[-1], 1), (self.energy[-2], -kept), *flows], min(inflow_mwh, 0), inflow_mwh)
-            self.power.append([(discharge, 1), (charge, -1)])
-
-    def add_worth(self, worth: Worth, cap_per_mwh: float) -> list[int]:
-        """Charge the value of the energy that the store uses up, and return the columns that bear this cost."""
-        program, first_micro, left_wh = self._program, 0, max(self._store.initial_wh - worth.least_wh, 0)
-        for width_wh, price in worth.steps:
-            first_micro += min(width_wh, left_wh) * price // MILLION
-            left_wh -= min(width_wh, left_wh)
-        kept = [program.column(0, width_wh / MILLION, -price / MILLION) for width_wh, price in worth.steps]
-        short = program.column(0, max(worth.least_wh, 0) / MILLION, cap_per_mwh)
-        least_mwh = worth.least_wh / MILLION
-        program.row([(self.energy[-1], 1), (short, 1), *((one, -1) for one in kept)], least_mwh)
-        return [*kept, short, program.column(1, 1, first_micro / MILLION)]
-
-
-def add_store(program: Program, store: Store, duration_s: int) -> list[Terms]:
-    """Add a store that keeps its limits in all intervals to a program, and return its power in each."""
-    return StoreColumns(program, store, duration_s, len(store.inflow_w), 0.0).power
-
-
-def is_possible(unit: Unit, count: int, duration_s: int) -> bool:
-    """Return whether a unit can keep its own rules."""
-    least, most = _possible(unit, count)
-    if can_follow(unit, tuple((most if unit.before.on else least).astype(bool).tolist())):
-        return True
-    UnitColumns(program := Program(), unit, count, duration_s, None, 0.0)
-    return _is_solvable(program)
-
-
-def check_possible(assets: Assets) -> None:
-    """Raise CommitmentError, which names a unit or store, if it cannot keep its rules whatever the market does."""
-    for unit in assets.units:
-        if not is_possible(unit, assets.count, assets.duration_s):
-            remedy = "check its state before the day, minimum times and ramps against its series"
-            raise CommitmentError(f"unit {unit.name} cannot keep its own rules; {remedy}")
-    for store in assets.stores:
-        add_store(program := Program(), store, assets.duration_s)
-        if not _is_solvable(program):
-            remedy = "give it more power to charge, or check its first and its lowest energy"
-            raise CommitmentError(f"store {store.name} cannot keep the energy that it must have; {remedy}")
-
-
-def _is_solvable(program: Program) -> bool:
-    try:
-        program.relaxed()
-    except InfeasibleError:
-        return False
-    return True

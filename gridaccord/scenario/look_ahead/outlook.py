@@ -18,14 +18,15 @@ import numpy as np
 from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
-from actors.look_ahead.bound import selling_at, stage_cost
-from actors.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
-from actors.look_ahead.periods import Period, Spreads, StoreLimits, StoreSite
-from actors.look_ahead.program import LookAhead, Plan
-from actors.look_ahead.targets import Trajectory, targets_of
-from actors.look_ahead.terminal import probed_values, steering_value
 from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
+from coordinator.commitment.programs.look_ahead import LookAhead, Plan
+from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
+from gridaccord.scenario.look_ahead.bound import selling_at, stage_cost
+from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
+from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
+from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
+from gridaccord.scenario.look_ahead.terminal import probed_values, steering_value
 from topology.arrays import BoolArray, FloatArray
 from topology.units import W_PER_MW
 
@@ -85,7 +86,7 @@ def cycle_state(
         program = coarse_program(numbers, period_of, sites, terminal, rules)[0]
     else:
         initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
-        limits = StoreLimits.of(stores, numbers)
+        limits = store_limits(stores, numbers)
         program = LookAhead([*map(period_of, numbers)], sites, limits, initial_wh, terminal, rules)
     return state_of_cycle(sites, *program.cycle(is_cyclic, leaves_room=is_coarse or not is_exact))
 
@@ -240,7 +241,7 @@ class Outlook:
             elif window.start != self.numbers.start:
                 coarse_wh = np.array([self._coarse.before(window.start, at)[0] for at in range(len(self._stores))])
                 initial_wh = np.array(self._allowed_wh(window.start, coarse_wh), dtype=np.float64)
-            limits = StoreLimits.of(self._stores, window)
+            limits = store_limits(self._stores, window)
             terminal = self._towards_coarse(self._coarse, window.stop)
             periods = [*map(self._period_of, window)]
             plan = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules).plan()
@@ -295,7 +296,7 @@ class Outlook:
 
     def _probe(self, first: int) -> list[Worth]:
         later = range(first, self.numbers.stop)[: ceil(_PROBED_DAYS * _SECONDS_PER_DAY / self._duration_s)]
-        limits = StoreLimits.of(self._stores, later)
+        limits = store_limits(self._stores, later)
         level_wh = self._levels_wh(first)
         least_wh = np.array([float(worth.least_wh) for worth in self._towards_targets(first)])
         reach_wh = np.array([_PROBED_DAYS * daily_energy(store, first) / UNITS_PER_WH for store in self._stores])
@@ -389,7 +390,7 @@ class Outlook:
         guide = self._guide_from(rest.start) if self._guide_from else None
         window, binding, terminal = self._guided_window(rest, levels, guide) if guide else self._free_window(rest)
         initial_wh = np.array([level / UNITS_PER_WH for level in levels])
-        limits = StoreLimits.of(self._stores, window)
+        limits = store_limits(self._stores, window)
         periods = [*map(self._period_of, window)]
         spreads = self._spreads_of(window, None) if self._spreads_of else None
         for passes in range(1, _MOST_PASSES + 1):
@@ -400,7 +401,7 @@ class Outlook:
                 program.trade_initial_energy(initial_wh - self._step_wh, initial_wh + self._step_wh, self._first_values)
             if spreads:
                 program.settle_with(spreads)
-            plan = program.plan()
+            plan = program.plan(prices_last_mw=True)
             if not spreads or passes == _MOST_PASSES or not (worse := self._worse_spreads(window, plan, spreads)):
                 break
             spreads = worse

@@ -13,8 +13,9 @@ import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE, Disclosure
 from coordinator.commitment.model import MILLION
-from coordinator.commitment.program import Program, Terms, times
-from coordinator.commitment.unit_rows import UnitColumns
+from coordinator.commitment.programs.formulation import Terms, times
+from coordinator.commitment.programs.solver import Program
+from coordinator.commitment.programs.unit_rows import UnitColumns
 
 
 def add_room(

@@ -12,10 +12,11 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from actors.look_ahead.periods import Period, Spreads, StoreLimits, StoreSite
-from actors.look_ahead.program import LookAhead
 from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.look_ahead import LookAhead
+from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
+from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
@@ -32,7 +33,7 @@ def selling_at(
 
 def buy_first_energy(program: LookAhead, values_per_mwh: FloatArray, sites: Sequence[StoreSite], first: int) -> None:
     """Let a program begin the interval `first` at any level that the stores allow."""
-    before = StoreLimits.of([site.store for site in sites], [max(first - 1, 0)])
+    before = store_limits([site.store for site in sites], [max(first - 1, 0)])
     program.trade_initial_energy(np.minimum(before.least_wh, before.most_wh)[0], before.most_wh[0], values_per_mwh)
 
 
@@ -54,7 +55,7 @@ def stage_cost(
     stores = [site.store for site in sites]
     initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
     terminal = selling_at(last_values, sites, numbers.stop, unsold)
-    limits = StoreLimits.of(stores, numbers)
+    limits = store_limits(stores, numbers)
     # The last limit of a cyclic store is the level that was chosen for it, and the optimum may have another one.
     is_sold = ~np.isnan(last_values)
     limits.least_wh[-1, is_sold] = limits.least_wh[-2:, is_sold].min(axis=0)

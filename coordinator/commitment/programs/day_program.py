@@ -12,15 +12,18 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from coordinator.commitment.costs import cost_micro_per_h
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds, Disclosure, Running
 from coordinator.commitment.horizon import whole
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Store, is_large
-from coordinator.commitment.program import Program, Solved, Terms, times
-from coordinator.commitment.reserve_rows import add_awards
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Store, Worth, is_large
+from coordinator.commitment.programs.formulation import Terms, times
+from coordinator.commitment.programs.reserve_rows import add_awards
+from coordinator.commitment.programs.room_rows import add_room
+from coordinator.commitment.programs.solver import Program, Solved
+from coordinator.commitment.programs.store_rows import StoreColumns, recorded_stores
+from coordinator.commitment.programs.unit_rows import UnitColumns, Weights
 from coordinator.commitment.reserves import total_requirements
-from coordinator.commitment.room_rows import add_room
-from coordinator.commitment.storage import energies_wh
-from coordinator.commitment.unit_rows import StoreColumns, UnitColumns
+from coordinator.commitment.storage import energies_wh, power_range_w
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -61,7 +64,7 @@ class DayProgram:
     """The units, stores and offers of all regions. `decided` fixes when the units of some regions run.
 
     A program that `is_exact` lacks the tiny margins for rounding, so its optimum is a true bound. Those for losses
-    stay. `step_columns` has for each region and interval the column of each step.
+    stay. `step_columns` has for each region and interval the column of each step. `begins_anyhow` is as for units.
     """
 
     def __init__(
@@ -70,33 +73,41 @@ class DayProgram:
         decided: Mapping[str, Sequence[Running]],
         rules: MarketRules,
         is_exact: bool = False,
+        *,
+        begins_anyhow: bool = False,
     ) -> None:
         self.program = program = Program(is_large(region.assets for region in disclosures))
         self._binding = disclosures[0].assets.count
         self.disclosures = disclosures = [*map(whole, disclosures)]
         count, duration_s = disclosures[0].assets.count, disclosures[0].assets.duration_s
         self._hours = duration_s / SECONDS_PER_HOUR
-        self._lost = rules.value_of_lost_load_micro_per_mwh * self._hours / MILLION
+        weights = [period.weight for period in disclosures[0].periods]
+        self.weight_h = [weight * self._hours for weight in weights]
+        self._lost = rules.value_of_lost_load_micro_per_mwh * max(self.weight_h) / MILLION
         self._rounding_mw = _rounding_mw(disclosures)
-        self._room_mw, spare, wear = (0.0, 0.0, 0.0) if is_exact else (self._rounding_mw, _SPARE_RAMP, _WEAR_PER_MWH)
+        self._room_mw = 0.0 if is_exact else self._rounding_mw
+        # With a grain, the watts that rounding misplaces set no price. So a plan can use whole ramps.
+        spare = 0.0 if is_exact or rules.has_grain else _SPARE_RAMP
         spare = _SPARE_RAMP_IN_DOUBT if is_in_doubt(disclosures) else spare
+        # Starts count as often as their day.
+        of_units = Weights(self.weight_h, [1.0] * self._binding + weights[self._binding :])
         self._missed: list[int] = []
         self._not_produced: list[int] = []
         self.units: list[list[UnitColumns]] = []
-        self.stores: list[list[StoreColumns]] = []
+        self.stores: list[StoreColumns] = []
         for one in disclosures:
             units = zip(one.assets.units, decided.get(one.region, [None] * len(one.assets.units)), strict=True)
-            self.units.append([UnitColumns(program, unit, count, duration_s, on, spare) for unit, on in units])
-            self.stores.append([StoreColumns(program, at, duration_s, self._binding, wear) for at in one.assets.stores])
-            for store, worth in zip(self.stores[-1], one.worths, strict=False):
-                self._not_produced += store.add_worth(worth, rules.price_cap_micro_per_mwh / MILLION)
-        for column in (column for stores in self.stores for store in stores for column in store.lacking):
-            program.add_cost(column, _MISSED_LIMIT * self._lost / self._hours)
-            self._not_produced.append(column)
+            self.units.append(
+                [
+                    UnitColumns(program, unit, count, duration_s, on, spare, of_units, begins_anyhow=begins_anyhow)
+                    for unit, on in units
+                ]
+            )
+            self.stores.append(self._add_stores(one, rules, 0.0 if is_exact else _WEAR_PER_MWH))
         self._reservoirs = [
-            (store, columns)
+            (stores, place)
             for disclosure, stores in zip(disclosures, self.stores, strict=True)
-            for store, columns in zip(disclosure.assets.stores, stores, strict=True)
+            for place, store in enumerate(disclosure.assets.stores)
             if _always_has_energy(store, duration_s)
         ]
         self.step_columns: list[list[list[int]]] = [[] for _ in disclosures]
@@ -109,6 +120,15 @@ class DayProgram:
         while self.add_limits(solved := self.program.relaxed()):
             pass
         return solved
+
+    def without_waste(self) -> Solved:
+        """Return the optimum of `relaxed` after each store has lost the direction in which it wastes energy."""
+        while (closed := self.wasting(solved := self.relaxed())).size:
+            self.program.bound(closed, np.zeros(len(closed)), np.zeros(len(closed)))
+        return solved
+
+    def wasting(self, solved: Solved) -> IntArray:
+        return np.concatenate([stores.wasting(solved.values) for stores in self.stores])
 
     def add_limits(self, solved: Solved) -> bool:
         """Add the limits that matter at a solution. Return whether it exceeds one that the program lacked."""
@@ -153,6 +173,28 @@ class DayProgram:
         """Return the cost of a solution, without what it misses and without the value of stored energy."""
         return solved.cost - self.program.cost_of(self._not_produced, solved)
 
+    def _add_stores(self, region: Disclosure, rules: MarketRules, wear_per_mwh: float) -> StoreColumns:
+        program = self.program
+        stores = recorded_stores(program, region.assets, self._binding, np.array(self.weight_h), wear_per_mwh)
+        variables = program.variables
+        # Among equal plans, stores keep their inflow and their solar power.
+        variables.cost[stores.spill] += wear_per_mwh / 4
+        variables.cost[stores.solar] -= 2 * wear_per_mwh * self._hours
+        # The look-ahead binds nobody, so stores may miss their limits there.
+        missed = np.append(stores.missing[self._binding :], stores.overflow[self._binding :])
+        variables.high[missed] = np.inf
+        variables.cost[missed] = _MISSED_LIMIT * self._lost / self._hours
+        self._not_produced += missed.tolist()
+        # Levels count from the first energy, but holding that energy has a cost too.
+        program.column(1, 1, float(np.sum(stores.holding_cost @ stores.initial_wh)) / MILLION)
+        if region.worths:
+            cap_per_mwh = np.full(len(region.worths), rules.price_cap_micro_per_mwh / MILLION)
+            self._not_produced += np.append(*stores.add_terminal_values(region.worths, 1.0, cap_per_mwh)).tolist()
+            # A plan pays only for the energy that it uses up.
+            first_micro = sum(map(_first_value_micro, region.assets.stores, region.worths))
+            self._not_produced.append(program.column(1, 1, first_micro / MILLION))
+        return stores
+
     def _add_interval(self, number: int) -> _Limits:
         program, periods = self.program, [one.periods[number] for one in self.disclosures]
         network, factors = self.disclosures[0].networks[periods[0].network], self._factors[periods[0].network]
@@ -161,12 +203,15 @@ class DayProgram:
         regions = zip(self.disclosures, periods, self.units, self.stores, self.step_columns, strict=True)
         for one, period, units, stores, steps in regions:
             own: list[Terms] = [[] for _ in range(one.site_count)]
-            for site, power in zip(
-                one.sites, [*(unit.power for unit in units), *(at.power for at in stores)], strict=True
-            ):
-                own[site] += power[number]
+            for place, site in enumerate(one.sites):
+                own[site] += (
+                    units[place].power[number] if place < len(units) else stores.power(number, place - len(units))
+                )
             steps.append(
-                [program.column(0, w / MILLION, price * self._hours / MILLION) for _, w, price in period.steps]
+                [
+                    program.column(0, w / MILLION, price * self.weight_h[number] / MILLION)
+                    for _, w, price in period.steps
+                ]
             )
             for (site, _, _), column in zip(period.steps, steps[-1], strict=True):
                 offered.append((column, 1))
@@ -196,9 +241,9 @@ class DayProgram:
         if required_mw := sum(period.reserve_w for period in periods) / MILLION:
             self._add_soft_row(number, reserve, required_mw + self._room_mw, np.inf, _MISSED_RESERVE)
         offered_mw = sum(step[1] for period in periods for step in period.steps) / MILLION
-        for store, columns in self._reservoirs:
-            offered = [*offered, *columns.power[number]]
-            offered_mw += store.discharge_w[number] / MILLION
+        for stores, place in self._reservoirs:
+            offered = [*offered, *stores.power(number, place)]
+            offered_mw += (stores.limits.discharge_w[number, place] + stores.limits.solar_w[number, place]) / MILLION
         no_room = self.program.column(0, np.inf, self._lost)
         least_mw = required_mw + doubt_mw + self._room_mw - offered_mw
         self.program.row([*reserve, *times(-1, offered), (no_room, 1)], least_mw)
@@ -238,9 +283,15 @@ def _rounding_mw(disclosures: Sequence[Disclosure]) -> float:
     return min(max(max(demand_w * _ROOM_SHARE, rounded_w) / MILLION, _LEAST_ROOM_MW), _MOST_ROOM_MW)
 
 
+def _first_value_micro(store: Store, worth: Worth) -> int:
+    return cost_micro_per_h(Output(worth.least_wh, worth.steps), store.initial_wh)
+
+
 def _always_has_energy(store: Store, duration_s: int) -> bool:
     """Return whether a store can offer all its unused power. Those of earlier versions were fixed to their plan."""
-    return store.has_fine_energy and min(energies_wh(store, store.discharge_w, duration_s)) > store.final_wh
+    numbers = range(len(store.inflow_w))
+    levels_wh = energies_wh(store, [power_range_w(store, number)[1] for number in numbers], duration_s)
+    return store.has_fine_energy and not store.burns_fuel and min(levels_wh) > max(map(store.least_wh, numbers))
 
 
 def is_in_doubt(disclosures: Sequence[Disclosure]) -> bool:

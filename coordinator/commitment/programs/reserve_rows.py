@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-import numpy as np
-
 from coordinator.commitment.disclosure import Disclosure
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Store, Unit
-from coordinator.commitment.program import Program, Terms, times
+from coordinator.commitment.programs.formulation import Terms, times
+from coordinator.commitment.programs.solver import Program
+from coordinator.commitment.programs.store_rows import StoreColumns
+from coordinator.commitment.programs.unit_rows import UnitColumns
 from coordinator.commitment.reserves import Side
-from coordinator.commitment.unit_rows import StoreColumns, UnitColumns
 
 _Awards = tuple[Terms, Terms]
 """The upward and the downward award. Each has one column or none."""
@@ -20,7 +20,7 @@ def add_awards(
     program: Program,
     disclosure: Disclosure,
     units: Sequence[UnitColumns],
-    stores: Sequence[StoreColumns],
+    stores: StoreColumns,
     step_columns: Sequence[Sequence[int]],
 ) -> Iterator[tuple[str, int, Terms]]:
     """Add the awards of a region's holders. Yield each with a requirement that it counts for, and its interval."""
@@ -30,15 +30,15 @@ def add_awards(
         for number, period in enumerate(disclosure.periods):
             if place < len(units):
                 awards = _of_unit(program, assets.units[place], units[place], number, sides)
-            elif (store := place - len(units)) < len(stores):
-                awards = _of_store(program, assets.stores[store], stores[store], number, sides, hours)
+            elif (store := place - len(units)) < len(assets.stores):
+                awards = _of_store(program, assets.stores[store], stores, store, number, sides)
             else:
                 steps = zip(period.steps, step_columns[number], strict=True)
-                own = [(column, width_w) for (site, width_w, _), column in steps if site == store - len(stores)]
+                own = [(column, width_w) for (site, width_w, _), column in steps if site == store - len(assets.stores)]
                 awards = _within(program, [(column, 1) for column, _ in own], 0, sum(w for _, w in own), sides)
             for side, award in zip(sides, awards, strict=True):
                 for column, _ in award:
-                    program.add_cost(column, side.price * hours / MILLION)
+                    program.add_cost(column, side.price * hours * period.weight / MILLION)
                     yield from ((required, number, award) for required in side.counts_for)
 
 
@@ -77,12 +77,14 @@ def _of_unit(program: Program, unit: Unit, columns: UnitColumns, number: int, si
 
 
 def _of_store(
-    program: Program, store: Store, columns: StoreColumns, number: int, sides: tuple[Side, Side], hours: float
+    program: Program, store: Store, stores: StoreColumns, place: int, number: int, sides: tuple[Side, Side]
 ) -> _Awards:
-    up, down = _within(program, columns.power[number], -store.charge_w[number], store.discharge_w[number], sides)
-    energy = (columns.energy[number + 1], 1.0)
-    if up:
-        program.row([energy, *times(-hours * MILLION / store.discharge_ppm, up)], store.min_wh / MILLION, np.inf)
-    if down and max(store.inflow_w) <= 0:
-        program.row([energy, *times(hours * store.charge_ppm / MILLION, down)], high=store.max_wh / MILLION)
+    if store.burns_fuel:
+        return [], []
+    up, down = (_award(program, side) for side in sides)
+    for award, is_down in ((up, False), (down, True)):
+        limits = stores.room_for_reserve(number, place, store.at(number).min_wh, is_down=is_down) if award else []
+        # A reservoir makes room by spilling.
+        for terms, most_mw in limits[:1] if is_down and max(store.inflow_w) > 0 else limits:
+            program.row([*terms, *award], high=most_mw)
     return up, down

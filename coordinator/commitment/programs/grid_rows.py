@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 import scipy.sparse as sp
 
-from actors.look_ahead.periods import Period
+from coordinator.commitment.programs.periods import Period
 from coordinator.market.clearing import first_limits
 from coordinator.market.direct.program import limits_w
 from coordinator.market.limits import Limits, Operation

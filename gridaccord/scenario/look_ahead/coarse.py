@@ -11,11 +11,12 @@ from itertools import pairwise
 
 import numpy as np
 
-from actors.look_ahead.bound import buy_first_energy
-from actors.look_ahead.periods import Period, StoreLimits, StoreSite
-from actors.look_ahead.program import LookAhead
 from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.look_ahead import LookAhead
+from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MarketRules, StepKind, StepLoads, StepTable
+from gridaccord.scenario.look_ahead.bound import buy_first_energy
+from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
 from topology.arrays import FloatArray, IntArray
 
 _MOST_BLOCKS = 52
@@ -84,7 +85,7 @@ def coarse_program(
         fine = [read[place // stride] for place in range(stop - start)]
         groups = _by_scarcity(fine)
         periods += (_merged([fine[place] for place in group]) for group in groups)
-        limits.append(_limits_of_block(StoreLimits.of(stores, range(start, stop)), groups, len(fine) / per_day))
+        limits.append(_limits_of_block(store_limits(stores, range(start, stop)), groups, len(fine) / per_day))
         lasts.append(len(periods) - 1)
     initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
     return LookAhead(periods, sites, StoreLimits.joined(limits), initial_wh, terminal, rules), ends, lasts

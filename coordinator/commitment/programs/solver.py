@@ -6,22 +6,19 @@ same result.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
 import highspy
 import numpy as np
-import scipy.sparse as sp
 
+from coordinator.commitment.programs.formulation import Constraints, Formulation
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.last_mw import Moves, Room, SolvedMarket, choose_prices
 from coordinator.market.linear_program import bounds_in_solver, run_solver, seen_from, set_bounds
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.units import W_PER_MW
-
-Terms = list[tuple[int, float]]
-"""A linear expression: pairs of a column and its coefficient."""
 
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 _FEASIBLE = 1e-7
@@ -38,77 +35,34 @@ class Solved(NamedTuple):
     nodes: int = 0
 
 
-def times(factor: float, terms: Iterable[tuple[int, float]]) -> Terms:
-    return [(column, factor * value) for column, value in terms]
-
-
-class _Rows(NamedTuple):
-    """Constraints with their positions in a program. `sides` has the lower and the upper limit of each."""
-
-    positions: IntArray
-    matrix: sp.csr_matrix
-    sides: FloatArray
-
-    def only(self, chosen: BoolArray) -> _Rows:
-        return _Rows(self.positions[chosen], self.matrix[chosen], self.sides[chosen])
-
-    def broken_by(self, values: FloatArray) -> BoolArray:
-        sums = self.matrix @ values[: self.matrix.shape[1]]
-        return np.asarray(np.maximum(self.sides[:, 0] - sums, sums - self.sides[:, 1]) > _FEASIBLE)
-
-    def add_to(self, highs: highspy.Highs) -> None:
-        matrix = self.matrix
-        low, high = self.sides.T.copy()
-        status = highs.addRows(len(low), low, high, matrix.nnz, matrix.indptr, matrix.indices, matrix.data)
-        if status == highspy.HighsStatus.kError:
-            raise SolverError("HiGHS rejected the day-ahead program; check the data for very large numbers")
-
-
-class Program:
-    """Minimizes a linear cost. After a change of bounds or more rows, `relaxed` continues from its last solution.
+class Program(Formulation):
+    """A formulation in a solver. After a change of bounds or more rows, `relaxed` continues from its last solution.
 
     If the program `is_large`, the solver gets a lazy row only once a solution breaks it.
     """
 
     def __init__(self, is_large: bool = False) -> None:
+        super().__init__()
         self.is_large = is_large
         self._highs = _solver()
         if is_large:
             # Steepest edges would need new weights for all rows whenever some are added.
             self._highs.setOptionValue("simplex_dual_edge_weight_strategy", _DEVEX)
-        self._waiting: list[_Rows] = []
-        self._all_rows: list[_Rows] = []
+        self._waiting: list[Constraints] = []
         self._passed_rows: list[int] = []
-        self._is_lazy: list[bool] = []
-        self._column_count = self._row_count = 0
-        self._columns: list[tuple[float, float, float]] = []
-        self._sides: list[tuple[float, float]] = []
-        self._starts: list[int] = []
-        self._indices: list[int] = []
-        self._values: list[float] = []
-
-    def column(self, low: float, high: float, cost: float = 0.0) -> int:
-        """Add a variable, and return its position."""
-        self._columns.append((cost, low, high))
-        self._column_count += 1
-        return self._column_count - 1
-
-    def add_cost(self, column: int, cost: float) -> None:
-        """Raise the cost of a variable that the solver does not have yet."""
-        place = column - self._column_count
-        self._columns[place] = (self._columns[place][0] + cost, *self._columns[place][1:])
+        self._passed_blocks = 0
 
     def columns_in(self, rows: Sequence[int], coefficient: float) -> range:
         """Add a variable that is fixed at 0 to each of these rows, which are not lazy. Return their positions."""
         self._pass_on()
         count = len(rows)
         zeros = np.zeros(count)
-        places = np.zeros(self._row_count, dtype=np.int32)
+        places = np.zeros(self.row_count, dtype=np.int32)
         places[self._passed_rows] = np.arange(len(self._passed_rows))
         starts = np.arange(count, dtype=np.int32)
         self._highs.addCols(count, zeros, zeros, zeros, count, starts, places[[*rows]], zeros + coefficient)
-        self._column_count += count
-        return range(self._column_count - count, self._column_count)
+        self.columns(zeros, zeros)
+        return range(self.column_count - count, self.column_count)
 
     def set_costs(self, columns: IntArray, costs: FloatArray) -> None:
         self._pass_on()
@@ -119,32 +73,16 @@ class Program:
         known = [column for column in columns if column < len(solved.values)]
         return float(np.array(self._highs.getLp().col_cost_)[known] @ solved.values[known])
 
-    def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf, *, is_lazy: bool = False) -> int:
-        """Add a constraint, and return its position. A column may appear several times."""
-        summed = dict(terms)
-        if len(summed) < len(terms):
-            summed = dict.fromkeys(summed, 0.0)
-            for column, value in terms:
-                summed[column] += value
-        self._sides.append((low, high))
-        self._is_lazy.append(is_lazy and self.is_large)
-        self._starts.append(len(self._indices))
-        self._indices += summed
-        self._values += summed.values()
-        self._row_count += 1
-        return self._row_count - 1
-
     def duals(self) -> FloatArray:
         """Return the shadow price of each row in the last optimum of `relaxed`. It is positive at a lower limit."""
-        duals = np.zeros(self._row_count)
+        duals = np.zeros(self.row_count)
         duals[self._passed_rows] = self._highs.getSolution().row_dual
         return duals
 
     def chosen_duals(self, market: SolvedMarket, values: FloatArray, intervals: int) -> FloatArray:
         """Return the duals that the price rule chooses for this optimum in MW. The program loses its bounds."""
         duals = self.duals()
-        matrix = sp.vstack([_with_columns(rows.matrix, len(values)) for rows in self._all_rows], format="csr")
-        sides = np.vstack([rows.sides for rows in self._all_rows]).T
+        matrix, sides = self.all_rows()
 
         def solve(room: Room) -> Moves | None:
             nonlocal duals
@@ -197,7 +135,7 @@ class Program:
         """Give the solver the lazy rows that a solution breaks, and return whether there are any."""
         count = len(self._passed_rows)
         for place, rows in enumerate(self._waiting):
-            if (is_broken := rows.broken_by(solved.values)).any():
+            if (is_broken := _are_broken(rows, solved.values)).any():
                 self._pass_rows(rows.only(is_broken))
                 self._waiting[place] = rows.only(~is_broken)
         return len(self._passed_rows) > count
@@ -219,7 +157,7 @@ class Program:
         highs, columns = _solver(), whole.astype(np.int32)
         highs.passModel(self._highs.getLp())
         for rows in self._waiting:
-            rows.add_to(highs)
+            _add_rows(highs, rows)
         highs.changeColsIntegrality(len(whole), columns, np.ones(len(whole), dtype=np.uint8))
         for option, value in (("mip_abs_gap", gap), ("mip_rel_gap", 0.0), ("mip_max_nodes", nodes), *_SEARCH):
             highs.setOptionValue(option, value)
@@ -233,28 +171,30 @@ class Program:
     def _pass_on(self) -> None:
         """Give the solver the columns and rows that it does not have yet."""
         none = np.zeros(0, dtype=np.int32)
-        cost, low, high = np.array(self._columns, dtype=np.float64).reshape(-1, 3).T.copy()
+        cost, low, high = (part[self._highs.getNumCol() :].copy() for part in self.variables)
         self._highs.addCols(len(cost), cost, low, high, 0, none, none, np.zeros(0))
-        self._columns.clear()
-        if not (count := len(self._sides)):
-            return
-        entries = (self._values, self._indices, [*self._starts, len(self._indices)])
-        rows = _Rows(
-            np.arange(self._row_count - count, self._row_count),
-            sp.csr_matrix(entries, shape=(count, self._column_count), dtype=np.float64),
-            np.array(self._sides, dtype=np.float64),
-        )
-        self._all_rows.append(rows)
-        if (is_lazy := np.array(self._is_lazy)).any():
-            self._waiting.append(rows.only(is_lazy))
-            rows = rows.only(~is_lazy)
-        self._pass_rows(rows)
-        for pending in (self._sides, self._starts, self._indices, self._values, self._is_lazy):
-            pending.clear()
+        for rows in self.blocks[self._passed_blocks :]:
+            if self.is_large and rows.is_lazy.any():
+                self._waiting.append(rows.only(rows.is_lazy))
+            self._pass_rows(rows.only(~rows.is_lazy) if self.is_large else rows)
+        self._passed_blocks = len(self.blocks)
 
-    def _pass_rows(self, rows: _Rows) -> None:
-        rows.add_to(self._highs)
+    def _pass_rows(self, rows: Constraints) -> None:
+        _add_rows(self._highs, rows)
         self._passed_rows += rows.positions.tolist()
+
+
+def _are_broken(rows: Constraints, values: FloatArray) -> BoolArray:
+    sums = rows.matrix @ values[: rows.matrix.shape[1]]
+    return np.asarray(np.maximum(rows.sides[:, 0] - sums, sums - rows.sides[:, 1]) > _FEASIBLE)
+
+
+def _add_rows(highs: highspy.Highs, rows: Constraints) -> None:
+    matrix = rows.matrix
+    low, high = rows.sides.T.copy()
+    status = highs.addRows(len(low), low, high, matrix.nnz, matrix.indptr, matrix.indices, matrix.data)
+    if status == highspy.HighsStatus.kError:
+        raise SolverError("HiGHS rejected the day-ahead program; check the data for very large numbers")
 
 
 _SEARCH = [
@@ -265,10 +205,6 @@ _SEARCH = [
     ("mip_allow_restart", False),
 ]
 """These parts of the search take more time than they gain, because it begins close to the optimum."""
-
-
-def _with_columns(matrix: sp.csr_matrix, count: int) -> sp.csr_matrix:
-    return sp.csr_matrix((matrix.data, matrix.indices, matrix.indptr), (matrix.shape[0], count))
 
 
 def _solver() -> highspy.Highs:

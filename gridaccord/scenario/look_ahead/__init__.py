@@ -2,10 +2,7 @@
 
 It only advises. Each store bids from its `Target`s, and the market of each interval decides.
 
-periods     the inputs: the offers and the network of each period, and the limits of stores as arrays
-grid_rows   the limits of the grid, which join the program when a solution exceeds them
-program     the program of consecutive periods
-budgets     the program of a whole horizon with limits on CO2 or energy
+sites       the stores that follow the look-ahead, and their limits as arrays
 targets     turns planned powers and prices into the targets of a store
 terminal    the value of the energy that is left when a window or a day's plan ends
 bound       a cost that no plan is below

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, charging_w, stored_and_spilled
 from actors.fleet.store_offers import ROUNDING_W
-from actors.look_ahead.program import Plan
+from coordinator.commitment.programs.look_ahead import Plan
 from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray
 from topology.series import SECONDS_PER_HOUR

@@ -8,8 +8,8 @@ from itertools import pairwise
 import numpy as np
 
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, sloped_value
-from actors.look_ahead.program import LookAhead
 from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import FloatArray
 

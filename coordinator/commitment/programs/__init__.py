@@ -1,0 +1,15 @@
+"""The programs that plan over time. Each rule of a unit or a store stands once, and every program calls it.
+
+formulation   the variables and constraints of a program
+solver        solves a growing formulation, also with whole numbers
+periods       the offers of each period, and the limits of stores as arrays
+unit_rows     units: starts, minimum times and ramps
+store_rows    stores: the balance of energy, costs, room for reserve, and terminal values
+reserve_rows  the awards of reserves
+room_rows     room for the largest loss of power
+grid_rows     the limits of a known grid, which join a program when a solution exceeds them
+feasibility   whether a unit or a store can keep its own rules
+day_program   any range of days, on the rows of the grid that regions have disclosed
+look_ahead    any range of periods, on a known grid
+whole_period  the look-ahead of a whole study, with cycles, budgets and committed units
+"""

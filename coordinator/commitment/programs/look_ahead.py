@@ -1,0 +1,460 @@
+"""The linear program of the look-ahead. It accepts the cheapest offers of consecutive periods, subject to:
+
+    balance   the injections of each island add up to zero
+    limits    low <= PTDF @ injections <= high, or the excess costs the line violation price
+    stores    the rules of `store_rows`
+
+Energy is missing only if the grid cannot deliver what a store needs. So the program always has a solution.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import groupby
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.formulation import Entries, Formulation, widened
+from coordinator.commitment.programs.grid_rows import GridRows, Rows
+from coordinator.commitment.programs.periods import Period, PlacedStore, Spreads, StoreLimits
+from coordinator.commitment.programs.store_rows import StoreColumns
+from coordinator.market.central import MAXIMUM_ROUNDS
+from coordinator.market.last_mw import SolvedMarket, Supply
+from coordinator.market.linear_program import LinearProgram, Solution
+from coordinator.market.offers import MICRO, MarketRules, StepKind
+from coordinator.market.sites import injection_at_buses
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.units import W_PER_MW
+
+OUTAGE_DOUBT = 0.5
+"""An outage may end at any time. So demand is not shed today to save a little more of it tomorrow."""
+_WEAR_PER_MWH = 2e-6
+_HOLDING_PER_MWH = 1e-6
+_LEAVING_PER_MWH = 1e-5
+"""These tiny costs choose among equal plans: no needless cycles, stores full early, and the preferred powers."""
+_NUDGE_PER_MWH = 1e-3
+"""This price for the first energy finds the lowest of equally good levels, and its negative the highest."""
+_SPARE_W = 0.1
+"""Levels may fall this far below their limits. Energy that just suffices then lacks the price of lost load."""
+_OVERDRAWN_W = 6
+_CAUTION = 0.005
+"""Rows for losses and voltages are estimates. With them, stores count as taking this share more and giving it less."""
+RESERVED_MARGIN = 0.1
+"""Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
+_OFFERS_IN_RESERVING = 1e-4
+_OVERFLOW_PER_LOST_LOAD = 8
+_MANY_PERIODS = 2000
+_SPAN = 1000
+"""The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
+
+
+class Plan(NamedTuple):
+    """An optimum. `power_w`, `level_wh`, the LMP and the water value are by period and store.
+
+    `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties.
+    """
+
+    power_w: FloatArray
+    level_wh: FloatArray
+    price_per_mwh: FloatArray
+    value_per_mwh: FloatArray
+    accepted_w: Sequence[FloatArray]
+    initial_wh: FloatArray
+    cost: FloatArray
+    spilled_wh: FloatArray | None = None
+
+
+class SoftRows(NamedTuple):
+    """Constraints in MW that may be missed at a penalty. A `period` of -1 is none."""
+
+    matrix: sp.csr_matrix
+    low: FloatArray
+    high: FloatArray
+    penalty: FloatArray
+    period: IntArray
+
+
+class LookAhead:
+    """The program of some periods."""
+
+    def __init__(
+        self,
+        periods: Sequence[Period],
+        sites: Sequence[PlacedStore],
+        limits: StoreLimits,
+        initial_wh: FloatArray,
+        terminal: Sequence[Worth],
+        rules: MarketRules,
+        repetitions: float | None = None,
+        *,
+        is_cautious: bool = True,
+        doubt: float = 0.0,
+        restarts: Sequence[int] = (),
+    ) -> None:
+        """Stored energy counts `repetitions` times in the cost. By default, it counts as often as the periods.
+
+        If the forecast is in `doubt`, shedding at its end costs this share less than now.
+        """
+        self._periods = periods
+        self._limits = limits
+        self._initial_wh = initial_wh
+        self._rules = rules
+        self._grid = GridRows(periods, rules)
+        self._hours = np.array([period.hours for period in periods])[:, None]
+        weight_h = np.array([period.weight_h for period in periods])[:, None]
+        # Costs count in units of the mean weight, which keeps them near the prices for any length of the periods.
+        self._mean_weight_h = float(weight_h.mean()) or 1.0
+        self._weight = np.maximum(weight_h / self._mean_weight_h, 1e-6)
+        self._energy_weight = (repetitions or float(weight_h.sum() / self._hours.sum()) or 1.0) / self._mean_weight_h
+        self._buses = periods[0].network.bus_count
+        position = {bus: place for place, bus in enumerate(periods[0].network.bus_ids)}
+        self._store_bus = np.array([position[site.bus] for site in sites], dtype=np.int64)
+        self._is_sealed = limits.is_sealed[0] > 0
+        fixed_w = np.concatenate([injection_at_buses(period.network, -period.steps.withdrawal_w) for period in periods])
+        self._fixed_mw = fixed_w / W_PER_MW
+        self._unit_mw = 2.0 ** np.clip(np.ceil(np.log2(1 + np.abs(fixed_w).max() / _SPAN)), 10, 24) / W_PER_MW
+        self._program = Formulation()
+        self._injections: list[Entries] = []
+        self._add_offers(doubt)
+        kinks = [site.kinks for site in sites]
+        self._stores = StoreColumns(
+            self._program, limits, initial_wh, kinks, self._hours, self._weight, _WEAR_PER_MWH, restarts
+        )
+        cap_per_mwh = rules.price_cap_micro_per_mwh / MICRO * (1 - doubt) * limits.discharge_efficiency[-1]
+        self._terminal_steps, self._shortfall = self._stores.add_terminal_values(
+            terminal, self._energy_weight, cap_per_mwh
+        )
+        is_estimated = any(kind.follows_dispatch or kind.withdrawal for kind in self._grid.kinds[0])
+        self._connect_stores(_CAUTION if is_cautious and is_estimated else 0.0)
+        self._soft_rows: list[SoftRows] = []
+        self._unheld: list[int] = []
+        self._is_loaded = False
+
+    def prefer(self, power_w: FloatArray) -> None:
+        """Among equal plans, choose the nearest to these powers of the stores in the first periods."""
+        rows = np.arange(power_w.size).reshape(power_w.shape)
+        entries = [(rows, columns[: len(rows)], sign[0]) for columns, sign in self._stores.power_terms]
+        period = np.indices(rows.shape)[0].ravel()
+        penalty = _LEAVING_PER_MWH * self._weight[period, 0]
+        power_mw = power_w.ravel() / W_PER_MW
+        self._soft_rows.append(SoftRows(self._program.matrix(rows.size, entries), power_mw, power_mw, penalty, period))
+
+    def keep_awards(
+        self, award_w: FloatArray, price_per_mwh: FloatArray, least_wh: FloatArray, *, is_down: bool
+    ) -> None:
+        """Let the stores keep room for their reserve in the first periods, as far as its price is worth it."""
+        for period, store in np.argwhere(award_w).tolist():
+            penalty = (price_per_mwh[period, store] + _LEAVING_PER_MWH) * self._weight.item(period)
+            for terms, most_mw in self._stores.room_for_reserve(
+                period, store, least_wh[period, store], is_down=is_down
+            ):
+                self._unheld.append(self._program.column(0, np.inf, penalty))
+                self._program.row([*terms, (self._unheld[-1], -1)], high=most_mw - award_w[period, store] / W_PER_MW)
+
+    def settle_with(self, spreads: Spreads) -> None:
+        """Let the stores plan for prices that differ from the LMPs."""
+        for columns, sign in self._stores.power_terms:
+            self._program.variables.cost[columns] += np.where(sign > 0, -spreads.selling, spreads.buying) * self._weight
+
+    def trade_initial_energy(self, least_wh: FloatArray, most_wh: FloatArray, price_per_mwh: FloatArray) -> None:
+        """Let the stores begin at any level in a range, and pay a price for the difference, unless it is NaN."""
+        self._stores.trade_initial_energy(least_wh, most_wh, price_per_mwh * self._energy_weight)
+        self._update(self._stores.initial)
+
+    def plan(self, *, prices_last_mw: bool = False) -> Plan:
+        """Return the optimum. If energy is scarce only through rounding, stores overdraw. Raises SolverError.
+
+        Without `prices_last_mw`, the solver chooses among optimal prices.
+        """
+        solution = self._solve(is_estimate=False)
+        if scarce := self._count_scarce(solution):
+            self._lower_limits(_OVERDRAWN_W)
+            if self._count_scarce(solution := self._solve(is_estimate=False)) >= scarce:
+                self._lower_limits(-_OVERDRAWN_W)
+                solution = self._solve(is_estimate=False)
+        self._solution = replace(solution, duals=self._chosen_duals(solution)) if prices_last_mw else solution
+        return self._plan_of(self._solution)
+
+    def _count_scarce(self, solution: Solution) -> int:
+        return int(np.count_nonzero(self._water_values(solution) > self._rules.price_cap_micro_per_mwh / MICRO / 4))
+
+    def _lower_limits(self, power_w: float) -> None:
+        energy_mwh = power_w * self._hours.min() / W_PER_MW
+        self._program.variables.low[self._stores.level] -= energy_mwh
+        self._final_spare_mwh += energy_mwh
+        self._update(self._stores.level.ravel())
+        self._model.set_row_bounds(*self._own_rows()[1] / self._unit_mw)
+
+    def _chosen_duals(self, solution: Solution) -> FloatArray:
+        """Return the duals of the price rule. Demand can follow an offer in another period through a store."""
+        stores = self._stores
+        balances = np.arange(self._program.row_count, self._firm_rows.shape[0])
+        carries_power = np.zeros(self._firm_rows.shape[0])
+        carries_power[np.concatenate([stores.balances.ravel(), stores.terminals, balances])] = 1
+        is_offer = np.arange(len(solution.columns)) < self._program.column_count
+        is_offer[np.concatenate(self._steps)] = self._step_kinds() == StepKind.OFFER
+        is_offer[np.vstack([stores.missing, stores.overflow, self._shortfall])] = False
+        accepted_w = solution.columns * self._unit_mw * W_PER_MW
+        # A store's energy is given, so its power does not fall with the demand.
+        accepted_w[np.vstack([stores.charge, stores.discharge])] = 0
+        market = SolvedMarket(
+            balances=balances,
+            limits=np.flatnonzero(np.concatenate(self._is_limit)),
+            name_of_limit=lambda _: "",
+            supply=Supply.of(sp.csr_matrix(sp.diags(carries_power) @ self._firm_rows)),
+            is_offer=is_offer,
+            accepted_w=accepted_w,
+            most_grain_w=self._rules.most_grain_w,
+        )
+        return self._model.chosen_duals(market, self._unit_mw * W_PER_MW, len(self._periods))
+
+    def _plan_of(self, solution: Solution) -> Plan:
+        stores = self._stores
+        values = solution.columns * self._unit_mw
+        values_w = values * W_PER_MW
+        price = (sp.vstack(self._factors).T @ solution.duals).reshape(len(self._periods), self._buses)
+        period = np.full(self._program.column_count, -1)
+        period[: len(self._offer_period)] = self._offer_period
+        money = values * np.concatenate([self._program.variables.cost, *self._later_costs])
+        paid = np.bincount(np.concatenate([period, *self._later_periods]) + 1, money, len(self._periods) + 1)[1:]
+        fixed = (self._limits.fixed_per_h * self._weight).sum(axis=1)
+        return Plan(
+            np.sum([values_w[columns] * sign for columns, sign in stores.power_terms], axis=0),
+            values_w[stores.level] + self._initial_wh,
+            price[:, self._store_bus] / self._weight,
+            self._water_values(solution),
+            [values_w[columns] for columns in self._steps],
+            values_w[stores.initial] + self._initial_wh,
+            (paid + stores.costs(values) + fixed) * self._mean_weight_h,
+            values_w[stores.spill],
+        )
+
+    def initial_values(self, initial_wh: FloatArray) -> FloatArray:
+        """Return the value per MWh of the stores' first energy, if they begin at these levels. Raises SolverError."""
+        self.trade_initial_energy(initial_wh, initial_wh, np.zeros_like(initial_wh))
+        return np.asarray(self._water_values(self._solve(is_estimate=True))[0] * self._limits.kept[0])
+
+    def cycle(self, is_cyclic: BoolArray, *, leaves_room: bool) -> tuple[FloatArray, FloatArray]:
+        """Return the best first levels in Wh and the last water values, if the marked stores end as they begin.
+
+        Often a range of levels is equally good. Its middle `leaves_room` to a plan with more detail, but takes
+        longer to find. Call this instead of `plan`. Raises SolverError.
+        """
+        least_wh, most_wh = self._close_cycles(is_cyclic)
+        solutions = []
+        for price_per_mwh in (0.0, _NUDGE_PER_MWH, -_NUDGE_PER_MWH) if leaves_room else (0.0,):
+            self.trade_initial_energy(least_wh, most_wh, np.full(len(most_wh), price_per_mwh))
+            solutions.append(self._solve(is_estimate=True))
+        middle = np.mean([solution.columns[self._stores.initial] for solution in solutions[-2:]], axis=0)
+        middle_wh = middle * self._unit_mw * W_PER_MW + self._initial_wh
+        return middle_wh.clip(least_wh, most_wh), self._closing_values(solutions[0])
+
+    def _closing_values(self, solution: Solution) -> FloatArray:
+        """Return the value per MWh of the last energy, once its holding in the last period is paid for."""
+        return np.asarray(self._water_values(solution)[-1] + self._stores.holding_cost[-1] / self._energy_weight)
+
+    def _close_cycles(self, is_cyclic: BoolArray) -> tuple[FloatArray, FloatArray]:
+        """Let the marked stores end as they begin. Return the lowest and the highest first level of all stores."""
+        limits = self._limits
+        room_wh = np.where(self._is_sealed, limits.most_wh[-1], np.minimum(limits.most_wh[0], limits.most_wh[-1]))
+        most_wh = np.where(is_cyclic, room_wh, self._initial_wh)
+        self._refill(is_cyclic, -1, is_exact=self._is_sealed)
+        return np.where(is_cyclic, np.minimum(limits.least_wh[-1], most_wh), self._initial_wh), most_wh
+
+    def _refill(self, is_refilled: BoolArray, period: int, *, is_exact: BoolArray) -> None:
+        """Add a row for each marked store: level after the period - first level >= 0, or = 0 if it `is_exact`."""
+        stores = self._stores
+        rows = np.arange(np.count_nonzero(is_refilled))
+        matrix = self._program.matrix(
+            len(rows), [(rows, stores.level[period, is_refilled], 1.0), (rows, stores.initial[is_refilled], -1.0)]
+        )
+        bounds = np.zeros(len(rows)), np.where(is_exact[is_refilled], 0.0, np.inf)
+        penalty = self._program.variables.cost[stores.missing[period, is_refilled]]
+        self._soft_rows.append(SoftRows(matrix, *bounds, penalty, np.full(len(rows), -1)))
+
+    def _water_values(self, solution: Solution) -> FloatArray:
+        return np.asarray(-solution.duals[self._stores.balances] / self._energy_weight)
+
+    def reserved_wh(self, plan: Plan) -> FloatArray:
+        """Return the lowest levels from which all stores together still serve what the plan serves, at any cost.
+
+        This changes the program, so call it last. Raises SolverError.
+        """
+        stores = self._stores
+        cost, low, high = self._program.variables
+        offers = np.concatenate(self._steps)[self._step_kinds() != StepKind.SHED]
+        cost[offers] = np.maximum(cost[offers], 0) * _OFFERS_IN_RESERVING
+        cost[stores.charge] *= _OFFERS_IN_RESERVING
+        cost[stores.discharge] -= self._limits.discharge_per_mwh * self._weight * (1 - _OFFERS_IN_RESERVING)
+        for free in (stores.spill, stores.excess, self._terminal_steps, self._unheld):
+            cost[free] = 0
+        cost[stores.level] = self._energy_weight
+        high[stores.level] = np.maximum(stores.as_level(plan.level_wh), low[stores.level])
+        high[stores.spill] = np.inf
+        self._load()
+        lowest_wh = self._solve(is_estimate=True).columns[stores.level] * self._unit_mw * W_PER_MW + self._initial_wh
+        is_reserved = lowest_wh > self._limits.least_wh + 1
+        return np.asarray(lowest_wh + RESERVED_MARGIN * (plan.level_wh - lowest_wh) * is_reserved)
+
+    # The columns.
+
+    def _add_offers(self, doubt: float) -> None:
+        """Add the steps and the links of each period, as the first columns."""
+        parts = []
+        for number, (network, steps, _, _) in enumerate(self._periods):
+            links = len(network.link_ids)
+            feed = np.append(steps.bus, len(network.site_ids) + np.arange(links))
+            low_w = np.append(np.zeros(steps.count), network.link_min_w)
+            discount = (steps.kind == StepKind.SHED) * doubt * number / len(self._periods)
+            cost = np.append(steps.price_micro_per_mwh * (1 - discount) / MICRO * self._weight[number], np.zeros(links))
+            parts.append((feed, np.full(len(feed), number), low_w, np.append(steps.width_w, network.link_max_w), cost))
+        feed, self._offer_period, low_w, high_w, cost = map(np.concatenate, zip(*parts, strict=True))
+        columns = self._program.columns(low_w / W_PER_MW, high_w / W_PER_MW, cost)
+        firsts = np.searchsorted(self._offer_period, np.arange(len(self._periods)))
+        self._steps = [
+            columns[first:][: period.steps.count] for first, period in zip(firsts, self._periods, strict=True)
+        ]
+        self._connect(self._offer_period, feed, columns, np.ones(len(columns)))
+
+    def _step_kinds(self) -> IntArray:
+        return np.concatenate([period.steps.kind for period in self._periods])
+
+    def _connect(self, period: IntArray, feed: IntArray, columns: IntArray, factor: FloatArray) -> None:
+        """Let columns inject at the sites or links `feed`. They are in the order of their periods."""
+        for model, group in groupby(range(len(self._periods)), self._grid.models.__getitem__):
+            numbers = list(group)
+            first, stop = np.searchsorted(period, [numbers[0], numbers[-1] + 1])
+            entries = model.feeds[:, feed[first:stop]].tocoo()
+            place = first + entries.col
+            self._injections.append(
+                (period[place] * self._buses + entries.row, columns[place], entries.data * factor[place])
+            )
+
+    def _connect_stores(self, caution: float) -> None:
+        """Let the stores inject, and miss their limits if the grid cannot deliver or take their energy."""
+        stores = self._stores
+        period = np.arange(len(self._periods))[:, None]
+        rows = period * self._buses + self._store_bus
+        self._injections += ((rows, columns, sign - caution) for columns, sign in stores.power_terms)
+        cost, low, high = self._program.variables
+        lost_per_mwh = self._rules.value_of_lost_load_micro_per_mwh / MICRO * (self._weight / self._hours).max()
+        cost[stores.missing] = 2 * lost_per_mwh / np.minimum(self._limits.charge_efficiency, 1)
+        cost[stores.overflow] = _OVERFLOW_PER_LOST_LOAD * lost_per_mwh
+        high[np.hstack([stores.missing, stores.overflow[:, self._is_sealed]])] = np.inf
+        self._final_spare_mwh = _SPARE_W * self._hours.min() / W_PER_MW
+        low[stores.level] -= self._final_spare_mwh * (period + 1) / len(period)
+        cost[stores.level] -= _HOLDING_PER_MWH * self._energy_weight / len(period)
+
+    # The rows.
+
+    def _own_rows(self) -> tuple[sp.csr_matrix, FloatArray]:
+        matrix, sides = self._program.all_rows()
+        sides[0, self._stores.terminals] -= self._final_spare_mwh
+        return matrix, sides.copy()
+
+    def _grid_rows(self, blocks: Sequence[Rows]) -> tuple[sp.csr_matrix, SoftRows]:
+        """Return the factors of these rows on the injections of all periods, and the same rows on the columns."""
+        sizes = [len(block.low_w) for block in blocks]
+        period = np.repeat([block.period for block in blocks], sizes)
+        dense = np.vstack([block.factors for block in blocks])
+        row, bus = np.nonzero(np.abs(dense) > 1e-11)
+        shape = len(dense), len(self._fixed_mw)
+        factors = sp.csr_matrix((dense[row, bus], (row, period[row] * self._buses + bus)), shape)
+        matrix = factors @ self._feeds
+        if (losses := np.flatnonzero(np.repeat([block.are_losses for block in blocks], sizes))).size:
+            loss_columns = self._program.column_count + np.arange(len(losses))
+            matrix -= sp.csr_matrix((np.ones(len(losses)), (losses, loss_columns)), matrix.shape)
+        base = factors @ self._fixed_mw
+        low = np.concatenate([block.low_w for block in blocks]) / W_PER_MW - base
+        high = np.concatenate([block.high_w for block in blocks]) / W_PER_MW - base
+        penalty = self._rules.line_violation_micro_per_mwh / MICRO * self._weight[period, 0]
+        return factors, SoftRows(sp.csr_matrix(matrix), low, high, penalty, period)
+
+    # Solving.
+
+    def _solve(self, *, is_estimate: bool) -> Solution:
+        """Solve until no row is missing. Losses and voltages may never settle, and the last plan then serves.
+
+        A solution that `is_estimate` keeps the rows for losses as they are, and may waste energy.
+        """
+        if not self._is_loaded:
+            self._load()
+        for _ in range(MAXIMUM_ROUNDS):
+            solution = self._model.solve()
+            if self._add_missing_rows(solution, refines_losses=not is_estimate):
+                continue
+            if is_estimate or not (closed := self._stores.wasting(solution.columns * self._unit_mw)).size:
+                return solution
+            self._program.variables.high[closed] = 0
+            self._update(closed)
+        return self._model.solve()
+
+    def _add_missing_rows(self, solution: Solution, *, refines_losses: bool) -> bool:
+        """Add the limits of the grid that a solution exceeds, and return whether there are any."""
+        values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
+        injection_w = (self._feeds @ values_w + self._fixed_mw * W_PER_MW).reshape(-1, self._buses)
+        loss_w = (self._loss_shares @ values_w[self._program.column_count :]).reshape(-1, self._buses)
+        accepted_w = [values_w[columns] for columns in self._steps]
+        added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=refines_losses)
+        if added is None:
+            self._load()
+        elif added:
+            self._add(*self._grid_rows(added))
+        return added != []
+
+    def _update(self, columns: IntArray) -> None:
+        """Give the solver the new costs and bounds of some columns."""
+        if self._is_loaded:
+            cost, low, high = (part[columns] for part in self._program.variables)
+            self._model.set_costs(columns, cost)
+            self._model.set_column_bounds(columns, low / self._unit_mw, high / self._unit_mw)
+
+    def _load(self) -> None:
+        """Give the solver a new program with the rows so far. The losses of each zone get a further column."""
+        variables = self._program.variables
+        losses = [withdrawal for kinds in self._grid.kinds for kind in kinds if (withdrawal := kind.withdrawal)]
+        range_mw = np.concatenate([np.zeros(0), *(withdrawal.range_w for withdrawal in losses)]) / W_PER_MW
+        shares = [withdrawal.shares for withdrawal in losses] or [np.zeros((len(self._fixed_mw), 0))]
+        self._loss_shares = sp.block_diag([*map(sp.csr_matrix, shares)], format="csr")
+        injections = self._program.matrix(len(self._fixed_mw), self._injections)
+        self._feeds = sp.hstack([injections, -self._loss_shares], format="csr")
+        own, sides = self._own_rows()
+        factors, balances = self._grid_rows(self._grid.balances())
+        low, high = np.hstack([sides, [balances.low, balances.high]]) / self._unit_mw
+        self._firm_rows = sp.vstack([widened(own, self._feeds.shape[1]), balances.matrix])
+        self._factors = [self._no_factors(own.shape[0]), factors]
+        self._is_limit = [low < high]
+        self._later_costs = [np.zeros(len(range_mw))]
+        self._later_periods = [np.full(len(range_mw), -1)]
+        self._model = LinearProgram(
+            np.concatenate([variables.cost, *self._later_costs]),
+            sp.csc_matrix(self._firm_rows),
+            low,
+            high,
+            np.append(variables.low, -range_mw) / self._unit_mw,
+            np.append(variables.high, range_mw) / self._unit_mw,
+            presolve=False,
+        )
+        if len(self._periods) > _MANY_PERIODS:
+            self._model.expect_long_chains()
+        self._is_loaded = True
+        for rows in self._soft_rows:
+            self._add(self._no_factors(len(rows.period)), rows)
+        if limits := self._grid.limits():
+            self._add(*self._grid_rows(limits))
+
+    def _add(self, factors: sp.csr_matrix, rows: SoftRows) -> None:
+        if not rows.period.size:
+            return
+        self._model.add_elastic_rows(rows.matrix, rows.low / self._unit_mw, rows.high / self._unit_mw, rows.penalty)
+        self._factors.append(factors)
+        self._is_limit.append(rows.low < rows.high)
+        self._later_costs += (rows.penalty, rows.penalty)
+        self._later_periods += (rows.period, rows.period)
+
+    def _no_factors(self, rows: int) -> sp.csr_matrix:
+        return sp.csr_matrix((rows, len(self._fixed_mw)))

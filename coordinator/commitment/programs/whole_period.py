@@ -1,0 +1,213 @@
+"""The program of a whole study, with cycles, committed units, and budgets such as a limit on CO2. A budget is one row:
+
+    lowest <= sum of (use per MW * power of each unit) + sum of (use per MWh * energy that a store loses) <= highest
+
+The dual of that row is the shadow price of the budget.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.commitment.model import SECONDS_PER_HOUR, Effort, Unit, UnitPlan, Worth
+from coordinator.commitment.programs.formulation import Entries
+from coordinator.commitment.programs.look_ahead import LookAhead, Plan, SoftRows
+from coordinator.commitment.programs.periods import Period, PlacedStore, StoreLimits
+from coordinator.commitment.programs.unit_rows import UnitColumns, Weights
+from coordinator.market.central import MAXIMUM_ROUNDS
+from coordinator.market.errors import SolverError
+from coordinator.market.linear_program import Solution
+from coordinator.market.offers import MICRO, MarketRules
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.units import W_PER_MW
+
+_PENALTY_PER_LOST_LOAD = 4
+"""A plan sheds demand before it breaks a budget, and breaks a budget before it overloads a line."""
+_SPARE_W = 0.5
+"""A budget has room for this much more power. A limit that just suffices then lacks the price of lost load."""
+_NO_PRICE_PER_MWH = 1e-5
+
+
+class BudgetRow(NamedTuple):
+    """`per_mw` has the use in each period, by the place of the unit. `per_stored_mwh` has an entry for each store."""
+
+    per_mw: Mapping[int, FloatArray]
+    per_stored_mwh: FloatArray
+    lowest: float
+    highest: float
+
+
+class BudgetPeriod(NamedTuple):
+    """A period, the place of the unit behind each step or else -1, and the power of each unit without any step."""
+
+    period: Period
+    unit_of_step: IntArray
+    fixed_w: IntArray
+    follows_gap: bool
+    switching_weight: float = 1.0
+
+
+class PlacedUnit(NamedTuple):
+    """A committed unit in consecutive periods, with its place and site. A `plan` fixes its states and reserve."""
+
+    unit: Unit
+    place: int
+    site: int
+    periods: range
+    plan: UnitPlan | None = None
+
+
+class BudgetPlan(NamedTuple):
+    """An optimum. `power_w` and `is_on` are by period and unit. A positive price belongs to an upper limit."""
+
+    stores: Plan
+    power_w: FloatArray
+    prices: FloatArray
+    cost: float
+    closing_values_per_mwh: FloatArray
+    is_on: BoolArray
+
+
+class BudgetProgram(LookAhead):
+    """The program for one call of `within_budgets`, `cost_at` or `cycle`. All methods raise SolverError."""
+
+    def __init__(
+        self,
+        periods: Sequence[BudgetPeriod],
+        rows: Sequence[BudgetRow],
+        sites: Sequence[PlacedStore],
+        limits: StoreLimits,
+        first_wh: FloatArray,
+        is_cyclic: BoolArray,
+        rules: MarketRules,
+        units: Sequence[PlacedUnit] = (),
+    ) -> None:
+        # With gaps, stores begin and end each stretch with their first energy.
+        restarts = [number for number, at in enumerate(periods) if at.follows_gap]
+        terminal = [Worth(0)] * len(sites)
+        super().__init__(
+            [at.period for at in periods],
+            sites,
+            limits,
+            first_wh,
+            terminal,
+            rules,
+            is_cautious=False,
+            restarts=restarts,
+        )
+        self._unit_fixed_mw = np.array([at.fixed_w for at in periods]) / W_PER_MW
+        self._on = np.full(self._unit_fixed_mw.shape, -1)
+        place = np.concatenate([at.unit_of_step for at in periods])
+        steps = np.concatenate(self._steps)[place >= 0]
+        entries: list[Entries] = [(self._offer_period[steps] * self._on.shape[1] + place[place >= 0], steps, 1.0)]
+        first = self._program.column_count
+        entries += [self._add_unit(placed, periods) for placed in units]
+        self._unit_columns = slice(first, self._program.column_count)
+        self._power = self._program.matrix(self._on.size, entries)
+        self._budgets = self._budget_rows(rows)
+        self._soft_rows.append(self._budgets)
+        self.trade_initial_energy(*self._close_cycles(is_cyclic), np.zeros(len(sites)))
+        for stop in (*restarts, len(periods)) if restarts else ():
+            self._refill(np.ones_like(is_cyclic), stop - 1, is_exact=np.zeros_like(is_cyclic))
+
+    def commit(self, effort: Effort) -> float:
+        """Search for the best states of the units, and fix them. Return a cost that no commitment is below."""
+        usual_unit_mw = self._unit_mw
+        # Only in this unit is the state of a running unit 1.
+        self._unit_mw = 1.0
+        on = self._on[self._on >= 0]
+        whole = np.append(on, self._stores.add_directions())
+        self._solve(is_estimate=True)
+        for _ in range(MAXIMUM_ROUNDS):
+            self._model.expect_search()
+            if (found := self._model.search(whole, max(effort.nodes, 1), effort.gap or 0.0)) is None:
+                raise SolverError("the search found no commitment for the whole period; raise `plan_nodes`")
+            solution, bound = found
+            if not self._add_missing_rows(solution, refines_losses=False):
+                break
+        cost = self._total_cost(solution, bound - solution.objective + self._penalty(solution))
+        _, low, high = self._program.variables
+        low[on] = high[on] = solution.columns[on].round()
+        self._unit_mw = usual_unit_mw
+        self._is_loaded = False
+        return cost
+
+    def within_budgets(self) -> BudgetPlan:
+        """Return the optimum. Its cost has a penalty for any budget that no dispatch can keep."""
+        plan = self.plan(prices_last_mw=True)
+        solution = self._solution
+        duals = solution.duals[self._firm_rows.shape[0] :][: len(self._scale)]
+        prices = np.where(np.abs(duals) > _NO_PRICE_PER_MWH, -duals * self._mean_weight_h / self._scale, 0.0)
+        values = self._values(solution)
+        power_w = (self._unit_fixed_mw + (self._power @ values).reshape(self._on.shape)) * W_PER_MW
+        cost = self._total_cost(solution, self._penalty(solution))
+        return BudgetPlan(
+            plan, power_w, prices, cost, self._closing_values(solution), values[self._on] * (self._on >= 0) > 0.5
+        )
+
+    def cost_at(self, prices: FloatArray) -> float:
+        """Return the lowest cost if budgets can be bought and sold at these prices. No plan within them is cheaper."""
+        budgets = self._soft_rows.pop(0)
+        per_mw = prices * self._scale / self._mean_weight_h
+        self._program.variables.cost[:] += budgets.matrix.T @ per_mw
+        limit = np.select([prices > 0, prices < 0], [budgets.high, budgets.low])
+        self.plan()
+        return self._total_cost(self._solution, -float(per_mw @ limit))
+
+    def _add_unit(self, placed: PlacedUnit, periods: Sequence[BudgetPeriod]) -> Entries:
+        """Add a committed unit, and return its entries in the matrix of powers."""
+        numbers = placed.periods
+        weights = Weights(
+            self._weight[numbers, 0].tolist(), [periods[at].switching_weight / self._mean_weight_h for at in numbers]
+        )
+        duration_s = round(self._hours.item(0) * SECONDS_PER_HOUR)
+        unit = UnitColumns(
+            self._program, placed.unit, len(numbers), duration_s, placed.plan.on if placed.plan else None, 0.0, weights
+        )
+        if placed.plan and any(placed.plan.reserve_w):
+            self._program.variables.low[unit.reserve] = np.array(placed.plan.reserve_w) / W_PER_MW
+        self._on[numbers, placed.place] = unit.on
+        terms = [(number, *term) for number, power in zip(numbers, unit.power, strict=True) for term in power]
+        period, columns, factor = map(np.array, zip(*terms, strict=True))
+        self._connect(period, np.full(len(period), placed.site), columns, factor)
+        return period * self._on.shape[1] + placed.place, columns, factor
+
+    def _budget_rows(self, rows: Sequence[BudgetRow]) -> SoftRows:
+        """Return the rows. Each is divided by its `_scale`, so that the largest use per MW is 1."""
+        blocks = [sp.csr_matrix((0, self._program.column_count))]
+        self._scale = np.ones(len(rows))
+        bounds = np.zeros((2, len(rows)))
+        for place, row in enumerate(rows):
+            per_mw = np.zeros(self._on.shape)
+            for unit, values in row.per_mw.items():
+                per_mw[:, unit] = values
+            largest = np.abs(per_mw).max(axis=1, initial=np.abs(row.per_stored_mwh).max(initial=0))
+            scale = self._scale[place] = largest.max() or 1.0
+            factors = self._power.T @ per_mw.ravel()
+            factors[self._stores.level[-1]] = -row.per_stored_mwh
+            blocks.append(sp.csr_matrix(factors[None] / scale))
+            spare = _SPARE_W / W_PER_MW * largest.sum() * np.array([-1, 1])
+            bounds[:, place] = (
+                np.array([row.lowest, row.highest]) + spare - np.sum(per_mw * self._unit_fixed_mw)
+            ) / scale
+        lost_per_mwh = self._rules.value_of_lost_load_micro_per_mwh / MICRO * self._weight.max()
+        penalty = np.full(len(rows), _PENALTY_PER_LOST_LOAD * lost_per_mwh)
+        return SoftRows(sp.csr_matrix(sp.vstack(blocks)), bounds[0], bounds[1], penalty, np.full(len(rows), -1))
+
+    def _penalty(self, solution: Solution) -> float:
+        budgets = self._budgets
+        used = budgets.matrix @ self._values(solution)
+        return float(budgets.penalty @ np.abs(used - used.clip(budgets.low, budgets.high)))
+
+    def _total_cost(self, solution: Solution, further: float) -> float:
+        """Return the money of a solution with its fixed costs, and a `further` term of the objective."""
+        fixed = sum(period.steps.offset_micro_per_h / MICRO * period.weight_h for period in self._periods)
+        of_units = self._program.variables.cost[self._unit_columns] @ self._values(solution)[self._unit_columns]
+        return float(self._plan_of(solution).cost.sum() + fixed + (of_units + further) * self._mean_weight_h)
+
+    def _values(self, solution: Solution) -> FloatArray:
+        return np.asarray(solution.columns[: self._power.shape[1]] * self._unit_mw)

@@ -1,0 +1,49 @@
+"""The stores that follow the look-ahead, and their limits as arrays."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from actors.fleet.plan import PlannedStore
+from coordinator.commitment.model import Kinks
+from coordinator.commitment.programs.periods import StoreLimits
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSite:
+    """A store and its bus."""
+
+    bus: str
+    store: PlannedStore
+
+    @property
+    def kinks(self) -> Kinks:
+        return self.store.limits_in(0).costs.kinks
+
+
+def store_limits(stores: Sequence[PlannedStore], numbers: Sequence[int]) -> StoreLimits:
+    """Return the limits in the intervals with these numbers."""
+    table = np.array([_row(store, number) for number in numbers for store in stores], dtype=np.float64)
+    return StoreLimits.of_table(table.reshape(len(numbers), len(stores), len(StoreLimits._fields)))
+
+
+def planned_prices(store: PlannedStore, number: int) -> tuple[int, int, int, int]:
+    """Return the prices of charging, discharging, spilling and holding. They include fuel and budgets."""
+    costs = store.limits_in(number).costs
+    return costs.charge + (store.fuel_micro_per_mwh or 0), costs.discharge, costs.spill, costs.holding + costs.shadow
+
+
+def _row(store: PlannedStore, number: int) -> tuple[int, ...]:
+    limits = store.limits_in(number)
+    amounts = limits.charge_w, limits.discharge_w, limits.solar_w, limits.used_wh, limits.least_wh
+    costs = *planned_prices(store, number), limits.costs.fixed
+    return *amounts, *store.physics_in(number), *costs, store.direction > 0, limits.is_sealed
+
+
+def followers(sites: Sequence[StoreSite]) -> list[StoreSite]:
+    """Return the stores that follow the look-ahead. Their order breaks ties, so it depends on their data alone."""
+    following = (site for site in sites if not site.store.is_price_taker)
+    return sorted(following, key=lambda site: (site.bus, site.store.stored_wh, _row(site.store, 0)))
