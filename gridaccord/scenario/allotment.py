@@ -13,7 +13,8 @@ from math import ceil
 from typing import NamedTuple
 
 from actors.fleet.plan import PlannedStore
-from coordinator.commitment.model import Assets, Unit, Worth
+from coordinator.commitment.costs import cost_micro_per_h
+from coordinator.commitment.model import Assets, Output, Unit, Worth
 from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Step
@@ -35,6 +36,8 @@ class Outline(NamedTuple):
 
     running: frozenset[str]
     worths: Mapping[str, Worth]
+    power_w: Mapping[str, int]
+    """The power of the running units, if the program has their ramps."""
 
 
 class Shares(NamedTuple):
@@ -80,7 +83,7 @@ class Allotment:
         shares = {time_s: own for time_s, own in self.shares.items() if start_s <= time_s < end_s}
         return replace(self, shares=shares, outline={time_s: self.outline[time_s] for time_s in shares if self.outline})
 
-    def committed(self, assets: Assets, first_s: int, *, is_ahead: bool) -> Assets:
+    def committed(self, assets: Assets, first_s: int, rules: MarketRules, *, is_ahead: bool) -> Assets:
         """Return the assets of a plan from this time on, whose units run as in the `outline` if they can."""
         if not self.outline:
             return assets
@@ -93,6 +96,10 @@ class Allotment:
                 if output and not is_on[number]:
                     extra_micro = output.max_w * _UNWANTED_PER_MWH
                     outputs[number] = replace(output, min_cost_micro_per_h=output.min_cost_micro_per_h + extra_micro)
+            # Ramps tie the end of a look-ahead to the later days, which the plan cannot see.
+            last_w = self.outline[first_s + numbers[-1] * assets.duration_s].power_w.get(unit.name)
+            if is_ahead and outputs[-1] and last_w is not None:
+                outputs[-1] = _held_at(outputs[-1], last_w, rules)
             unit = replace(unit, outputs=tuple(outputs))
             forced = replace(unit, must_run_in=tuple(at for at in numbers if is_on[at] or at in unit.must_run_in))
             return forced if is_ahead or is_possible(forced, assets.count, assets.duration_s) else unit
@@ -110,12 +117,16 @@ class Allotment:
         levels = {name: LastLevel(level_wh, shadow * parts) for name, (level_wh, shadow) in self.last_levels.items()}
         return replace(self, shares=shares, last_levels=levels)
 
+    def mark_up_micro(self, name: str, start_s: int) -> int:
+        """Return the price per MWh that any resource adds to its offer in an interval."""
+        return int(self.shares[start_s].mark_up_micro_per_mwh[self.places[name]]) if name in self.places else 0
+
     def offer(self, name: str, start_s: int, cost: Curve, rules: MarketRules) -> Curve:
         """Return the offer of any resource in an interval, given its offer without budgets."""
         if (place := self.places.get(name)) is None:
             return cost
         planned_w = self.shares[start_s].power_w.item(place)
-        mark_up = self.shares[start_s].mark_up_micro_per_mwh.item(place)
+        mark_up = self.mark_up_micro(name, start_s)
         held = _HELD_MICRO_PER_MWH + round(self.firmness * abs(mark_up))
         floor = rules.price_floor_micro_per_mwh
         cap = rules.price_cap_micro_per_mwh
@@ -143,3 +154,14 @@ class Allotment:
         least_wh = max(last.least_wh, level_wh - leeway_wh)
         last = replace(last, least_wh=least_wh, costs=last.costs._replace(shadow=shadow_micro))
         return replace(store, limits=(*limits, last)).ending_below(max(level_wh + leeway_wh, least_wh), count)
+
+
+def _held_at(output: Output, power_w: int, rules: MarketRules) -> Output:
+    """Return an output with the same cost at this power. Less power has the price floor, and more the price cap."""
+    power_w = min(max(power_w, output.min_w), output.max_w)
+    steps = (
+        (power_w - output.min_w, rules.price_floor_micro_per_mwh),
+        (output.max_w - power_w, rules.price_cap_micro_per_mwh),
+    )
+    held = Output(output.min_w, tuple(step for step in steps if step[0]))
+    return replace(held, min_cost_micro_per_h=cost_micro_per_h(output, power_w) - cost_micro_per_h(held, power_w))

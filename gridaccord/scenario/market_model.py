@@ -75,6 +75,8 @@ class Planning(NamedTuple):
     """Whether one program plans the stores even in a long study, so that each price is optimal."""
     left: tuple[UnitStates, ...] = ()
     """The true states as the warm-up ends: in this market's plan, and then in that of any zonal market before it."""
+    is_honest: bool = False
+    """True for a market in memory with LMPs, and without strategies or agents."""
     prices_ramps: bool = False
     """True if a market without positions takes the prices of binding ramps from its plans, unlike a chain."""
     is_before_0_8: bool = False
@@ -157,6 +159,14 @@ class ScenarioMarket:
     def parts(self) -> int:
         """The number of intervals in a period of the plans."""
         return len(self.intervals) // len((self.ahead or self).intervals)
+
+    @property
+    def is_as_planned(self) -> bool:
+        """True if honest offers and the limits of the grid are just those that the look-ahead expects."""
+        grid = self.case.grid
+        is_estimated = grid.losses or grid.voltage or has_quadratic_costs(self.case)
+        has_price_takers = any(site.store.is_price_taker for site in self.parameters.stores)
+        return not (is_estimated or has_price_takers or self.planning.is_committed or self.planning.is_priced)
 
     @property
     def repetitions(self) -> float:
@@ -324,6 +334,7 @@ class ScenarioMarket:
                 excerpts=self.excerpts,
                 is_exact=self.planning.is_exact or any(self.budget_prices),
                 moves_any_store=not self.planning.is_before_0_8,
+                is_certain=self.planning.is_honest and self.is_as_planned and not self.case.grid.terminals,
                 previews=previews,
                 revision=revision,
                 leader=leader,

@@ -160,7 +160,9 @@ class DayPlanner:
         offered = with_strategies(day, {*strategic, *self.market.budgeted}, ask)
         unrefined = {*strategic, *self.market.marked_up_in_plans}
         if allotment := self.market.allotment:
-            assets = allotment.committed(offered.assets, self.market.intervals[first].start_s, is_ahead=is_ahead)
+            assets = allotment.committed(
+                offered.assets, self.market.intervals[first].start_s, self.market.parameters.rules, is_ahead=is_ahead
+            )
             offered = replace(offered, assets=assets)
         return replace(offered, curved={name: costs for name, costs in day.curved.items() if name not in unrefined})
 

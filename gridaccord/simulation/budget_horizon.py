@@ -126,7 +126,8 @@ class BudgetHorizon:
                 worths[site.store.name] = recorded_worth(
                     site.store, Worth(int(plan.stores.level_wh[number, column])), value_micro
                 )
-            outline[timed.start_s] = Outline(running[number], worths)
+            power_w = {name: round(plan.power_w[number, self._places[name]]) for name in running[number] if self._units}
+            outline[timed.start_s] = Outline(running[number], worths, power_w)
         return replace(self.allotment(plan), outline=outline)
 
     def _placed_units(self, days: Sequence[PlannedDay]) -> Iterator[PlacedUnit]:

@@ -65,7 +65,15 @@ def cheapest_cycles(
         return cycles_of(market, state_of_cycle(horizon.sites, *program.cycle(is_cyclic, leaves_room=True)))
     outlook = OfferTables(market, ()).outlook
     numbers = range(len(market.intervals))
-    state = cycle_state(numbers, outlook.period, outlook.followers, outlook.rules, is_cyclic, is_exact=is_exact(market))
+    state = cycle_state(
+        numbers,
+        outlook.period,
+        outlook.followers,
+        outlook.rules,
+        is_cyclic,
+        is_exact=is_exact(market),
+        is_as_planned=market.is_as_planned,
+    )
     return cycles_of(market, state)
 
 

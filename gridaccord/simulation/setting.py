@@ -152,6 +152,7 @@ class Setting:
         self.steered = self._steered(market, agents) if is_steered else []
         changed = dict.fromkeys((*self._strategic, *self.steered))
         self._changed = [self.steerable[unit] for unit in changed]
+        market = replace(market, planning=market.planning._replace(is_honest=self.rule is nodal and not changed))
         self._unplanned = self._zonal = market
         if isinstance(self.rule, Zonal):
             planning = market.planning._replace(left=market.planning.left[1:])

@@ -83,6 +83,7 @@ class GridRows:
         self.models = [model_of[id(period.network)] for period in periods]
         self.kinds = [list(first_limits(period.network)) for period in periods]
         self._has_row = [np.zeros(period.network.branch_count, dtype=np.bool_) for period in periods]
+        self._safe_w = np.full((len(periods), periods[0].network.bus_count), np.nan)
 
     def balances(self) -> list[Rows]:
         zeros = (np.zeros(len(model.balances)) for model in self.models)
@@ -105,11 +106,16 @@ class GridRows:
         """
         added = []
         has_changed = False
+        # Most periods keep their flows from one solution to the next.
+        is_checked = (np.abs(injection_w - self._safe_w) < _OVERLOAD_W / injection_w.shape[1]).all(axis=1)
         for period, model in enumerate(self.models):
+            if is_checked[period] and not model.searches:
+                continue
             flow_w = model.flow_w(injection_w[period])
             if (lines := self._overloaded_lines(period, flow_w)).size:
                 added.append(model.rows_of_lines(period, lines))
                 continue
+            self._safe_w[period] = injection_w[period]
             kinds = self.kinds[period]
             for kind, search in enumerate(model.searches):
                 known = kinds[kind]

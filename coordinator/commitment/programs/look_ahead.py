@@ -47,6 +47,8 @@ RESERVED_MARGIN = 0.1
 """Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
 _OFFERS_IN_RESERVING = 1e-4
 _OVERFLOW_PER_LOST_LOAD = 8
+_FILLED_EARLY_UP_TO = 500
+"""With more periods, the wish for full stores is as small as the solver's tolerance, and only doubles its work."""
 _MANY_PERIODS = 2000
 _SPAN = 1000
 """The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
@@ -347,7 +349,8 @@ class LookAhead:
         high[np.hstack([stores.missing, stores.overflow[:, self._is_sealed]])] = np.inf
         self._final_spare_mwh = _SPARE_W * self._hours.min() / W_PER_MW
         low[stores.level] -= self._final_spare_mwh * (period + 1) / len(period)
-        cost[stores.level] -= _HOLDING_PER_MWH * self._energy_weight / len(period)
+        if len(period) <= _FILLED_EARLY_UP_TO:
+            cost[stores.level] -= _HOLDING_PER_MWH * self._energy_weight / len(period)
 
     # The rows.
 

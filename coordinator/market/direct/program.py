@@ -113,6 +113,9 @@ class StepProgram:
         inside = _inside(taken, 0, upper) + _inside(links, *self._link_bounds) + _inside(overloads, 0, np.inf)
         accepted_w = np.zeros(len(site))
         accepted_w[self._is_used] = taken * POWER_UNIT_W
+        # A balance without any offer has the dual 0, as the price rule wants.
+        low[self._empty_balances] = -np.inf
+        high[self._empty_balances] = np.inf
         is_unique = inside + _inside(solution.rows, low, high) == len(low)
         is_unique = is_unique or self._are_duals_pinned(solution, low, high)
         overload_w = np.zeros(len(low) - self._balances)
@@ -184,6 +187,7 @@ class StepProgram:
             presolve=False,
         )
         self._places, self._site_of_place = model.pool_columns(site)
+        self._empty_balances = np.flatnonzero(~_matrix(balances, site).any(axis=1))
         self._first_slack = model.column_count
         self._limit_of_slack = np.zeros(0, dtype=np.int64)
         self._blocks = []

@@ -89,6 +89,7 @@ class StoreOutlook:
     seam_values: WaterValues = field(default_factory=dict)
     excerpts: Excerpts = field(default_factory=dict)
     is_exact: bool = False
+    is_certain: bool = False
     moves_any_store: bool = True
     previews: Previews | None = None
     revision: Revision | None = None
@@ -420,6 +421,7 @@ class StoreOutlook:
             is_undivided=not self.levels_wh,
             excerpt=self.excerpts.get(self.intervals[numbers.start].start_s),
             is_exact=self.is_exact,
+            is_certain=self.is_certain,
         )
 
     def _outlook_at(self, number: int) -> Outlook:

@@ -41,6 +41,7 @@ _PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
 """A store that ends a window this many days of full power below the coarse level values its energy twice as much."""
 _MOST_PASSES = 8
+_SHORT_CYCLE = 500
 _SAME_PER_MWH = 0.005
 _NOISE_WH = 0.01
 SpreadsOf = Callable[[range, Plan | None], Spreads]
@@ -77,6 +78,7 @@ def cycle_state(
     is_cyclic: BoolArray,
     *,
     is_exact: bool = False,
+    is_as_planned: bool = False,
 ) -> SeamState:
     """Return the state in which the marked stores begin and end, if they may choose it. Raises SolverError."""
     stores = [site.store for site in sites]
@@ -88,7 +90,9 @@ def cycle_state(
         initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
         limits = store_limits(stores, numbers)
         program = LookAhead([*map(period_of, numbers)], sites, limits, initial_wh, terminal, rules)
-    return state_of_cycle(sites, *program.cycle(is_cyclic, leaves_room=is_coarse or not is_exact))
+    # In a long cycle, room takes as long to find as the optimum. A market that clears as planned needs none.
+    needs_room = not (is_exact or (is_as_planned and len(numbers) > _SHORT_CYCLE))
+    return state_of_cycle(sites, *program.cycle(is_cyclic, leaves_room=is_coarse or needs_room))
 
 
 def state_of_cycle(sites: Sequence[StoreSite], levels_wh: FloatArray, values_per_mwh: FloatArray) -> SeamState:
@@ -115,6 +119,7 @@ class Outlook:
     The ends of a horizon that `is_undivided` are such a seam for cyclic stores, with the values of `cycle_state`.
     With an `excerpt` of that horizon's plan, nothing is planned again.
     Windows keep the cost near the optimum, but not each price. So a plan that `is_exact` avoids them for longer.
+    If the market `is_certain` to clear as planned, stores need not reserve energy against surprises.
     """
 
     def __init__(
@@ -134,7 +139,9 @@ class Outlook:
         is_undivided: bool = True,
         excerpt: Excerpt | None = None,
         is_exact: bool = False,
+        is_certain: bool = False,
     ) -> None:
+        self._is_certain = is_certain
         self._earlier = earlier
         self._spreads_of = spreads_of
         self.numbers = numbers
@@ -407,7 +414,7 @@ class Outlook:
             spreads = worse
         self._costs += plan.cost[:binding].tolist()
         self._spreads += [np.array(spreads)[:, :binding]] if spreads else []
-        reserved_wh = program.reserved_wh(plan)
+        reserved_wh = limits.least_wh if self._is_certain else program.reserved_wh(plan)
         for column, store in enumerate(self._stores):
             trajectory = Trajectory.of(plan, reserved_wh, column)
             if guide:

@@ -15,7 +15,7 @@ from functools import cached_property, partial
 import numpy as np
 
 from actors.fleet.bidders import Committed, Strategic, as_curve, as_output, held
-from actors.fleet.plan import Course
+from actors.fleet.plan import Course, Position
 from actors.fleet.previews import Previews
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
@@ -329,9 +329,14 @@ class MarketDays:
         true = {region: with_focus(inputs, focus_w, rules) for region, inputs in true.items()}
         day = day.at_true_costs(true)
         self._planned_costs = planned_costs(day, true, self._setting.market.identities)
+        self._sold: dict[tuple[str, int], Position] = {}
         for name, period, position in positions(day, true, self.bidders, rules):
+            self._sold[name, periods[period]] = position
             parts = numbers[period * self._parts : (period + 1) * self._parts]
-            self.bidders[name].course.positions.update(dict.fromkeys(parts, position))
+            # The day-ahead price includes the mark-up for budgets, which every real-time offer gets once more.
+            mark_up = market.allotment.mark_up_micro(name, forecast[period].start_s) if market.allotment else 0
+            net = replace(position, held_micro_per_mwh=position.held_micro_per_mwh - mark_up) if mark_up else position
+            self.bidders[name].course.positions.update(dict.fromkeys(parts, net))
         self._begin_real_time(day, focus_w, is_continued=is_continued)
         return day
 
@@ -430,7 +435,7 @@ class MarketDays:
             name = schedule.unit.name
             if schedule.on[place]:
                 curve = as_curve(schedule.running_output(place))
-                curve = held(curve, self.bidders[name].course.positions[period * self._parts]) if is_today else curve
+                curve = held(curve, self._sold[name, period]) if is_today else curve
             else:
                 curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
             yield curve.offer(name, schedule.site)

@@ -19,7 +19,6 @@ from gridaccord.scenario.day_ahead.look_ahead import days_seen
 from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, StoreOutlook, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import DayPlanner
-from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.budget_planning import planned_period
 from gridaccord.simulation.cycles import NO_CYCLES, Cycles, with_cycles
 from gridaccord.simulation.offers import OfferTables
@@ -188,11 +187,7 @@ def _clears_as_planned(inputs: Inputs, market: ScenarioMarket) -> bool:
 
     Otherwise stores drift from their plan, and a part needs its own, which holds them to the levels of its last seam.
     """
-    grid = market.case.grid
-    is_estimated = grid.losses or grid.voltage or has_quadratic_costs(market.case)
-    has_price_takers = any(site.store.is_price_taker for site in market.parameters.stores)
-    has_stage = market.planning.is_committed or market.planning.is_priced
-    return _is_honest_and_nodal(inputs) and not (is_estimated or has_price_takers or has_stage)
+    return _is_honest_and_nodal(inputs) and market.is_as_planned
 
 
 def _is_exact(inputs: Inputs, market: ScenarioMarket) -> bool:

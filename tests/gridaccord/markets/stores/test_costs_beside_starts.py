@@ -79,4 +79,4 @@ def test_a_chain_of_an_earlier_release_cannot_move_the_battery_and_says_so():
 @pytest.mark.slow
 def test_chains_accept_the_plan_of_a_battery_with_wear(tmp_path):
     run = town(WEAR).with_keys(day_ahead=True, strict=True).run(tmp_path)
-    assert run.totals["total_cost"] == pytest.approx(OPTIMUM + 0.05, abs=0.01)
+    assert run.totals["production_cost"] == pytest.approx(OPTIMUM + 0.05, abs=0.01)
