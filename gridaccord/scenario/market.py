@@ -32,7 +32,7 @@ from gridaccord.scenario.day_ahead.actual import in_real_time
 from gridaccord.scenario.day_ahead.inputs import (
     stores_known_by_id,
 )
-from gridaccord.scenario.day_ahead.stores import in_periods
+from gridaccord.scenario.day_ahead.stores import in_periods, with_spillway
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
     announced_outages,
@@ -240,6 +240,10 @@ def _market(
         forecast=choices.forecast if choices else None,
         on_chains=on_chains,
     )
+    if scenario.commitment and not (choices and choices.is_before_0_8):
+        parameters = replace(
+            parameters, stores=tuple(replace(site, store=with_spillway(site.store)) for site in parameters.stores)
+        )
     for name, count in Counter(site.store.name for site in parameters.stores).items():
         if count > 1:
             raise ConfigurationError(f"{count} stores have the name {name}; rename all but one")

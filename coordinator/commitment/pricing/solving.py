@@ -155,7 +155,7 @@ class Market:
             expression = placed.expression(terms)
             if (
                 row == block.last_energy_row
-                and (value := water_values.get(block.position.name))
+                and (value := water_values.get(block.position.name)) is not None
                 and any(block.position.power_w)
             ):
                 # The shadow price of this row is the distance between the store's price and its water value.
@@ -269,7 +269,11 @@ class Market:
         columns = [[column for column, _ in placed.expression(own)] for own, _, _ in placed.block.flows]
         both = [number for number, own in enumerate(columns) if self._values[own].min() > _NOTHING_MW]
         if both and (min(store.charge_ppm, store.discharge_ppm) < MILLION or not store.is_plain):
-            yield from ((number, {min(columns[number], key=self._values.item): 0.0}) for number in both)
+            for number in both:
+                # The plan's direction stays open, because a ramp or a minimum may need it.
+                planned_w = placed.block.value(placed.block.flows[number][0])
+                closed = columns[number][planned_w > 0] if planned_w else min(columns[number], key=self._values.item)
+                yield number, {closed: 0.0}
             return
         flows = self._flows(placed)
         for number, power_w in enumerate(

@@ -94,7 +94,7 @@ def _valued_regions(disclosures: Sequence[Disclosure], plans: Sequence[Plan], ru
 def _water_values(region: Region, worths: Sequence[Worth], rules: MarketRules) -> Iterator[tuple[str, int]]:
     """Yield the disclosed water values, except those of scarcity, which must set no price in a day without it."""
     for store, worth in zip(region.assets.stores, worths, strict=False):
-        if 0 < worth.day_end_price * MILLION < rules.price_cap_micro_per_mwh * store.discharge_ppm // 2:
+        if 0 <= worth.day_end_price * MILLION < rules.price_cap_micro_per_mwh * store.discharge_ppm // 2:
             yield store.name, worth.day_end_price
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import numpy as np
@@ -15,7 +16,16 @@ import numpy as np
 from coordinator.commitment.costs import cost_micro_per_h
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds, Disclosure, Running
 from coordinator.commitment.horizon import whole
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Store, Worth, is_large
+from coordinator.commitment.model import (
+    DEFAULT_NODES,
+    MILLION,
+    SEARCHED_UP_TO,
+    SECONDS_PER_HOUR,
+    Output,
+    Store,
+    Worth,
+    is_large,
+)
 from coordinator.commitment.programs.formulation import Terms, times
 from coordinator.commitment.programs.reserve_rows import add_awards
 from coordinator.commitment.programs.room_rows import add_room
@@ -24,6 +34,7 @@ from coordinator.commitment.programs.store_rows import StoreColumns, recorded_st
 from coordinator.commitment.programs.unit_rows import UnitColumns, Weights
 from coordinator.commitment.reserves import total_requirements
 from coordinator.commitment.storage import energies_wh, power_range_w
+from coordinator.market.errors import SolverError
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -35,6 +46,7 @@ _SPARE_RAMP, _SPARE_RAMP_IN_DOUBT = 0.0001, 0.02
 _REMAINDER_SHARE = 10 * _SPARE_RAMP
 _WEAR_PER_MWH = 1e-3
 """A tiny cost keeps a store from charging and discharging at once."""
+_DIRECTIONS_GAP = 1e-7
 LIMIT_DOUBT = 0.1
 """The share of the doubt about losses that may reach one limit."""
 _CLOSE = 0.1
@@ -105,7 +117,7 @@ class DayProgram:
             )
             self.stores.append(self._add_stores(one, rules, 0.0 if is_exact else _WEAR_PER_MWH))
         self._reservoirs = [
-            (stores, place)
+            (store, stores, place)
             for disclosure, stores in zip(disclosures, self.stores, strict=True)
             for place, store in enumerate(disclosure.assets.stores)
             if _always_has_energy(store, duration_s)
@@ -122,12 +134,29 @@ class DayProgram:
         return solved
 
     def without_waste(self) -> Solved:
-        """Return the optimum of `relaxed` after each store has lost the direction in which it wastes energy."""
-        while (closed := self.wasting(solved := self.relaxed())).size:
+        """Return an optimum of `relaxed` in which no store charges and discharges at once."""
+        solved = self.relaxed()
+        if self.with_directions(solved, np.zeros(0, dtype=np.int64), _DIRECTIONS_GAP * abs(solved.cost), DEFAULT_NODES):
+            solved = self.relaxed()
+        while (closed := self._wasting(solved)).size:
             self.program.bound(closed, np.zeros(len(closed)), np.zeros(len(closed)))
+            solved = self.relaxed()
         return solved
 
-    def wasting(self, solved: Solved) -> IntArray:
+    def with_directions(self, solved: Solved, on: IntArray, gap: float, nodes: int) -> Solved | None:
+        """If a small day wastes energy, search for whole directions and these whole columns, and fix the directions."""
+        choices = sum(len(region.sites) * region.assets.count for region in self.disclosures)
+        if not (nodes and choices <= SEARCHED_UP_TO and self._wasting(solved).size):
+            return None
+        if (directions := np.concatenate([stores.add_directions() for stores in self.stores])).size:
+            with suppress(SolverError):
+                while self.add_limits(solved := self.program.search(np.append(on, directions), None, gap, nodes)):
+                    pass
+                self.program.bound(directions, *[solved.values[directions].round()] * 2)
+                return solved
+        return None
+
+    def _wasting(self, solved: Solved) -> IntArray:
         return np.concatenate([stores.wasting(solved.values) for stores in self.stores])
 
     def add_limits(self, solved: Solved) -> bool:
@@ -241,9 +270,9 @@ class DayProgram:
         if required_mw := sum(period.reserve_w for period in periods) / MILLION:
             self._add_soft_row(number, reserve, required_mw + self._room_mw, np.inf, _MISSED_RESERVE)
         offered_mw = sum(step[1] for period in periods for step in period.steps) / MILLION
-        for stores, place in self._reservoirs:
+        for store, stores, place in self._reservoirs:
             offered = [*offered, *stores.power(number, place)]
-            offered_mw += (stores.limits.discharge_w[number, place] + stores.limits.solar_w[number, place]) / MILLION
+            offered_mw += power_range_w(store, number)[1] / MILLION
         no_room = self.program.column(0, np.inf, self._lost)
         least_mw = required_mw + doubt_mw + self._room_mw - offered_mw
         self.program.row([*reserve, *times(-1, offered), (no_room, 1)], least_mw)
@@ -291,7 +320,7 @@ def _always_has_energy(store: Store, duration_s: int) -> bool:
     """Return whether a store can offer all its unused power. Those of earlier versions were fixed to their plan."""
     numbers = range(len(store.inflow_w))
     levels_wh = energies_wh(store, [power_range_w(store, number)[1] for number in numbers], duration_s)
-    return store.has_fine_energy and not store.burns_fuel and min(levels_wh) > max(map(store.least_wh, numbers))
+    return store.burns_fuel or (store.has_fine_energy and min(levels_wh) > max(map(store.least_wh, numbers)))
 
 
 def is_in_doubt(disclosures: Sequence[Disclosure]) -> bool:

@@ -133,11 +133,13 @@ class LookAhead:
         is_estimated = any(kind.follows_dispatch or kind.withdrawal for kind in self._grid.kinds[0])
         self._connect_stores(_CAUTION if is_cautious and is_estimated else 0.0)
         self._soft_rows: list[SoftRows] = []
+        self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
         self._is_loaded = False
 
     def prefer(self, power_w: FloatArray) -> None:
         """Among equal plans, choose the nearest to these powers of the stores in the first periods."""
+        self._preferred_w[: len(power_w)] = power_w
         rows = np.arange(power_w.size).reshape(power_w.shape)
         entries = [(rows, columns[: len(rows)], sign[0]) for columns, sign in self._stores.power_terms]
         period = np.indices(rows.shape)[0].ravel()
@@ -390,7 +392,10 @@ class LookAhead:
             solution = self._model.solve()
             if self._add_missing_rows(solution, refines_losses=not is_estimate):
                 continue
-            if is_estimate or not (closed := self._stores.wasting(solution.columns * self._unit_mw)).size:
+            if (
+                is_estimate
+                or not (closed := self._stores.wasting(solution.columns * self._unit_mw, self._preferred_w)).size
+            ):
                 return solution
             self._program.variables.high[closed] = 0
             self._update(closed)

@@ -161,11 +161,15 @@ class StoreColumns:
             ([(self.level.item(at), -sign / wh_per_w)], spare_wh / wh_per_w / MILLION),
         ]
 
-    def wasting(self, values: FloatArray) -> IntArray:
-        """Return the weaker column where a solution charges and discharges at once. Negative prices reward that."""
+    def wasting(self, values: FloatArray, planned_w: FloatArray | float = 0.0) -> IntArray:
+        """Return a column to close wherever a solution charges and discharges at once. Negative prices reward that.
+
+        The direction of a planned power stays open, or else the stronger one.
+        """
         charge = values[self.charge]
         discharge = values[self.discharge]
         fills = charge * self.limits.charge_efficiency > discharge / self.limits.discharge_efficiency
+        fills = np.where(planned_w, planned_w < self.limits.solar_w, fills)
         return np.sort(np.where(fills, self.discharge, self.charge)[np.minimum(charge, discharge) > _NOTHING_MW])
 
     def add_directions(self) -> IntArray:

@@ -24,7 +24,7 @@ from coordinator.commitment.model import (
 from coordinator.commitment.programs.day_program import DayProgram
 from coordinator.commitment.programs.solver import Solved
 from coordinator.commitment.programs.unit_rows import UnitColumns
-from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.errors import InfeasibleError
 from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
@@ -102,21 +102,13 @@ class Search:
     def best(self, region: str, proposed: Commitment) -> Solved:
         """Return a solution in which the free units are wholly on or off. The search begins at `proposed`."""
         solved = self._searched(region, proposed)
-        day = self.day
-        if not (is_small_day(day.disclosures) and self._effort.nodes and day.wasting(solved).size):
+        if not is_small_day(self.day.disclosures) or not self._units:
             return solved
         # No real store could burn the surplus of a unit's minimum, so the unit may have to stop.
-        if not (directions := np.concatenate([stores.add_directions() for stores in day.stores])).size:
-            return solved
         self._set_free({*self._whole.tolist()})
-        whole = np.append(self._whole, directions)
-        with suppress(SolverError):
-            while day.add_limits(searched := day.program.search(whole, None, self._tolerance, self._effort.nodes)):
-                pass
+        if searched := self.day.with_directions(solved, self._whole, self._tolerance, self._effort.nodes):
             self.bound = max(self.bound, searched.bound)
-            day.program.bound(directions, *[searched.values[directions].round()] * 2)
-            return searched
-        return solved
+        return searched or solved
 
     def _searched(self, region: str, proposed: Commitment) -> Solved:
         relaxed = self._relaxed

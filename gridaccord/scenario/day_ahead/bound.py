@@ -24,8 +24,9 @@ from coordinator.commitment.disclosure import (
 from coordinator.commitment.horizon import joined_days
 from coordinator.commitment.model import LARGE_FROM, MILLION, SEARCHED_UP_TO, Worth
 from coordinator.commitment.programs.day_program import DayProgram
-from coordinator.commitment.storage import last_energies_wh
+from coordinator.commitment.storage import discharged_w, last_energies_wh
 from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.last_mw import MOST_GRAIN_W
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
 from topology.arrays import FloatArray
@@ -112,6 +113,18 @@ class _Stage:
                 )
             left = stores.as_level(np.array(last_energies_wh(region.assets, plan)))
             _, low, high = day.program.variables
+            # Each store keeps its planned directions, so that it wastes no energy.
+            charges = np.array(
+                [
+                    [
+                        discharged_w(store, number, power_w[number], unused) < 0
+                        for store, (power_w, unused) in zip(region.assets.stores, plan.store_plans, strict=True)
+                    ]
+                    for number in range(region.assets.count)
+                ]
+            )
+            closed = np.where(charges, stores.discharge, stores.charge)
+            high[closed] = np.minimum(high[closed], MOST_GRAIN_W / MILLION)
             low[stores.level[-1]] = np.maximum(low[stores.level[-1]], left - _NEAR_W / MILLION)
             high[stores.level[-1]] = np.minimum(high[stores.level[-1]], left + _NEAR_W / MILLION)
         return day.relaxed().cost * self._scale

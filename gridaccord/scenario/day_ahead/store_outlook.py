@@ -232,7 +232,9 @@ class StoreOutlook:
         if not self._recordable:
             return values
         for site, (name, worth) in zip(self.followers, self.terminal_values(stop).items(), strict=True):
-            price = self.target(name, day_stop - 1).value_micro_per_mwh if day_stop else 0
+            # After the last day, energy has a value only if the store must keep some.
+            is_worthless = day_stop in self._ends and day_stop == stop and worth == Worth()
+            price = self.target(name, day_stop - 1).value_micro_per_mwh if day_stop and not is_worthless else 0
             values[name] = recorded_worth(site.store, worth, price, weight)
         return values
 

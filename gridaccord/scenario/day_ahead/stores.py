@@ -29,6 +29,19 @@ def is_plain(store: PlannedStore, days: Sequence[range], duration_s: int) -> boo
     return not store.has_costs and all(record_of(store, day, duration_s).is_plain for day in days)
 
 
+def with_spillway(store: PlannedStore) -> PlannedStore:
+    """Return a store that may spill its inflow before it is full, if it can use that room to pump.
+
+    A plan may count on this room for the minimum of a unit. A sealed store follows such a plan.
+    """
+    pumps = any(
+        limits.used_wh < 0 < min(limits.charge_w, limits.discharge_w) and not limits.solar_w for limits in store.limits
+    )
+    if not pumps or len({physics.capacity_wh for physics in store.physics}) != 1:
+        return store
+    return replace(store, limits=tuple(replace(limits, is_sealed=True) for limits in store.limits))
+
+
 def record_of(store: PlannedStore, numbers: range, duration_s: int) -> Store:
     """Return a store in some intervals of a day."""
     limits = [*map(store.limits_in, numbers)]

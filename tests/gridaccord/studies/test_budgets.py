@@ -166,8 +166,11 @@ def test_a_sample_of_the_intervals_plans_a_large_study(capped, monkeypatch):
 def test_a_market_without_an_allotment_says_so(capped):
     shorter = ga.Study(capped, changes=[SECOND_TIE], intervals=4)
     assert "whole period" in raised("budget-not-kept", shorter.simulate().diagnostics)
+
+
+def test_a_day_ahead_market_keeps_the_limit_with_a_committed_unit(capped):
     committed = ga.Study(capped, changes=[SECOND_TIE, {"change": "unit", "id": "coal", "min_mw": 50}], day_ahead=True)
-    assert "uses 11,520" in raised("budget-not-kept", committed.simulate().diagnostics)
+    assert kept(committed.simulate(), "total_cost") == [2 * 316_800]
 
 
 @pytest.mark.heavy(keep=["None"])

@@ -79,4 +79,31 @@ def test_a_chain_of_an_earlier_release_cannot_move_the_battery_and_says_so():
 @pytest.mark.slow
 def test_chains_accept_the_plan_of_a_battery_with_wear(tmp_path):
     run = town(WEAR).with_keys(day_ahead=True, strict=True).run(tmp_path)
-    assert run.totals["production_cost"] == pytest.approx(OPTIMUM + 0.05, abs=0.01)
+    assert run.totals["production_cost_eur"] == pytest.approx(OPTIMUM + 0.05, abs=0.01)
+
+
+@KEYS
+def test_a_pumped_reservoir_spills_to_take_the_minimum_of_a_unit(key):
+    market = market_of({"a": "town"}, {"coal": ("a", "coal", 40, 100, 1, 20)}, {"demand:a": [30, 30, 90]})
+    tables = {
+        "stores": rows([*STORE_COLUMNS, "inflow_mw"], lake=("a", 20, 10, 10, 1, 1, 15)),
+        "commitment/units": rows(["must_run"], coal=(True,)),
+    }
+    result = market.with_tables(**tables).with_keys(**{key: True}).study().simulate()
+    assert result.dispatch["coal"].tolist() == pytest.approx([40, 40, 80], abs=1e-4)
+    assert result.prices["a"].tolist() == pytest.approx([0, 0, 20], abs=0.01)
+
+
+@KEYS
+def test_heat_that_is_left_over_does_not_lower_the_price(key):
+    plant = {
+        "name": "works",
+        "bus": "a",
+        "power_mw": 20,
+        "fuel_per_mwh": 40,
+        "tank_mwh": 50,
+        "initial": 0,
+        "drawn_mw": 0,
+    }
+    result = without_battery({}).with_keys(chp_plants=[plant], **{key: True}).study().simulate()
+    assert result.prices["a"].tolist() == pytest.approx([20, 20, 100, 20], abs=0.01)
