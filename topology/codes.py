@@ -532,8 +532,8 @@ LOADING_NOT_CHECKED = Code(
 OUTAGES_NOT_CHECKED = Code(
     "outages-not-checked",
     Kind.EVENT,
-    "the AC check covers only the intact grid, and the secured outages that the DC model finds critical",
-    "check the dispatch after the other outages in a tool for AC power flows",
+    "the AC check covers the intact grid and the secured outages, but no other outage",
+    "name the other outages in `security`",
 )
 AC_ASSUMPTION = Code(
     "ac-assumption",

@@ -889,6 +889,7 @@ def selected_outages(grid: Grid) -> list[NamedOutage]:
 
     A branch in a group stands for its group, and `n-1` for all branches and named outages. `unit-ID` and `link-ID` are
     the outages of one element, and `units` and `links` stand for all of these. The ids of the case come first.
+    An upstream grid fails only if it is named.
     """
     if not grid.security:
         return []
@@ -907,7 +908,8 @@ def selected_outages(grid: Grid) -> list[NamedOutage]:
     links = (one.id.removesuffix(BACK) for one in grid.links if grid.carrier_of[one.from_bus] == ELECTRICITY)
     of_links = [NamedOutage(f"link-{link}", links=(link,)) for link in links]
     of_units = [NamedOutage(f"unit-{unit.id}", units=(unit.id,)) for unit in grid.producers]
-    meant = {"n-1": list(known.values()), "links": of_links, "units": of_units}
+    of_plants = [outage for outage, unit in zip(of_units, grid.producers, strict=True) if not unit.is_upstream_grid]
+    meant = {"n-1": list(known.values()), "links": of_links, "units": of_plants}
     meant |= {one.id: [one] for one in (*of_links, *of_units)}
     meant |= {name: [outage] for name, outage in known.items()}
     for name in grid.security:

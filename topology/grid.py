@@ -281,6 +281,11 @@ class Resource:
     """For a piecewise efficiency: pairs of MW and the tonnes per hour beyond those of `co2_t_per_mwh`."""
 
     @property
+    def is_upstream_grid(self) -> bool:
+        """True for pandapower's external grid, and for a slack that can take as much power as it can give."""
+        return self.kind == "ext_grid" or (self.slack and self.min_mw <= -self.max_mw)
+
+    @property
     def sheds_load(self) -> bool:
         """Whether its power stands for unserved demand, by the kinds and names that PyPSA's users give such units."""
         is_named = self.kind.lower() == "load" or _LOAD_SHEDDING.search(f"{self.kind} {self.id}")

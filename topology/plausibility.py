@@ -164,7 +164,8 @@ def _unsecured(grid: Grid) -> list[str]:
     """Return the electric links that have no terminal, and then such units from the largest on."""
     links = (one for one in grid.links if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY)
     elements = [("link", name) for name in dict.fromkeys(one.id.removesuffix(BACK) for one in links)]
-    elements += (("unit", one.id) for one in sorted(grid.producers, key=lambda one: (-one.max_mw, one.id)))
+    plants = (unit for unit in grid.producers if not unit.is_upstream_grid)
+    elements += (("unit", one.id) for one in sorted(plants, key=lambda one: (-one.max_mw, one.id)))
     secured = {(terminal.kind, terminal.element) for terminal in grid.terminals if terminal.can_fail}
     return [name for kind, name in elements if (kind, name) not in secured]
 

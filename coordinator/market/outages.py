@@ -277,13 +277,6 @@ class OutageFactors:
             found._number |= dict.fromkeys(same, found._number[same[0]]) if same[0] in found._number else {}
         return found
 
-    def left_out(self, network: DcNetwork) -> list[str]:
-        """Return the outages of the network that would split it, or whose power nobody picks up."""
-        assert network.security is not None, "only a secure network has outages"
-        single, counted = network.security.can_fail & ~self.security.can_fail, {one.name for one in self.joints}
-        joints = (one.name for one in network.joint_outages if one.name not in counted)
-        return [*compress(network.branch_ids, single), *joints]
-
     def numbers(self, limits: OutageLimits) -> IntArray:
         """Return the number of each limit's outage, or -1 if that outage does not count here."""
         numbers = np.where(self.security.can_fail[limits.outage], limits.outage, -1)

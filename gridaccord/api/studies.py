@@ -150,7 +150,9 @@ class Study:
             setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
             setting.check_strictly()
             try:
-                result = finished(Simulation(setting, given, coupled=coupled, say=setting.say), ac=ac)
+                result = finished(
+                    Simulation(setting, given, coupled=coupled, say=setting.say), ac=ac, say=_say_in_terminal
+                )
             except GridAccordError as error:
                 self._warn(error.result.diagnostics if error.result else ())
                 raise

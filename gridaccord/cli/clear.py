@@ -23,7 +23,6 @@ from gridaccord.inputs.series_files.cases import described
 from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, WEEK_H, read_scenario
-from gridaccord.simulation.security.verdict import security_lines
 from gridaccord.strictness import strictness_of
 from gridaccord.studies.clearing import display
 from gridaccord.studies.clearing.coupled import IntervalResult
@@ -54,7 +53,6 @@ from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnos
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.verdicts import StrictError, Strictness
-from topology.ac.check import summary_lines
 from topology.ac.demand_parts import with_parts_apart
 from topology.budgets import with_lost_budgets, without_budgets
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
@@ -422,9 +420,8 @@ def clear(
     if as_json:
         _print_json(clear_json(report, content.grid.name) | totals | study.controls | _checks_json(study))
     else:
-        display.show_clear(report, content.grid.name)
+        display.show_clear(report, content.grid.name, _checks_json(study))
         display.show_controls(study.controls)
-        _show_checks(study)
     strictness.check(report.warnings, report)
 
 
@@ -599,8 +596,7 @@ def _run_scenario(
         if written is not None:
             written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs, diagnostics)
     if not as_json:
-        display.show_summary(case.grid.name, summary, asset, diagnostics, settings)
-        _show_checks(study)
+        display.show_summary(case.grid.name, summary, asset, diagnostics, settings, _checks_json(study))
     document = scenario_json(str(folder), case.grid.name, diagnostics, summary, documents)
     return document | {"convention": study.settings.convention} | _checks_json(study), diagnostics
 
@@ -608,13 +604,6 @@ def _run_scenario(
 def _checks_json(study: Study) -> Json:
     checks = {"security": study.security, "ac": study.ac_check and study.ac_check.summary}
     return {name: summary for name, summary in checks.items() if summary}
-
-
-def _show_checks(study: Study) -> None:
-    for line in security_lines(study.security):
-        echo(line)
-    for line in summary_lines(study.ac_check.summary) if study.ac_check else ():
-        echo(line)
 
 
 def convert(

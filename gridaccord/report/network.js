@@ -98,7 +98,7 @@ function showAc() {
     .map((bus) => [bus.bus, number(lowest(bus.ac.voltage_pu), 3), number(highest(bus.ac.voltage_pu), 3), number(bus.count)]);
   const lines = worstInAc(NETWORK?.branches, (ac) => highest(ac.loading))
     .map((line) => [branchName(line), percent(line.severity), percent(share(line, line.ac.loading.indexOf(line.severity))), number(line.count)]);
-  put("ac-findings", el("h3", { class: DATA.ac.within_limits ? "good-text" : "bad-text" }, `${DATA.ac.within_limits ? "✓" : "✗"} ${DATA.ac.verdict[0].toUpperCase()}${DATA.ac.verdict.slice(1)}`), list(DATA.ac.findings));
+  put("ac-findings", el("h3", { class: DATA.ac.within_limits ? "good-text" : "bad-text" }, `${DATA.ac.within_limits ? "✓" : "✗"} ${DATA.ac.statement[0].toUpperCase()}${DATA.ac.statement.slice(1)}`), list(DATA.ac.findings));
   put("ac-assumptions", el("h3", {}, "Assumed"), list(DATA.ac.assumptions.map((line) => (DATA.ac.guesses.includes(line) ? `guessed: ${line}` : line))));
   put("ac-buses", buses.length ? grid(["bus", "lowest pu", "highest pu", "intervals outside limits"], buses, "tnnn") : []);
   put("ac-lines", lines.length ? grid(["line", "highest loading", "market, at that time", "intervals above rating"], lines, "tnnn") : []);

@@ -4,7 +4,8 @@ const OVERLOADS_LISTED = 10;
 const checkNamed = (name) => DATA.checks.find((check) => check.check === name && check.checked);
 const hasPassed = (name) => checkNamed(name)?.failures === 0;
 
-const securityShortfall = () => (DATA.security?.is_secure === false ? DATA.security.verdict.toLowerCase() : "");
+const SHORTFALLS = { "secure in part": "some unsecured outages do harm" };
+const securityShortfall = () => (DATA.security?.is_secure === false ? SHORTFALLS[DATA.security.verdict] || DATA.security.verdict.toLowerCase() : "");
 
 // The facts that make a secure dispatch worth less than it seems.
 function securityRestrictions() {
@@ -16,10 +17,10 @@ function securityRestrictions() {
 }
 
 function securityHeading() {
-  const { verdict, is_secure } = DATA.security;
-  const claim = `The dispatch is ${verdict}`;
+  const { verdict, statement, is_secure } = DATA.security;
+  const claim = `The dispatch is ${statement}`;
   if (verdict === "NOT secure") return el("h3", { class: "bad-text" }, `✗ ${claim}`);
-  const restrictions = securityRestrictions();
+  const restrictions = [SHORTFALLS[verdict] || [], securityRestrictions()].flat();
   if (restrictions.length) return el("h3", {}, `⚠ ${claim}; but ${restrictions.join(", and ")}`);
   return is_secure ? el("h3", { class: "good-text" }, `✓ ${claim}`) : el("h3", {}, `⚠ ${claim}`);
 }

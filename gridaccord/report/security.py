@@ -10,7 +10,7 @@ from typing import Any
 from gridaccord.report.ac import read_ac_summary
 from gridaccord.runs.results.tables import FOLDER, StoredTables
 from gridaccord.simulation.security.frames import SecurityResult
-from gridaccord.simulation.security.verdict import COLUMNS
+from gridaccord.simulation.security.verdict import COLUMNS, ac_failures
 
 _MOST_ON_PAGE = 200
 
@@ -21,8 +21,7 @@ def read_security(run: Path) -> SecurityResult | None:
     if not all(name in tables for name in COLUMNS):
         return None
     intervals, violations = (tables[name].to_pandas().set_index("interval").tz_convert(UTC) for name in COLUMNS)
-    ac = read_ac_summary(run)
-    return SecurityResult(intervals, violations, ac["failed_outages"] if ac else ())
+    return SecurityResult(intervals, violations, *ac_failures(read_ac_summary(run)))
 
 
 def read_security_summary(run: Path) -> dict[str, Any] | None:

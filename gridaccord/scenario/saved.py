@@ -55,7 +55,7 @@ def saved_injection_w(grid: Grid, network: DcNetwork) -> IntArray:
     site_w = np.zeros(len(network.site_ids), dtype=np.int64)
     site_w[: network.bus_count] = [-demand_w for demand_w in interval_demand_w(grid, MarketInterval()).values()]
     for unit in (one for one in grid.resources if one.in_service):
-        site_w[grid.site_position[unit.bus]] += _saved_w(unit)
+        site_w[grid.site_position[unit.bus]] += saved_power_w(unit)
     injection_w, link_w = injection_at_buses(network, site_w), [*saved_links_w(grid).values()]
     np.add.at(injection_w, network.link_to, link_w)
     np.subtract.at(injection_w, network.link_from, link_w)
@@ -71,14 +71,14 @@ def saved_links_w(grid: Grid) -> dict[str, int]:
     }
 
 
-def _saved_w(unit: Resource) -> int:
+def saved_power_w(unit: Resource) -> int:
     return watts(min(max(0.0, unit.min_mw), unit.max_mw) if unit.saved_mw is None else unit.saved_mw)
 
 
 def at_saved_point(case: Case, network: DcNetwork, *, is_before_0_7: bool = False) -> Case:
     """Return the case with a balanced saved dispatch, limits of units that include it, and the cost of leaving it."""
     power_w, units, costs, beyond = _balanced_w(case.grid, network), [], [], []
-    in_file_w = {unit.id: _saved_w(unit) for unit in case.grid.resources if unit.in_service}
+    in_file_w = {unit.id: saved_power_w(unit) for unit in case.grid.resources if unit.in_service}
     surplus_w = sum(abs(in_file_w[unit] - power_w[unit]) for unit in power_w)
     is_surplus_plausible = surplus_w <= _PLAUSIBLE_LOSS_SHARE * sum(max(unit_w, 0) for unit_w in in_file_w.values())
     for unit in case.grid.resources:
@@ -112,7 +112,7 @@ def _balanced_w(grid: Grid, network: DcNetwork) -> dict[str, int]:
     The slack units of an island share its imbalance. If it has none, all units that produce do so, by their capacity.
     """
     units = [unit for unit in grid.resources if unit.in_service]
-    power_w, injection_w = {unit.id: _saved_w(unit) for unit in units}, saved_injection_w(grid, network)
+    power_w, injection_w = {unit.id: saved_power_w(unit) for unit in units}, saved_injection_w(grid, network)
     islands: dict[int, list[Resource]] = {}
     for unit in (one for one in units if one.bus in grid.bus_position):
         islands.setdefault(int(network.components[grid.bus_position[unit.bus]]), []).append(unit)

@@ -1,4 +1,4 @@
-"""Gives the dispatches of a market to the AC check."""
+"""Gives dispatches in memory to the AC check."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 
 from actors.fleet.roles import Identity, Role
+from coordinator.commitment.stage import Say
 from coordinator.market.sites import injection_at_buses
 from coordinator.market.voltages import Voltages
 from gridaccord.scenario.cases import MarketInterval
@@ -30,15 +31,21 @@ from topology.units import W_PER_MW
 class SimulatedAcCheck:
     """The AC check of the intervals so far. It keeps only their totals."""
 
-    def __init__(self, setting: Setting) -> None:
-        """Raises GridAccordError if the reactive data is unusable."""
-        self._setting = setting
-        case = setting.market.case
-        self.check = AcCheck(replace(case, grid=without_terminals(case.grid)))
+    def __init__(self, case: Case, identities: Mapping[str, Identity], site: IntArray, say: Say) -> None:
+        """`site` is in the order of the `identities`. Raises GridAccordError if the reactive data is unusable."""
+        self._case = case
+        self._identities = identities
+        self._site = site
+        self.check = AcCheck(replace(case, grid=without_terminals(case.grid)), say)
         self._totals: list[dict[str, Any]] = []
         self._outages: list[dict[str, Any]] = []
         self._violations = Violations()
         self._hours: dict[datetime, float] = {}
+
+    @staticmethod
+    def of(setting: Setting, say: Say) -> SimulatedAcCheck:
+        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
+        return SimulatedAcCheck(setting.market.case, identities, setting.site, say)
 
     def add(self, timed: MarketInterval, cleared: Dispatch, outages: Sequence[AcOutage] = ()) -> Rows:
         """Check an interval, also after these outages, and return its rows."""
@@ -61,17 +68,16 @@ class SimulatedAcCheck:
         return summary(self._totals, self._hours, self.check.assumptions, self._outages, self._violations)
 
     def _dispatch(self, cleared: Dispatch) -> power_flow.Dispatch:
-        setting = self._setting
         network = cleared.network
         assert network is not None
-        site_w = np.bincount(setting.site, cleared.power_w, len(network.site_ids)).astype(np.int64)
+        site_w = np.bincount(self._site, cleared.power_w, len(network.site_ids)).astype(np.int64)
         injection_w = injection_at_buses(network, site_w).astype(np.float64)
         real = slice(network.real_link_count)
         np.subtract.at(injection_w, network.link_from[real], cleared.link_w[real])
         np.add.at(injection_w, network.link_to[real], cleared.link_w[real])
-        powers = zip(setting.tables.names, setting.tables.sites, cleared.power_w.tolist(), strict=True)
-        market = setting.market
-        dispatch = ac_dispatch(market.case, market.identities, network, injection_w, powers, cleared.voltages)
+        sites = map(network.site_ids.__getitem__, self._site.tolist())
+        powers = zip(self._identities, sites, cleared.power_w.tolist(), strict=True)
+        dispatch = ac_dispatch(self._case, self._identities, network, injection_w, powers, cleared.voltages)
         return dispatch._replace(shift_deg=cleared.shift_deg)
 
 

@@ -22,7 +22,7 @@ from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Disp
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.market import RegionalMarket
 from gridaccord.simulation.pickup_bound import PickupBound
-from gridaccord.simulation.pickup_limits import PICKUP, TOLERANCE_W, AfterOutages
+from gridaccord.simulation.pickup_limits import HELD_W, PICKUP, TOLERANCE_W, AfterOutages
 from gridaccord.simulation.pickup_search import PickupSearch, Secured, Sums
 from gridaccord.simulation.security.responders import ResponderRanges
 from gridaccord.simulation.setting import Setting
@@ -90,7 +90,9 @@ class PickupClearing:
             secured = search.secured(priced, book, limits)
             cost_per_h = secured.cleared.objective_per_h(book, self._rules)
             cleared = replace(secured.cleared, pickup_gap_per_h=max(cost_per_h - bound_per_h, 0.0))
-            if not _is_optimal(cost_per_h, bound_per_h):
+            # A unit that is started or held keeps a margin, which the bound lacks.
+            margins_mw = sum(limit.kind == PICKUP for limit in cleared.limits) * HELD_W / W_PER_MW
+            if not _is_optimal(cost_per_h, bound_per_h + margins_mw * float(np.ptp(cleared.lmp))):
                 _note_gap(log, timed, cleared.pickup_gap_per_h, after, secured)
         self.check_plans(timed, book, cleared, log)
         # Limits on units are no congestion. Results show them in the units' own prices.

@@ -24,7 +24,7 @@ from topology.pickup import RUNNING_W, Responders
 PICKUP = "pick-up"
 """The kind of the limits for room and for held units."""
 TOLERANCE_W = 500
-_HELD_W = 1_000
+HELD_W = 1_000
 """A unit without a minimum makes this power if the market keeps it running."""
 _WORST_OUTAGES = 3
 _LEAST_WEIGHT = 1e-10
@@ -66,7 +66,7 @@ class AfterOutages:
         power_w = flow_w[self._unit_line]
         is_kept = (self.units.is_running(power_w) == runs) | (self.units.highest_w <= self.units.lowest_w)
         flow_w = flow_w.copy()
-        flow_w[self._unit_line] = np.where(is_kept, power_w, self.least_running_w - _HELD_W * ~runs)
+        flow_w[self._unit_line] = np.where(is_kept, power_w, self.least_running_w - HELD_W * ~runs)
         return AfterOutages(self.network, self._outages, self.units, flow_w)
 
     def _check(self, response: Response) -> None:
@@ -141,12 +141,12 @@ class AfterOutages:
 
     @property
     def least_running_w(self) -> FloatArray:
-        return np.maximum(self.units.lowest_w, _HELD_W)
+        return np.maximum(self.units.lowest_w, HELD_W)
 
     def hold(self, unit: int, *, runs: bool) -> FlowSum:
         """Return the limit that keeps a unit running, or below its minimum."""
         least_w = round(self.least_running_w[unit])
-        bounds_w = (least_w, UNLIMITED_W) if runs else (-UNLIMITED_W, least_w - _HELD_W)
+        bounds_w = (least_w, UNLIMITED_W) if runs else (-UNLIMITED_W, least_w - HELD_W)
         terminal = self.network.branch_ids[self._unit_line[unit]]
         return FlowSum(PICKUP, hold_name(self.units.ids[unit]), (terminal,), (1 << FACTOR_BITS,), *bounds_w)
 

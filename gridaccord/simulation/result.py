@@ -12,6 +12,7 @@ import pandas as pd
 from rich.console import Console
 from rich.progress import track
 
+from coordinator.commitment.stage import Say, quiet
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
 from gridaccord.figures.estimates import stored_value_warnings
@@ -228,7 +229,7 @@ class _Causes:
 class Recorder:
     """Keeps the outcomes of a simulation from its next interval on, as far as the frames need them."""
 
-    def __init__(self, simulation: Simulation, *, ac: bool = False) -> None:
+    def __init__(self, simulation: Simulation, *, ac: bool = False, say: Say = quiet) -> None:
         setting = simulation.setting
         self._simulation = simulation
         simulation.restart_totals(keeps_intervals=True)
@@ -249,7 +250,7 @@ class Recorder:
         self.shifts_deg: list[Mapping[str, float]] = []
         self.reactive_var: list[Mapping[str, int]] = []
         self.causes = _Causes()
-        self.ac_check = SimulatedAcCheck(setting) if ac else None
+        self.ac_check = SimulatedAcCheck.of(setting, say) if ac else None
         self._ac_rows: list[Rows] = []
         self._security_check = SimulatedSecurity.of(setting, simulation.monitor.log, for_ac=ac)
         self._security_rows: list[tuple[Coverage, list[Violation]]] = []
@@ -261,7 +262,7 @@ class Recorder:
             checked = self._security_check.checked(timed, outcome)
             self._security_rows.append((checked.coverage, checked.violations))
         if self.ac_check:
-            self._ac_rows.append(self.ac_check.add(timed, outcome.cleared, checked.binding if checked else ()))
+            self._ac_rows.append(self.ac_check.add(timed, outcome.cleared, checked.ac_outages if checked else ()))
         self.connections.append({limit.name: (limit.export_w, limit.import_w) for limit in outcome.connection_limits})
         self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
         network = outcome.cleared.network
@@ -300,9 +301,7 @@ class Recorder:
     def security(self, index: pd.Index) -> SecurityResult | None:
         if self._security_check is None:
             return None
-        return security_result(
-            index, self._security_rows, self.ac_check.summary["failed_outages"] if self.ac_check else ()
-        )
+        return security_result(index, self._security_rows, self.ac_check.summary if self.ac_check else None)
 
     def ac_result(self, index: pd.Index) -> AcResult | None:
         if self.ac_check is None:
@@ -316,10 +315,10 @@ class Recorder:
         return AcResult(**{part.name: parts[part.name] for part in fields(AcResult)})
 
 
-def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
+def finished(simulation: Simulation, *, ac: bool = False, say: Say = quiet) -> StudyResult:
     """Run all intervals of a new simulation. Raises the errors of `Simulation.step`, with the `result` so far."""
     count = len(simulation.setting.market.intervals)
-    history = Recorder(simulation, ac=ac)
+    history = Recorder(simulation, ac=ac, say=say)
     is_quiet = count < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     try:
         for _ in track(range(count), "simulating", console=Console(stderr=True), disable=is_quiet):

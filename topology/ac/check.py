@@ -5,7 +5,7 @@ Runs and studies in memory share it. It looks beyond the limits that the market 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from math import inf
@@ -60,6 +60,8 @@ class _OutageRow(NamedTuple):
     highest_loading: float | None = None
 
 
+_BUSES_PER_PROGRESS = 100_000
+"""Power flows with this many buses in all take a few seconds."""
 _OUTAGES_SHOWN = 5
 _ELEMENTS_SHOWN = 3
 _TOTALS = ("loss_mw", "lowest_voltage_pu", "highest_voltage_pu", "highest_loading")
@@ -77,11 +79,13 @@ Rows = Mapping[str, Sequence[tuple[Any, ...]]]
 class AcCheck:
     """Checks the intervals of a case in order. `assumptions` has a line for each so far, and if it is a guess."""
 
-    def __init__(self, case: Case) -> None:
-        """Raises GridAccordError if the reactive data is unusable."""
+    def __init__(self, case: Case, say: Callable[[str], None] = lambda _: None) -> None:
+        """`say` gets the progress of long checks. Raises GridAccordError if the reactive data is unusable."""
         if case.reactive.error:
             raise GridAccordError(case.reactive.error)
         self._case = case
+        self._say = say
+        self._outage_flows = 0
         self._labels = Labels(case.grid)
         self.assumptions: dict[Diagnostic, bool] = {}
         self.tap_positions: dict[str, float] = {}
@@ -130,10 +134,17 @@ class AcCheck:
     ) -> Iterator[_OutageRow]:
         """Solve the steady state after each outage. Emergency ratings apply, and the usual limits of voltages."""
         rated = with_emergency_ratings(grid)
-        for outage in outages:
+        for number, outage in enumerate(outages, start=1):
+            self._outage_flows += 1
+            if self._outage_flows % (1 + _BUSES_PER_PROGRESS // len(grid.buses)) == 0:
+                self._say(
+                    f"AC power flow {self._outage_flows:,}: outage {number:,} of {len(outages):,} in its interval"
+                )
             name = outage.elements.id
             when = f"after the outage of {self._labels.outage(name)}"
             try:
+                if outage.lacks_power:
+                    raise NoSolutionError("The running units cannot pick up the lost power")
                 flow = ac_flow(outage.grid_after(grid), data, outage.dispatch_after(dispatch), self._note_guess)
             except NoSolutionError as error:
                 yield _OutageRow(name, True, f"{when}, the power flow has no solution ({error})")
@@ -221,17 +232,21 @@ def summary(
     if solved:
         findings.append(f"losses of {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
     harmful = failed_outages(outages)
+    count = len({row["outage"] for row in outages})
     if outages:
-        count = len({row["outage"] for row in outages})
-        findings.append(f"critical outages: {count}; a limit is broken after {len(harmful)}")
+        findings.append(
+            f"outages solved: {count:,}, in {len(outages):,} power flows; a limit is broken after {len(harmful)}"
+        )
         findings += [*harmful.values()][:_OUTAGES_SHOWN]
     guesses = [str(line) for line, is_guess in assumptions.items() if is_guess]
     is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded and not harmful
     diagnostics = [_with_code(line, is_guess) for line, is_guess in assumptions.items()]
     passed = _passed(diagnostics) + ", and after each critical outage" * bool(outages)
+    verdict = _NO_VERDICT if is_clean and guesses else passed if is_clean else "NOT passed"
     return {
         "within_limits": is_clean and not guesses,
-        "verdict": _NO_VERDICT if is_clean and guesses else passed if is_clean else "NOT passed",
+        "verdict": verdict,
+        "statement": verdict.replace("each critical outage", f"{count:,} outage{'s' * (count > 1)}"),
         "guesses": guesses,
         "converged": len(solved),
         "not_converged": len(failed),
@@ -239,11 +254,17 @@ def summary(
         "lowest_voltage_pu": low,
         "highest_voltage_pu": high,
         "highest_loading": loading,
+        "intact_fails": intact_fails(checked),
         "failed_outages": [*harmful],
         "findings": findings,
         "assumptions": [*map(str, assumptions)],
         "diagnostics": records(diagnostics),
     }
+
+
+def intact_fails(rows: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether any row of `ac_intervals` has no solution, or a broken limit."""
+    return any(not row["converged"] or row["violated_buses"] or row["violated_branches"] for row in rows)
 
 
 def failed_outages(rows: Sequence[Mapping[str, Any]]) -> dict[str, str]:
@@ -281,7 +302,7 @@ def _assumptions(case: Case, data: ReactiveData) -> dict[Diagnostic, bool]:
         if unmonitored := [line.id for line in case.grid.branches if line.in_service and line.id not in monitored]:
             problem = "unmonitored branches, which may carry anything after an outage"
             assumptions.append(codes.LOADING_NOT_CHECKED.counted(problem, unmonitored))
-        scope = "the AC check covers only the intact grid, and the secured outages that the DC model finds critical"
+        scope = "the AC check covers the intact grid and the secured outages, but no other outage"
         assumptions.append(codes.OUTAGES_NOT_CHECKED(scope, ["security"]))
     return {assumption: assumption.code in _GUESSES for assumption in assumptions}
 
@@ -319,7 +340,7 @@ def _totals(buses: list[_BusRow], branches: list[_BranchRow]) -> tuple[float | N
 
 def summary_lines(checked: Mapping[str, Any]) -> Iterator[str]:
     """Yield a `summary` as lines for a terminal."""
-    yield f"{'AC check':<16} {checked['verdict']}:"
+    yield f"{'AC check':<16} {checked['statement']}:"
     for line in checked["findings"]:
         yield f"  {'found':<14} {line}"
     for line in checked["assumptions"]:

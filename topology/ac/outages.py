@@ -18,6 +18,7 @@ class AcOutage(NamedTuple):
     cut_off: frozenset[str]
     bus_change_mw: Mapping[str, float]
     unit_change_mw: Mapping[str, float]
+    lacks_power: bool
 
     def grid_after(self, grid: Grid) -> Grid:
         lines = (line for line in grid.branches if line.id not in self.elements.branches)

@@ -7,6 +7,5 @@ least_shifts  turns phase shifters back as far as a dispatch allows
 step_grid    the steps of many quadratic costs, as arrays
 refinement   places the steps of quadratic costs where the optimum lies
 objectives   the optimal cost of a market, also without each of some outages
-overloads    the overloads of a given dispatch, also after each outage
 alone        the certified clearing of a single region without the others
 """

@@ -674,7 +674,7 @@ AC_TABLES = (
 """The tables that a run has only after an AC check."""
 AC_OUTAGES = Table(
     "ac_outages",
-    "interval of the AC check and critical outage",
+    "interval of the AC check and secured outage",
     (
         _INTERVAL,
         Column("outage", _TEXT, "", "id of the outage"),
@@ -696,6 +696,8 @@ SECURITY_TABLES = (
             Column("cutting_off_demand", _WHOLE, "", "number of outages that disconnect demand from the grid"),
             Column("unrated", _WHOLE, "", "number of monitored branches without any rating, apart from bus couplers"),
             Column("unmonitored", _WHOLE, "", "number of branches that are not monitored after an outage"),
+            Column("secured_lines", _WHOLE, "", "number of secured outages in which only branches fail"),
+            Column("splitting", _WHOLE, "", "number of selected outages that split the grid, and are not secured"),
         ),
     ),
     Table(

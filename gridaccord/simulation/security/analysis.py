@@ -23,8 +23,6 @@ from topology.pickup import Responders
 
 TOLERANCE_W = 1_000
 """A flow may exceed its limit by this much, and this much power may be missing. The market rounds to less."""
-_NOTABLE_VAR = 100
-"""A smaller rise of the reactive losses may be due to rounding."""
 _BLOCK_ENTRIES = 1 << 17
 """Outages are solved in blocks that fit into the processor's cache."""
 
@@ -60,9 +58,9 @@ class Finding(NamedTuple):
 
 
 class ContingencyAnalysis:
-    """Finds the flows that outages drive beyond the share `loading` of their limits."""
+    """Finds the flows that outages drive beyond their limits."""
 
-    def __init__(self, network: DcNetwork, outages: Sequence[Outage], loading: float, *, trusts_market: bool) -> None:
+    def __init__(self, network: DcNetwork, outages: Sequence[Outage], *, trusts_market: bool) -> None:
         """If it `trusts_market`, a secured plain outage is solved only if the market reports an overload after it."""
         assert network.security is not None, "only a secure network has outages"
         self.network = network
@@ -74,12 +72,7 @@ class ContingencyAnalysis:
         self._trusted = [outage for outage in plain if trusts_market and outage.is_secured]
         self._screened = {outage.opened[0]: outage for outage in plain if not (trusts_market and outage.is_secured)}
         self._others = [outage for outage in outages if not outage.is_plain]
-        self._watched = replace(
-            self.security,
-            can_fail=np.isin(np.arange(network.branch_count), [*self._screened]),
-            flow_min_w=(self.security.flow_min_w * loading).astype(np.int64),
-            flow_max_w=(self.security.flow_max_w * loading).astype(np.int64),
-        )
+        self._watched = replace(self.security, can_fail=np.isin(np.arange(network.branch_count), [*self._screened]))
 
     @cached_property
     def unlimited_branches(self) -> set[str]:
@@ -104,37 +97,9 @@ class ContingencyAnalysis:
                 yield Finding(self._screened[failing], line, after_w)
         outages = [outage for outage in self._others if self._is_tighter.any() or _has_effect(outage, point)]
         outages += (outage for outage in self._trusted if outage.elements.id in reported)
-        for block in self._blocks(outages):
-            yield from self._solved(block, point)
-
-    def by_reactive_losses(self, point: OperatingPoint) -> list[Outage]:
-        """Return the secured outages that raise the reactive losses, the sum of x * flow**2, from the worst on."""
-        rises_var = [(outage, loop * point.flow_w.item(outage.opened[0]) ** 2) for outage, loop in self._loops]
-        reactance = 1 / self.network.susceptance_w_per_rad
-        others = [outage for outage in self._others if outage.is_secured and _has_effect(outage, point)]
-        for block in self._blocks(others):
-            moved_w = self._moved_w(block, point, self.rebalanced(block, point).change_w)
-            moved_w = np.where(np.isnan(moved_w), -point.flow_w[:, None], moved_w)
-            rises_var += zip(
-                block, (reactance @ (moved_w * (moved_w + 2 * point.flow_w[:, None]))).tolist(), strict=True
-            )
-        rises_var.sort(key=lambda pair: (-round(pair[1] / _NOTABLE_VAR), pair[0].elements.id))
-        return [outage for outage, rise_var in rises_var if rise_var > _NOTABLE_VAR]
-
-    @cached_property
-    def _loops(self) -> list[tuple[Outage, float]]:
-        """Each secured plain outage, with the reactance of its line and the detour together: x / (1 - own PTDF)."""
-        loops: list[tuple[Outage, float]] = []
-        for block in self._blocks([outage for outage in self.outages if outage.is_plain and outage.is_secured]):
-            lines = [outage.opened[0] for outage in block]
-            own_share = self._transfer.flows(self.network.incidence[lines].T.toarray())[lines].diagonal()
-            susceptance = self.network.susceptance_w_per_rad[lines] * (1 - own_share)
-            loops += zip(block, (1 / np.maximum(np.abs(susceptance), 1)).tolist(), strict=True)
-        return loops
-
-    def _blocks(self, outages: Sequence[Outage]) -> Iterator[Sequence[Outage]]:
         size = 1 + _BLOCK_ENTRIES // self.network.bus_count
-        return (outages[first : first + size] for first in range(0, len(outages), size))
+        for first in range(0, len(outages), size):
+            yield from self._solved(outages[first : first + size], point)
 
     def _moved_w(self, outages: Sequence[Outage], point: OperatingPoint, change_w: FloatArray) -> FloatArray:
         """Return the change of each flow, with a column for each outage. The lines that it opens have NaN."""

@@ -1,4 +1,4 @@
-"""Checks the dispatch of each interval against all outages. Simulations and runs give the same inputs."""
+"""Checks an operating point against all outages. Saved points, simulations and runs give the same inputs."""
 
 from __future__ import annotations
 
@@ -27,11 +27,6 @@ from topology.labels import Labels
 from topology.pickup import Responders
 from topology.units import RATIO_BITS, W_PER_MW
 
-_NEARLY_BINDING = 0.9
-_LEAST_RISE = 0.01
-"""An outage nearly binds if it loads a line to 90 % of its limit, and adds at least 1 % of that limit."""
-_MOST_STRAINING = 5
-"""The AC check also solves this many outages for their voltages, whatever the loadings are."""
 _MANY_LINES = 500
 """Beyond this size, repeating the market's own search through all secured lines would take as long as clearing."""
 
@@ -49,11 +44,11 @@ class FinalDispatch(NamedTuple):
 
 
 class CheckedInterval(NamedTuple):
-    """`binding` has the secured outages that are critical for currents or voltages, if the check is `for_ac`."""
+    """`ac_outages` has every secured outage with its pick-up, if the check is `for_ac`."""
 
     coverage: Coverage
     violations: list[Violation]
-    binding: list[AcOutage]
+    ac_outages: list[AcOutage]
 
     def secured_loadings(self) -> Iterator[tuple[str, float]]:
         """Yield the branch of each overload after a secured outage, with its flow as a share of its limit."""
@@ -88,17 +83,20 @@ class SecurityCheck:
         exceeded = (limit.name for limit in dispatch.limits or () if limit.overload_w)
         findings = [*analysis.findings(point, {name.partition(" after the outage of ")[2] for name in exceeded})]
         outages = analysis.outages
+        secured = sorted((outage for outage in outages if outage.is_secured), key=lambda outage: outage.elements.id)
         unchecked = analysis.unlimited_branches - self._couplers
         unmonitored = unchecked - self._monitored if self._grid else unchecked & _limited_branches(analysis.network)
         coverage = Coverage(
             outages=len(outages),
-            secured=sum(outage.is_secured for outage in outages),
+            secured=len(secured),
             cutting_off_demand=sum(bool(point.demand_w[one.cut_off].any()) for one in outages if one.cut_off.size),
             unrated=len(unchecked - unmonitored),
             unmonitored=len(unmonitored),
+            secured_lines=sum(outage.is_of_lines for outage in secured),
+            splitting=sum(outage.is_of_lines and outage.is_selected and not outage.is_secured for outage in outages),
         )
-        binding = [*_binding(analysis, point, findings)] if self._for_ac else []
-        return CheckedInterval(coverage, [*self._violations(analysis, point, findings)], binding)
+        ac_outages = [_ac_outage(analysis, outage, point) for outage in secured] if self._for_ac else []
+        return CheckedInterval(coverage, [*self._violations(analysis, point, findings)], ac_outages)
 
     def _point(self, timed: MarketInterval, dispatch: FinalDispatch) -> OperatingPoint:
         network = dispatch.network
@@ -140,10 +138,9 @@ class SecurityCheck:
         units = zip(point.responders.ids, point.responders.bus.tolist(), strict=True)
         electric = (unit for unit, bus in units if real.carriers[bus] == ELECTRICITY)
         outages = [*placed_outages(real, self._outages or outages_of_network(network, electric), demand_w, self._grid)]
-        has_same_limits = dispatch.limits is not None and not (self._for_ac or self._nameplates_w)
+        has_same_limits = dispatch.limits is not None and not self._nameplates_w
         trusts_market = has_same_limits and real.branch_count > _MANY_LINES
-        loading = _NEARLY_BINDING if self._for_ac else 1.0
-        self._latest = key, ContingencyAnalysis(real, outages, loading, trusts_market=trusts_market)
+        self._latest = key, ContingencyAnalysis(real, outages, trusts_market=trusts_market)
         return self._latest[1]
 
     def _with_nameplates(self, network: DcNetwork) -> DcNetwork:
@@ -174,8 +171,9 @@ class SecurityCheck:
                 name = outage.elements.id
                 words = f"power that no unit picks up after the outage of {self._labels.outage(name)}"
                 yield Violation(name, outage.is_secured, "", None, None, _mw(power_w), words)
-            elif abs(power_w) > abs(limit_w := _limit_w(analysis, line, power_w)) + TOLERANCE_W:
-                yield self._overload(network, outage, line, power_w, limit_w)
+            else:
+                limits_w = analysis.security.flow_max_w if power_w > 0 else analysis.security.flow_min_w
+                yield self._overload(network, outage, line, power_w, limits_w.item(line))
 
     def _overload(
         self, network: DcNetwork, outage: Outage | None, line: int, flow_w: float, limit_w: float
@@ -196,10 +194,6 @@ def _limited_branches(network: DcNetwork) -> set[str]:
 
 def _mw(power_w: float) -> float:
     return round(power_w) / W_PER_MW
-
-
-def _limit_w(analysis: ContingencyAnalysis, line: int, flow_w: float) -> int:
-    return (analysis.security.flow_max_w if flow_w > 0 else analysis.security.flow_min_w).item(line)
 
 
 def _nameplates_w(grid: Grid) -> dict[str, tuple[int, int]]:
@@ -240,29 +234,16 @@ def _link_ends(network: DcNetwork, link_w: FloatArray) -> Iterator[tuple[str, in
         yield link.removesuffix(BACK), far_bus, efficiency * link_w.item(place)
 
 
-def _binding(analysis: ContingencyAnalysis, point: OperatingPoint, findings: Sequence[Finding]) -> Iterator[AcOutage]:
-    """Yield the secured outages that nearly bind, or strain the voltages most.
-
-    An outage after which power is missing has no power flow.
-    """
-    lacking = {finding.outage.elements.id for finding in findings if finding.line is None}
-    straining = [outage for outage in analysis.by_reactive_losses(point) if outage.elements.id not in lacking]
-    outages = {outage.elements.id: outage for outage in straining[:_MOST_STRAINING]}
-    for outage, line, power_w in findings:
-        if line is not None and outage.is_secured and outage.elements.id not in lacking:
-            limit_w = abs(_limit_w(analysis, line, power_w))
-            rise_w = np.sign(power_w) * (power_w - point.flow_w[line])
-            if rise_w > (TOLERANCE_W if abs(power_w) > limit_w - TOLERANCE_W else _LEAST_RISE * limit_w):
-                outages[outage.elements.id] = outage
+def _ac_outage(analysis: ContingencyAnalysis, outage: Outage, point: OperatingPoint) -> AcOutage:
     buses = analysis.network.bus_ids
-    for _, outage in sorted(outages.items()):
-        change_w, picked_up_w, _ = analysis.rebalanced([outage], point)
-        yield AcOutage(
-            outage.elements,
-            frozenset(buses[bus] for bus in outage.cut_off),
-            _changes_mw(buses, change_w[0]),
-            _changes_mw(point.responders.ids, picked_up_w[0]),
-        )
+    change_w, picked_up_w, missing_w = analysis.rebalanced([outage], point)
+    return AcOutage(
+        outage.elements,
+        frozenset(buses[bus] for bus in outage.cut_off),
+        _changes_mw(buses, change_w[0]),
+        _changes_mw(point.responders.ids, picked_up_w[0]),
+        lacks_power=missing_w.item() > TOLERANCE_W,
+    )
 
 
 def _changes_mw(names: Sequence[str], change_w: FloatArray) -> dict[str, float]:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
 import pandas as pd
 
-from gridaccord.simulation.security.verdict import Coverage, SecurityLog, Violation
+from gridaccord.simulation.security.verdict import Coverage, SecurityLog, Violation, ac_failures
 
 _TYPES = {"secured": bool, "flow_mw": float, "limit_mw": float, "excess_mw": float}
 
@@ -24,6 +24,7 @@ class SecurityResult:
     """A row for each interval, outage and overloaded branch, and for each outage after which power is missing."""
     failed_in_ac: Sequence[str] = ()
     """The outages after which the AC check finds a broken limit, or no solution."""
+    intact_fails_in_ac: bool = False
 
     def __repr__(self) -> str:
         return f"SecurityResult(verdict={self.verdict!r}, findings={self.findings!r})"
@@ -32,10 +33,9 @@ class SecurityResult:
     def summary(self) -> dict[str, Any]:
         """The object that commands print as `security` with `--json`."""
         log = SecurityLog()
-        log.cover(Coverage(*map(int, self.intervals.max())))
-        for start, *cells in self.violations.itertuples():
-            log.add(start, Violation(*cells))
-        return log.summary(self.failed_in_ac)
+        violations = ((start, Violation(*cells)) for start, *cells in self.violations.itertuples())
+        log.add(Coverage(*map(int, self.intervals.max().fillna(0))), violations)
+        return log.summary(self.failed_in_ac, self.intact_fails_in_ac)
 
     @property
     def verdict(self) -> str:
@@ -57,11 +57,11 @@ class SecurityResult:
 
 
 def security_result(
-    index: pd.Index, checked: Sequence[tuple[Coverage, Sequence[Violation]]], failed_in_ac: Sequence[str]
+    index: pd.Index, checked: Sequence[tuple[Coverage, Sequence[Violation]]], ac_summary: Mapping[str, Any] | None
 ) -> SecurityResult:
     """Return the frames of the intervals that start at the `index`."""
     starts = index.repeat([len(violations) for _, violations in checked])
     rows = [violation for _, violations in checked for violation in violations]
     types = dict.fromkeys(Violation._fields, str) | _TYPES
     intervals = pd.DataFrame([coverage for coverage, _ in checked], index)
-    return SecurityResult(intervals, pd.DataFrame(rows, starts, list(types)).astype(types), failed_in_ac)
+    return SecurityResult(intervals, pd.DataFrame(rows, starts, list(types)).astype(types), *ac_failures(ac_summary))

@@ -23,22 +23,25 @@ class Outage(NamedTuple):
     """Elements that fail together. `opened` has the failing lines whose flow finds another way."""
 
     elements: NamedOutage
+    is_selected: bool
     is_secured: bool
     opened: tuple[int, ...]
     cut_off: IntArray
 
     @property
+    def is_of_lines(self) -> bool:
+        return not (self.elements.units or self.elements.links)
+
+    @property
     def is_plain(self) -> bool:
         """True if one line fails, and every injection stays as it is."""
-        return len(self.opened) == 1 and not (self.cut_off.size or self.elements.units or self.elements.links)
+        return len(self.opened) == 1 and self.is_of_lines and not self.cut_off.size
 
 
 def outages_of_grid(grid: Grid) -> dict[NamedOutage, bool]:
-    """Return the outage of each branch, group, unit and link, and whether `security` selects it."""
-    selected = set(selected_outages(grid))
-    return {
-        outage: outage in selected for outage in selected_outages(replace(grid, security=("n-1", "links", "units")))
-    }
+    """Return the outage of each branch, group, plant and link, and whether `security` selects it."""
+    possible = selected_outages(replace(grid, security=("n-1", "links", "units")))
+    return dict.fromkeys(possible, False) | dict.fromkeys(selected_outages(grid), True)
 
 
 def outages_of_network(network: DcNetwork, units: Iterable[str]) -> dict[NamedOutage, bool]:
@@ -146,4 +149,4 @@ def placed_outages(
             # The market keeps a line to each idle part, such as the star point of a transformer.
             joint = joints.get(elements.id)
             can_secure = joint is not None and sum(branch in line_of for branch in joint.choices[0]) == len(opened)
-        yield Outage(elements, outages[elements] and can_secure, opened, cut_off)
+        yield Outage(elements, outages[elements], outages[elements] and can_secure, opened, cut_off)

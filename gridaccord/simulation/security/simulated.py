@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.incidents.nameplates import note_nameplates_after_outages
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.security.check import CheckedInterval, FinalDispatch, SecurityCheck
 from gridaccord.simulation.security.responders import ResponderRanges
+from gridaccord.simulation.security.verdict import SecurityLog
 from gridaccord.simulation.setting import Setting
 
 
@@ -21,6 +24,7 @@ class SimulatedSecurity:
         self._roster = ranges.roster
         self._site = setting.site
         self._log = log
+        self.findings = SecurityLog()
 
     @staticmethod
     def of(setting: Setting, log: IncidentLog, *, for_ac: bool) -> SimulatedSecurity | None:
@@ -32,6 +36,8 @@ class SimulatedSecurity:
         powers_w = cleared.power_w, cleared.flow_w, cleared.link_w
         dispatch = FinalDispatch(cleared.network, self._site, outcome.book, *powers_w, cleared.limits)
         checked = self._check.checked(timed, dispatch)
+        start = datetime.fromtimestamp(timed.shown_start_s, UTC)
+        self.findings.add(checked.coverage, ((start, violation) for violation in checked.violations))
         missing_mw = {row.outage: row.excess_mw for row in checked.violations if row.secured and not row.branch}
         self._log.add(Kind.MISSING_PICKUP, timed, missing_mw, {"the other running units lack room": []})
         note_nameplates_after_outages(self._log, self._roster, timed, checked.secured_loadings())

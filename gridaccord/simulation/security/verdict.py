@@ -10,12 +10,14 @@ from typing import Any, NamedTuple
 from gridaccord_base.text import some_of
 
 _LINES_SHOWN = 5
+_INTACT = ""
 
 
 class Coverage(NamedTuple):
-    """The number of outages that were checked in an interval, and of two kinds among them.
+    """The number of outages that were checked in an interval, and of some kinds among them.
 
     `unrated` and `unmonitored` count the branches that may carry anything after an outage.
+    `splitting` counts the selected outages of lines that split the grid, and are not secured.
     """
 
     outages: int
@@ -23,6 +25,8 @@ class Coverage(NamedTuple):
     cutting_off_demand: int
     unrated: int
     unmonitored: int
+    secured_lines: int = 0
+    splitting: int = 0
 
 
 class Violation(NamedTuple):
@@ -49,23 +53,26 @@ class SecurityLog:
         self._worst: dict[tuple[str, bool, str], tuple[datetime, Violation]] = {}
         self._intervals = Counter[tuple[str, bool, str]]()
 
-    def cover(self, coverage: Coverage) -> None:
+    def add(self, coverage: Coverage, violations: Iterable[tuple[datetime, Violation]]) -> None:
+        """Add some intervals. Each violation comes with the start of its interval."""
         self._coverage = Coverage(*map(max, self._coverage, coverage))
+        for start, violation in violations:
+            key = violation.outage, violation.secured, violation.branch
+            self._intervals[key] += 1
+            if key not in self._worst or violation.excess_mw > self._worst[key][1].excess_mw:
+                self._worst[key] = start, violation
 
-    def add(self, start: datetime, violation: Violation) -> None:
-        key = violation.outage, violation.secured, violation.branch
-        self._intervals[key] += 1
-        if key not in self._worst or violation.excess_mw > self._worst[key][1].excess_mw:
-            self._worst[key] = start, violation
-
-    def summary(self, failed_in_ac: Sequence[str] = ()) -> dict[str, Any]:
+    def summary(self, failed_in_ac: Sequence[str] = (), intact_fails_in_ac: bool = False) -> dict[str, Any]:
         """Return the verdict, the findings in words, and the violations from the worst on.
 
         The AC check has found a broken limit or no solution after each outage in `failed_in_ac`.
         """
         ranked = sorted(self._worst, key=lambda key: (not key[1], -round(self._worst[key][1].excess_mw, 3), key))
         violations = [self._worst[key][1] for key in ranked]
-        if failed_in_ac or any(violation.secured for violation in violations):
+        failing = {*failed_in_ac, *(violation.outage for violation in violations if violation.secured)}
+        if intact_fails_in_ac:
+            failing.add(_INTACT)
+        if failing:
             verdict = "NOT secure"
         elif violations:
             verdict = "secure in part"
@@ -75,14 +82,33 @@ class SecurityLog:
             verdict = "secure"
         return {
             "verdict": verdict,
+            "statement": self._statement(failing),
             "is_secure": verdict == "secure",
             **self._coverage._asdict(),
             "findings": [*self._findings(violations, failed_in_ac)],
             "violations": [_record(*self._worst[key], self._intervals[key]) for key in ranked],
         }
 
+    def _statement(self, failing: set[str]) -> str:
+        """Return the verdict on the intact grid and the secured outages alone, with its scope."""
+        coverage = self._coverage
+        kind = "line outage" if coverage.secured_lines == coverage.secured else "selected outage"
+        scope = f"{coverage.secured:,} {kind}{'s' * (coverage.secured != 1)}"
+        if _INTACT in failing:
+            return "NOT secure: it fails even without an outage"
+        if failing:
+            return f"NOT secure: it fails after {len(failing):,} of {scope}"
+        claim = f"against {'all ' * (coverage.secured > 1)}{scope}" if coverage.secured else "in the intact grid"
+        if coverage.unrated or coverage.unmonitored:
+            claim += ", on the branches that have limits"
+        if coverage.splitting:
+            claim += (
+                f" (not counting {coverage.splitting:,} that would split the grid)" if coverage.secured else " only"
+            )
+        return f"secure {claim}"
+
     def _findings(self, violations: Sequence[Violation], failed_in_ac: Sequence[str]) -> Iterator[str]:
-        outages, secured, cutting_off_demand, unrated, unmonitored = self._coverage
+        outages, secured, cutting_off_demand, unrated, unmonitored, *_ = self._coverage
         if intact := [violation.branch for violation in violations if not violation.outage]:
             yield f"overloaded branches in the intact grid: {_counted(intact)}"
         groups = (True, secured, "secured outages"), (False, outages - secured, "outages that the market leaves out")
@@ -93,14 +119,19 @@ class SecurityLog:
             if count or own:
                 missing = f"; with missing power: {_counted(lacking)}" if lacking else ""
                 yield f"{words}: {count:,}; with an overload in the DC model: {overloading}{missing}"
-        if failed_in_ac:
-            yield f"secured outages that fail the AC check: {_counted(failed_in_ac)}"
+            if is_secured and failed_in_ac:
+                yield f"secured outages that fail the AC check: {_counted(failed_in_ac)}"
         if cutting_off_demand:
             yield f"outages that cut off demand, which no dispatch can prevent: {cutting_off_demand:,}"
         if unrated:
             yield f"branches without a rating, which are not checked: {unrated:,}"
         if unmonitored:
             yield f"unmonitored branches, which are not checked after an outage: {unmonitored:,}"
+
+
+def ac_failures(ac_summary: Mapping[str, Any] | None) -> tuple[Sequence[str], bool]:
+    """Return the outages that fail an AC check, and whether the intact grid fails it."""
+    return (ac_summary["failed_outages"], ac_summary["intact_fails"]) if ac_summary else ((), False)
 
 
 def _counted(names: Iterable[str]) -> str:
@@ -121,7 +152,7 @@ def security_lines(summary: Mapping[str, Any] | None) -> Iterator[str]:
     """Yield a `summary` as lines for a terminal, with the worst outage of the worst branches."""
     if summary is None:
         return
-    yield f"{'security':<16} {summary['verdict']}:"
+    yield f"{'security':<16} {summary['statement']}"
     for finding in summary["findings"]:
         yield f"  {'found':<14} {finding}"
     rest = len(summary["violations"])

@@ -6,11 +6,13 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
+from typing import Any
 
 from rich.console import Console
 from rich.table import Table
 
 from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.simulation.security.verdict import security_lines
 from gridaccord.studies.clearing.coupled import (
     BranchOverload,
     IntervalResult,
@@ -35,6 +37,7 @@ from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary, commitment_note
 from gridaccord.terminal import show_caution, show_diagnostics, table_console
 from gridaccord_base.diagnostics import Diagnostic, restored, without
+from topology.ac.check import summary_lines
 from topology.account import Entry, Use
 from topology.codes import AC_ASSUMPTION, LOADING_NOT_CHECKED, OUTAGES_NOT_CHECKED
 from topology.grid import Measure
@@ -45,7 +48,10 @@ CHANGE = "MWh of change"
 """Takes the place of the currency in a market that keeps a saved dispatch."""
 _WIDTH_OF_FILES = 140
 _TIME_WIDTH = 25
+_LONGEST_UNFOLDED = 24
 _MOST_ROWS = 20
+Checks = Mapping[str, Any]
+"""The summaries `security` and `ac`, as far as these checks were made."""
 
 
 def show_account(account: Sequence[Entry]) -> None:
@@ -70,20 +76,24 @@ def show_case(facts: Json, warnings: Sequence[Diagnostic]) -> None:
     show_diagnostics(map(restored, warnings), err=False, in_full=True)
 
 
-def show_clear(report: ClearReport, case: str) -> None:
-    """Print one interval as tables."""
+def show_clear(report: ClearReport, case: str, checks: Checks | None = None) -> None:
+    """Print the verdicts on one interval, and then its tables."""
     console = _console()
     result = report.result
     asset = report.settings.asset if report.saved is None else CHANGE
     show_caution(map(restored, report.warnings))
-    if report.saved is not None:
-        _show_saved(console, report.saved, is_secure=bool(report.settings.security))
+    if saved := report.saved:
+        # The tables below list the overloads, and the check of the redispatch makes the same assumptions.
+        brief = {"security": {**saved.security, "violations": []}, "ac": saved.ac and {**saved.ac, "assumptions": []}}
+        _show_checks(console, brief, "the saved point")
+    _show_checks(console, checks, "after the redispatch" if saved else "")
+    if saved:
+        _show_saved(console, saved, is_secure=bool(report.settings.security))
     gap_share = "" if result.gap_relative is None else f" ({_relative(result.gap_relative)} of the objective)"
     pairs = {
         "case": f"{case} {result.interval.time}".rstrip(),
-        "objective": f"{result.objective:,.2f} {_per_hour(asset)}",
-        **({} if asset == CHANGE else {"production cost": f"{result.production_cost:,.2f} {asset}/h"}),
-        **_penalty_pairs(result.penalties, _per_hour(asset)),
+        **({"redispatch": f"{sum(map(sum, saved.by_region.values())):,.2f} MW of change"} if saved else {}),
+        **_cost_pairs(result, _per_hour(asset), is_saved=asset == CHANGE),
         **({"CO2": f"{result.co2_t_per_h:,.2f} t/h"} if result.co2_t_per_h else {}),
         "certified gap": f"{result.gap:.6f} {_per_hour(asset)}{gap_share}",
     }
@@ -145,9 +155,21 @@ def _named(overload: BranchOverload, labels: Labels) -> Record:
     }
 
 
-def _penalty_pairs(penalties: Penalties, unit: str) -> dict[str, str]:
-    parts = ", ".join(f"{name} {money:,.2f}" for name, money in asdict(penalties).items() if money)
-    return {"penalties": f"{penalties.total:,.2f} {unit} of the objective: {parts}"} if parts else {}
+def _cost_pairs(result: IntervalResult | RunSummary, unit: str, period: str = "", *, is_saved: bool) -> dict[str, str]:
+    parts = ", ".join(f"{name} {money:,.2f}" for name, money in asdict(result.penalties).items() if money)
+    if is_saved and parts:
+        unit = "points"  # A penalty is no change of power.
+    return {
+        "objective": f"{result.objective:,.2f} {unit}{period}",
+        **({} if is_saved else {"production cost": f"{result.production_cost:,.2f} {unit}"}),
+        **({"penalties": f"{result.penalties.total:,.2f} {unit} of the objective: {parts}"} if parts else {}),
+    }
+
+
+def _show_checks(console: Console, checks: Checks | None, heading: str = "") -> None:
+    if checks:
+        ac_lines = summary_lines(checks["ac"]) if checks.get("ac") else ()
+        _line(console, "\n".join([heading, *security_lines(checks.get("security")), *ac_lines, ""]).lstrip())
 
 
 def _show_remedies(console: Console, penalties: Penalties, prices: str, settings: Settings, *, is_secure: bool) -> None:
@@ -172,20 +194,21 @@ def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> Non
     """Print the worst overloads at the saved point, and the redispatch that the market has found."""
     show = partial(_show_first, console)
     labels = Labels(saved.grid)
-    ends = {line.id: (line.from_bus, line.to_bus) for line in saved.grid.branches} if saved.grid else {}
+    ends = {line.id: (line.from_bus, line.to_bus) for line in saved.grid.branches}
+    pairs = zip(overload_records(saved), saved.overloads, strict=True)
     records: list[Record] = [
         {
             **record,
-            "branch": labels.branch(branch, *ends[branch]) if ends else branch,
+            "branch": labels.branch(branch, *ends[branch]),
             "outage": labels.outage(outage),
-            "loading": f"{100 * abs(flow_mw / limit_mw):.1f} %" if limit_mw else None,
+            "loading": f"{100 * abs(flow_mw / limit_mw):.1f} %" if flow_mw and limit_mw else None,
         }
-        for record, (outage, branch, flow_mw, limit_mw) in zip(overload_records(saved), saved.overloads, strict=True)
+        for record, (outage, _, branch, flow_mw, limit_mw, *_) in pairs
     ]
     show("overloads at the saved point", [one for one in records if not one["outage"]])
     show("overloads after an outage", after_outage := [one for one in records if one["outage"]])
     if saved.left_out:
-        _line(console, counted("outages that would split the grid, and are left out", saved.left_out) + "\n")
+        _line(console, counted("outages that would split the grid", saved.left_out) + "\n")
     if after_outage and not is_secure:
         _line(console, "the redispatch ignores outages; add --security n-1 to remove their overloads too\n")
     show("regions with redispatch", region_records(saved))
@@ -250,6 +273,10 @@ def _show_records(console: Console, rows: Sequence[Record]) -> None:
     if not rows:
         return
     table = _table(*(column.replace("_mw", " MW").replace("_", " ") for column in rows[0]))
+    for column, name in zip(table.columns, rows[0], strict=True):
+        # Long ids, such as those of CGMES, must leave room for the numbers.
+        column.no_wrap = not any(len(str(row[name])) > _LONGEST_UNFOLDED for row in rows)
+        column.overflow = "fold"
     for row in rows:
         cells = row.values()
         table.add_row(*(f"{cell + 0.0:.3f}" if isinstance(cell, float) else str(cell or "") for cell in cells))
@@ -285,21 +312,25 @@ def show_controls(controls: Mapping[str, Mapping[str, float]]) -> None:
 
 
 def show_summary(
-    name: str, summary: RunSummary, asset: str, warnings: Sequence[Diagnostic], settings: Settings | None = None
+    name: str,
+    summary: RunSummary,
+    asset: str,
+    warnings: Sequence[Diagnostic],
+    settings: Settings | None = None,
+    checks: Checks | None = None,
 ) -> None:
     """Print the totals of a scenario."""
     console = _console()
     _line(console, f"\n{name}")
     show_caution(map(restored, warnings))
+    _show_checks(console, checks)
     means = ", ".join(f"{name} {_money(mean)}" for name, mean in summary.region_lmp_weighted.items())
     ties = _energies(summary.tie_hours, "h")
     commitment = summary.commitment
     _show_pairs(
         console,
         {
-            "objective": f"{summary.objective:,.2f} {asset} in {summary.hours:g} hours",
-            **({} if asset == CHANGE else {"production cost": f"{summary.production_cost:,.2f} {asset}"}),
-            **_penalty_pairs(summary.penalties, asset),
+            **_cost_pairs(summary, asset, f" in {summary.hours:g} hours", is_saved=asset == CHANGE),
             **({"total cost": f"{summary.totals['total_cost']:z,.2f} {asset}"} if summary.totals else {}),
             **({"CO2": f"{summary.co2_t:,.2f} t"} if summary.co2_t else {}),
             "certified gap": f"at most {summary.gap_max:.6f} {_per_hour(asset)}, "
@@ -423,7 +454,7 @@ def _show_pairs(console: Console, pairs: Mapping[str, str]) -> None:
 
 
 def _show_warnings(warnings: Sequence[Diagnostic]) -> None:
-    """The lines of the AC check follow, and have its assumptions."""
+    """The lines of the AC check have its assumptions."""
     show_diagnostics(
         without(map(restored, warnings), AC_ASSUMPTION, LOADING_NOT_CHECKED, OUTAGES_NOT_CHECKED), err=False
     )

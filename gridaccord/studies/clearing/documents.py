@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from math import copysign
 
 from gridaccord.studies.clearing.coupled import (
     BranchFlow,
@@ -95,6 +96,8 @@ def clear_json(report: ClearReport, case: str) -> Json:
             "left_out": list(saved.left_out),
             "by_region": region_records(saved),
             "redispatch": [one._asdict() for one in saved.redispatch],
+            "security": saved.security,
+            "ac": saved.ac,
         }
     if report.with_prices:
         document["prices"] = [asdict(price) for price in result.prices]
@@ -212,7 +215,11 @@ def _demand_mw(grid: Grid) -> float:
 def overload_records(saved: SavedReport) -> list[Record]:
     return [
         {"branch": one.branch, "outage": one.outage or None}
-        | {"flow_mw": one.flow_mw, "limit_mw": one.limit_mw, "excess_mw": one.excess_mw}
+        | {
+            "flow_mw": one.flow_mw,
+            "limit_mw": copysign(one.limit_mw or 0, one.flow_mw or 0),
+            "excess_mw": one.excess_mw,
+        }
         for one in saved.overloads
     ]
 

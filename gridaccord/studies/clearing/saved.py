@@ -1,19 +1,30 @@
-"""What `clear --saved` adds: the flows and overloads at the saved point, and the redispatch of each region."""
+"""What `clear --saved` adds: the checks of the saved point, and the redispatch of each region."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
-from coordinator.market.direct.overloads import Overload, overloads
+from actors.fleet.roles import Identity, Role
+from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.offers import MarketRules
+from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.saved import saved_injection_w
+from gridaccord.scenario.saved import saved_injection_w, saved_links_w, saved_power_w
+from gridaccord.simulation.ac_check import SimulatedAcCheck
+from gridaccord.simulation.book import Book
+from gridaccord.simulation.clearing import Dispatch
+from gridaccord.simulation.incidents.facts import Roster
+from gridaccord.simulation.security.check import FinalDispatch, SecurityCheck
+from gridaccord.simulation.security.responders import ResponderRanges
+from gridaccord.simulation.security.verdict import SecurityLog, Violation, ac_failures
 from gridaccord.studies.clearing.coupled import IntervalResult
-from topology.dc import PowerTransferFactors, build_dc_network
-from topology.grid import LINK_LOSSES, Grid, outage_list
+from topology.dc import PowerTransferFactors, build_dc_network, splitting_outages
+from topology.grid import LINK_LOSSES, Case, Grid, load_name, outage_list
 from topology.shifters import without_shifters
 from topology.terminals import with_terminals
 from topology.units import W_PER_MW, watts
@@ -30,14 +41,16 @@ class Redispatch(NamedTuple):
 
 @dataclass(frozen=True)
 class SavedReport:
-    """`flows_mw` and `overloads` are those of the saved point. `left_out` names the outages that split the grid."""
+    """All but `redispatch` is about the saved point. `left_out` names the outages that split the grid."""
 
     flows_mw: Mapping[str, float]
-    overloads: Sequence[Overload]
+    overloads: Sequence[Violation]
     left_out: Sequence[str]
-    redispatch: Sequence[Redispatch]
-    grid: Grid | None = None
+    grid: Grid
     """The grid that has the names and the buses of the branches."""
+    security: Mapping[str, Any]
+    ac: Mapping[str, Any] | None
+    redispatch: Sequence[Redispatch] = ()
 
     @property
     def by_region(self) -> dict[str, tuple[float, float]]:
@@ -49,25 +62,63 @@ class SavedReport:
         return found
 
 
-def saved_report(market: ScenarioMarket, result: IntervalResult) -> SavedReport:
-    """Return the report of a market that `is_saved`. If it names no outages, each branch fails in turn."""
-    grid = without_shifters(market.case.grid)
-    network, units = market.network_of(grid), {unit.id: unit for unit in grid.resources if unit.kind != LINK_LOSSES}
-    injection_w, saved_w = (
-        saved_injection_w(grid, network).astype(np.float64),
-        {name: watts(one.saved_mw or 0) for name, one in units.items()},
-    )
-    angle_rad = PowerTransferFactors(network).angles_rad(injection_w)
-    flow_w = network.susceptance_w_per_rad * (network.incidence @ angle_rad) + network.shift_flow_w
-    secured = with_terminals(replace(grid, security=grid.security or outage_list("n-1")))
-    found = overloads(secured, saved_injection_w(secured, build_dc_network(secured)).astype(np.float64))
+def saved_report(market: ScenarioMarket, result: IntervalResult, say: Say, *, ac: bool) -> SavedReport:
+    """Return the report of a market that `is_saved`."""
+    saved_w = {unit.id: watts(unit.saved_mw or 0) for unit in market.case.grid.resources if unit.kind != LINK_LOSSES}
     changes = (
         Redispatch(market.region_of_site[one.bus], one.unit, saved_w[one.unit] / W_PER_MW, change_w / W_PER_MW)
         for one in result.dispatch
-        if one.unit in units and (change_w := watts(one.mw) - saved_w[one.unit])
+        if one.unit in saved_w and (change_w := watts(one.mw) - saved_w[one.unit])
     )
+    report = check_saved_point(market.case, say, ac=ac)
+    return replace(report, redispatch=sorted(changes, key=lambda one: -abs(one.change_mw)))
+
+
+def check_saved_point(case: Case, say: Say = quiet, *, ac: bool = False) -> SavedReport:
+    """Give a balanced saved dispatch to the security check, and to the AC check.
+
+    Without `security`, the verdict is on the intact grid, but `overloads` still has those after each line outage.
+    """
+    asked = case.grid.security
+    grid = with_terminals(replace(without_shifters(case.grid), security=asked or outage_list("n-1")))
+    identities, point = _saved_dispatch(grid)
+    network = point.network
+    timed = MarketInterval(start_s=int(UNDATED.timestamp()))
+    roster = Roster(identities, MarketRules(), (), replace(case, grid=grid))
+    check = SecurityCheck(roster, ResponderRanges(roster, ()), for_ac=ac and bool(asked))
+    coverage, violations, ac_outages = check.checked(timed, point)
+    overloads = sorted((row for row in violations if row.secured and row.branch), key=lambda row: -row.excess_mw)
+    if not asked:
+        coverage = coverage._replace(secured=0, secured_lines=0, splitting=0)
+        violations = [row._replace(secured=not row.outage) for row in violations]
+    log = SecurityLog()
+    log.add(coverage, ((UNDATED, row) for row in violations))
+    ac_summary = None
+    if ac:
+        ac_check = SimulatedAcCheck(case, identities, point.site, say)
+        ac_check.add(
+            timed, Dispatch(point.power_w, np.zeros(0), point.flow_w, point.link_w, network=network), ac_outages
+        )
+        ac_summary = ac_check.summary
     real = slice(network.real_branch_count)
-    flows_mw = dict(zip(network.branch_ids[real], (flow_w[real] / W_PER_MW).round(6).tolist(), strict=True))
-    return SavedReport(
-        flows_mw, found.found, found.left_out, sorted(changes, key=lambda one: -abs(one.change_mw)), grid
+    flows_mw = dict(zip(network.branch_ids[real], (point.flow_w[real] / W_PER_MW).round(6).tolist(), strict=True))
+    security = log.summary(*ac_failures(ac_summary))
+    return SavedReport(flows_mw, overloads, splitting_outages(network), grid, security, ac_summary)
+
+
+def _saved_dispatch(grid: Grid) -> tuple[dict[str, Identity], FinalDispatch]:
+    """Return the units and loads, and their saved dispatch. Each unit could go up to its maximum."""
+    network = build_dc_network(grid)
+    units = [unit for unit in grid.resources if unit.in_service]
+    demand_w = interval_demand_w(grid, MarketInterval())
+    identities = {grid.resource_names[unit.id]: Identity(Role.PRODUCER, unit.id, unit.kind) for unit in units}
+    identities |= {load_name(bus): Identity(Role.LOAD, bus, "load") for bus in demand_w}
+    angle_rad = PowerTransferFactors(network).angles_rad(saved_injection_w(grid, network).astype(np.float64))
+    return identities, FinalDispatch(
+        network,
+        site=np.array([*(grid.site_position[unit.bus] for unit in units), *range(len(demand_w))]),
+        offers=Book.of_curves([Curve(watts(unit.max_mw), ()) for unit in units] + [Curve(0, ())] * len(demand_w)),
+        power_w=np.array([*map(saved_power_w, units), *(-load_w for load_w in demand_w.values())], dtype=np.float64),
+        flow_w=network.susceptance_w_per_rad * (network.incidence @ angle_rad) + network.shift_flow_w,
+        link_w=np.array([*saved_links_w(grid).values()], dtype=np.float64),
     )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from math import isnan
 from pathlib import Path
 from typing import Any
@@ -24,7 +23,7 @@ from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
 from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.security.simulated import SimulatedSecurity
-from gridaccord.simulation.security.verdict import SecurityLog
+from gridaccord.simulation.security.verdict import ac_failures
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.clearing.coupled import CentralReference, IntervalResult, area_label
@@ -193,14 +192,13 @@ class Study:
         """The verdict and the findings of the security check so far, if the market has `security`."""
         if self._security_check is None:
             return None
-        return self._security_log.summary(self.ac_check.summary["failed_outages"] if self.ac_check else ())
+        return self._security_check.findings.summary(*ac_failures(self.ac_check.summary if self.ac_check else None))
 
     def _begin(self, intervals: Sequence[MarketInterval]) -> None:
         setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]), say=self._say)
         self._simulation = Simulation(setting, coupled=True, say=setting.say)
-        self.ac_check = SimulatedAcCheck(setting) if self._checks_ac else None
+        self.ac_check = SimulatedAcCheck.of(setting, self._say) if self._checks_ac else None
         self._security_check = SimulatedSecurity.of(setting, self._simulation.monitor.log, for_ac=self._checks_ac)
-        self._security_log = SecurityLog()
         self.intervals = setting.market.intervals
         self._number_at = {one.start_s: number for number, one in enumerate(self.intervals)}
         self._given_at = {one.start_s: one for one in dated}
@@ -281,14 +279,10 @@ class Study:
         if self._security_check:
             checked = self._security_check.checked(timed, outcome)
             self.security_rows = {"security_intervals": [checked.coverage], "security_violations": checked.violations}
-            self._security_log.cover(checked.coverage)
-            start = datetime.fromtimestamp(timed.shown_start_s, UTC)
-            for violation in checked.violations:
-                self._security_log.add(start, violation)
         if self.case.grid.shifters:
             self.controls["phase_shifts"] = outcome.cleared.shift_deg
         if self.ac_check:
-            self.ac_rows = self.ac_check.add(timed, outcome.cleared, checked.binding if checked else ())
+            self.ac_rows = self.ac_check.add(timed, outcome.cleared, checked.ac_outages if checked else ())
 
     def _store_rows(self, outcome: ClearedOutcome) -> Iterator[Sequence[str | float | None]]:
         sites = self._simulation.setting.market.parameters.stores
@@ -331,9 +325,9 @@ class Study:
         return self._simulation.setting.market.is_saved
 
     def saved(self, result: IntervalResult) -> SavedReport | None:
-        """Return the overloads at the saved point and the redispatch of a result, if the market keeps that point."""
+        """Return the checks of the saved point and the redispatch of a result, if the market keeps that point."""
         market = self._simulation.setting.market
-        return saved_report(market, result) if market.is_saved else None
+        return saved_report(market, result, self._say, ac=self._checks_ac) if market.is_saved else None
 
     def in_market(self, interval: MarketInterval) -> MarketInterval:
         """Return an interval of the case at its time in the market, which differs if stores have moved it."""

@@ -16,7 +16,7 @@ from gridaccord_base.diagnostics import (
     note_texts,
     without,
 )
-from topology.ac.check import Violations, failed_outages, summary
+from topology.ac.check import Violations, failed_outages, intact_fails, summary
 from topology.codes import AC_ASSUMPTION
 
 _FRAMES = [field.name for field in fields(StudyResult) if field.type == "pd.DataFrame" and field.name != "seams"]
@@ -97,7 +97,10 @@ def stored_security(table: Callable[[str], pd.DataFrame]) -> SecurityResult | No
     """Return the security check of a study, if it has one. `table` gives a frame by its name, or an empty one."""
     if (intervals := table("security_intervals")).empty:
         return None
-    return SecurityResult(intervals, table("security_violations"), [*failed_outages(_records(table("ac_outages")))])
+    failed = [*failed_outages(_records(table("ac_outages")))]
+    return SecurityResult(
+        intervals, table("security_violations"), failed, intact_fails(_records(table("ac_intervals")))
+    )
 
 
 def _records(frame: pd.DataFrame) -> list[Any]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from functools import partial
 from itertools import compress
 from math import isnan
@@ -33,7 +32,6 @@ from gridaccord.simulation.operation import Operation, operations
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.security.simulated import SimulatedSecurity
-from gridaccord.simulation.security.verdict import SecurityLog
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.sweep.combinations import Study
@@ -125,16 +123,12 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
     simulation.restart_totals(keeps_intervals=True)
     figures = DayFigures(study, simulation)
     security = SimulatedSecurity.of(setting, simulation.monitor.log, for_ac=False)
-    log = SecurityLog()
     for timed in setting.market.intervals:
         outcome = simulation.step()
         figures.add(outcome)
         if security:
-            checked = security.checked(timed, outcome)
-            log.cover(checked.coverage)
-            for violation in checked.violations:
-                log.add(datetime.fromtimestamp(timed.shown_start_s, UTC), violation)
-    verdict = log.summary()["verdict"] if security else None
+            security.checked(timed, outcome)
+    verdict = security.findings.summary()["verdict"] if security else None
     return replace(figures.day(simulation.totals), seconds=time.perf_counter() - started_s, security_verdict=verdict)
 
 

@@ -45,7 +45,7 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
     if record.folder.is_apart:
         raise RunError(f"{run}: the AC check needs one grid with all regions and no new terms; leave out --ac")
     case, intervals = _inputs(record)
-    check = AcCheck(case)
+    check = AcCheck(case, show_progress)
     security = RunSecurity.of(record, for_ac=True)
     starts_s = [one.start_s for one in intervals]
     rows: dict[str, list[Row]] = {table.name: [] for table in (*AC_TABLES, AC_OUTAGES)}
@@ -58,7 +58,7 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
         whole = then.study.grid
         closed = {*whole.network.without_branches(whole.branches_of(ended.ties_out)).branch_ids}
         dispatch = _dispatch(then, case, record.outcomes[ended.interval])
-        outages = security.checked(ended).binding if security else ()
+        outages = security.checked(ended).ac_outages if security else ()
         for table, solved in check.rows(timed.changes, timed.demand_mw, closed, dispatch, outages).items():
             rows[table] += [(start_ms, *row) for row in solved]
     rows["ac_assumptions"] += check.assumptions.items()
