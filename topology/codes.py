@@ -151,6 +151,12 @@ AVAILABLE_FAR_TOO_HIGH = Code(
     "give both in MW",
     MARKET,
 )
+AVAILABLE_CAPPED = Code(
+    "available-capped", Kind.EVENT, "the available power of a unit is cut at its max_mw", "raise max_mw to use it all"
+)
+DATE_ORDER_ASSUMED = Code(
+    "date-order-assumed", Kind.EVENT, "the day or the month of PyPSA's snapshots may be first", "write 2020-07-06"
+)
 ISLAND_WITHOUT_SUPPLY = Code(
     "island-without-supply",
     Kind.SUSPECT_INPUT,
@@ -532,7 +538,7 @@ LOADING_NOT_CHECKED = Code(
 OUTAGES_NOT_CHECKED = Code(
     "outages-not-checked",
     Kind.EVENT,
-    "the AC check covers the intact grid and the secured outages, but no other outage",
+    "the AC check covers only the intact grid and the secured outages",
     "name the other outages in `security`",
 )
 AC_ASSUMPTION = Code(

@@ -302,7 +302,7 @@ def _assumptions(case: Case, data: ReactiveData) -> dict[Diagnostic, bool]:
         if unmonitored := [line.id for line in case.grid.branches if line.in_service and line.id not in monitored]:
             problem = "unmonitored branches, which may carry anything after an outage"
             assumptions.append(codes.LOADING_NOT_CHECKED.counted(problem, unmonitored))
-        scope = "the AC check covers the intact grid and the secured outages, but no other outage"
+        scope = "the AC check covers only the intact grid and the secured outages"
         assumptions.append(codes.OUTAGES_NOT_CHECKED(scope, ["security"]))
     return {assumption: assumption.code in _GUESSES for assumption in assumptions}
 

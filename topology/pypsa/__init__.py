@@ -1,7 +1,9 @@
-"""PyPSA networks: folders of CSV files, and netCDF files. PyPSA parses and writes them, so it has to be installed.
+"""PyPSA networks: folders of CSV files, and netCDF files. PyPSA builds and writes them, so it has to be installed.
 
 schema           the verdict on each input attribute: kept, without effect, or refused
 elements         the attributes of a network's elements, as arrays over all snapshots
+csv_importer     the tables of a folder, as people and spreadsheets save them
+power_flow       networks that were made for `pf()`
 auxiliary        limits of flows that an export has built from further elements
 snapshots        times and weights of snapshots, investment periods and scenarios
 operation        the limits and costs of anything that the market dispatches

@@ -23,11 +23,14 @@ _T_MODEL_SHARE = 0.002
 class ReactiveReader:
     """Reads the reactive data, and adds its series to the snapshots. `account` gets what the model lacks."""
 
-    def __init__(self, elements: Elements, snapshots: Snapshots, *, is_before_0_5: bool = False) -> None:
+    def __init__(
+        self, elements: Elements, snapshots: Snapshots, trusts_defaults: bool, *, is_before_0_5: bool = False
+    ) -> None:
         self.account = Account()
         self._elements = elements
         self._snapshots = snapshots
         self._is_before_0_5 = is_before_0_5
+        self._trusts_defaults = trusts_defaults
         self._data = ReactiveData()
 
     def read(
@@ -61,7 +64,7 @@ class ReactiveReader:
                 data.without_limits.add(name)
                 data.with_minimum.add(name)
         loads = self._elements.of("loads")
-        if any(load.result("q_set").any() for load in loads):
+        if self._trusts_defaults or any(load.result("q_set").any() for load in loads):
             demand_mvar: dict[str, FloatArray] = {name: np.zeros(1) for name in self._elements.buses}
             for load in loads:
                 name = load.text("bus")
@@ -83,7 +86,7 @@ class ReactiveReader:
             quantity = UNIT_MVAR
             values = unit["sign"] * unit.result("q_set")
             power_mvar = _mean(unit, "sign") * _mean(unit, "q_set")
-            if power_mvar or (values.any() and not self._is_before_0_5):
+            if power_mvar or self._trusts_defaults or (values.any() and not self._is_before_0_5):
                 self._data.units[name] = UnitData.fixed(power_mvar)
         is_impossible = quantity == SET_POINT and any(UnitData(end).problem() for end in (values.min(), values.max()))
         if not (self._is_before_0_5 or is_impossible):
@@ -114,7 +117,7 @@ class ReactiveReader:
             return
         is_at_bus1 = row.get("tap_side") == 1
         shunt_pu = complex(*np.nan_to_num([row["g_pu"], row["b_pu"]])) / base_mva / (ratio**2 if is_at_bus1 else 1)
-        if shunt_pu or ratio != 1:
+        if shunt_pu or ratio != 1 or self._trusts_defaults:
             self._data.charging_pu[name] = shunt_pu.imag
         if shunt_pu.real:
             self._data.conductance_pu[name] = shunt_pu.real

@@ -48,6 +48,7 @@ from topology.pypsa.elements import BRANCHES, CONVERTERS, STORES, Element, Eleme
 from topology.pypsa.emissions import EmissionReader
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.plan import Following, Plan, Reasons, reasons_to_plan, with_results
+from topology.pypsa.power_flow import as_in_power_flow, is_for_power_flow
 from topology.pypsa.rare import is_rare_limit, rare_reasons, without_slack_rules
 from topology.pypsa.reactive import ReactiveReader
 from topology.pypsa.sizes import Sizes
@@ -86,16 +87,27 @@ def read_pypsa(
     path: Path, *, plan: Following = False, is_before_0_5: bool = False, is_before_0_6: bool = False
 ) -> Case:
     """Read the network at `path`. For `plan`, see `case_of_network`."""
-    return case_of_network(
-        load_network(path), str(path), plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6
-    )
+    network, warnings = _loaded(path, by_pypsa=is_before_0_5 or is_before_0_6)
+    case = case_of_network(network, str(path), plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6)
+    return replace(case, warnings=(*dict.fromkeys(warnings), *case.warnings))
 
 
 def load_network(path: Path) -> Any:
-    """Return the `pypsa.Network` at `path`."""
+    """Return the `pypsa.Network` at `path`, as PyPSA itself parses it."""
+    return _loaded(path, by_pypsa=True)[0]
+
+
+def _loaded(path: Path, *, by_pypsa: bool) -> tuple[Any, list[Diagnostic]]:
     library = pypsa_library(str(path))
+    from topology.pypsa.csv_importer import FolderNetwork  # It needs PyPSA, which is optional.
+
     try:
-        return library.Network(path)
+        if by_pypsa or not path.is_dir():
+            return library.Network(path), []
+        network = FolderNetwork()
+        return network, network.import_from_tables(path)
+    except GridError:
+        raise
     except (OSError, ValueError, KeyError, TypeError, IndexError) as error:
         problem = f"PyPSA cannot read it ({' '.join(str(error).split())})"
         raise GridError(str(path), "", problem, "give a network that PyPSA wrote") from None
@@ -119,6 +131,9 @@ class _Reader:
     """Collects the parts of a case."""
 
     def __init__(self, elements: Elements, plan: Following, *, is_before_0_6: bool) -> None:
+        self._is_for_power_flow = not is_before_0_6 and is_for_power_flow(elements)
+        if self._is_for_power_flow:
+            elements = Elements(elements.source, as_in_power_flow(elements.network))
         self._snapshots = Snapshots(elements.network, is_before_0_6=is_before_0_6)
         if not (self._snapshots.times or is_before_0_6) and EmissionReader(elements, self._snapshots).needs_series():
             self._snapshots = Snapshots(elements.network, needs_times=True)
@@ -209,10 +224,12 @@ class _Reader:
         dropped = () if self._plans_all else dropped_rules(self._elements, self._stores, self._rare)
         budgets = () if self._plans_all else self._budgets()
         dropped = (*map(budget_doubt, dict.fromkeys(budget.subject for budget in budgets)), *dropped)
+        if self._is_for_power_flow:
+            self._warnings.append(codes.FORMAT_CONVENTION("as in `pf()`, units keep their p_set, and 0 is no limit"))
         named = (code.counted(problem, names) for (code, problem), names in self._named.items())
         warnings = (*self._snapshots.notes, *self._warnings, *self._expansion, *dropped, *named, *found)
         warnings = (*warnings, *self._emissions.warnings())
-        reader = ReactiveReader(self._elements, self._snapshots, is_before_0_5=is_before_0_5)
+        reader = ReactiveReader(self._elements, self._snapshots, self._is_for_power_flow, is_before_0_5=is_before_0_5)
         reactive = reader.read(self._at_buses, self._bidding, branches, BASE_MVA)
         grid = grid if is_before_0_5 else _with_first_slacks(grid)
         series = self._snapshots.series()
