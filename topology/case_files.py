@@ -110,7 +110,8 @@ def _read_case(
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
         case = replace(_as_before(case), commitment=Commitment()) if as_before else case
         case = with_actual(case if with_own_series else with_series(case, folder), folder)
-        return with_unread_tables(with_reactive(with_commitment(case, folder), folder), folder)
+        case = with_commitment(case, folder, is_before_0_6=is_before_0_6 or is_before_0_5)
+        return with_unread_tables(with_reactive(case, folder), folder)
 
     readers: dict[str, Callable[[Path], Case]] = {
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),

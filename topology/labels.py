@@ -9,7 +9,8 @@ class Labels:
     """Uses the names in a grid where it has any, and the ids otherwise."""
 
     def __init__(self, grid: Grid | None) -> None:
-        self._buses = {bus.id: bus.name for bus in grid.buses if bus.name} if grid else {}
+        # A name that is a number would pass for the id of another bus.
+        self._buses = {bus.id: bus.name for bus in grid.buses if bus.name and not bus.name.isdecimal()} if grid else {}
         self._branches = {branch.id: branch.name for branch in grid.branches if branch.name} if grid else {}
         self._outages = dict(self._branches)
         if grid:

@@ -48,6 +48,7 @@ _KEPT_IN_COPY = (
     codes.COMMITMENT_IGNORED,
 )
 """The case has the data that these codes are about, although a market may not use it."""
+_ROUNDED_UP = 1.001
 _FAR = 100
 """A power that is too high or too low by this factor is probably in another unit, such as kW."""
 _WITHOUT_FUEL = re.compile(r"(?i)wind(?!ow|ing)|solar|pv|csp|hydro|(?<![a-z])ror")
@@ -69,7 +70,9 @@ def check_plausibility(case: Case, source: str, *, can_import: bool = False) -> 
         if error_per_h > _SMALLEST_MONEY:
             repaired[cost.resource] = f"unit {cost.resource} by {error_per_h:.6f} per hour"
     # A changed case is checked again, and the change may have removed these causes.
-    warnings = [*without(case.diagnostics, codes.UNIT_WITHOUT_COST, codes.DEMAND_ABOVE_CAPACITY)]
+    warnings = [
+        *without(case.diagnostics, codes.UNIT_WITHOUT_COST, codes.DEMAND_ABOVE_CAPACITY, codes.AVAILABLE_CAPPED)
+    ]
     if repaired:
         problem = counted("costs repaired, because a rounding error made them non-convex", [*repaired.values()])
         warnings.append(codes.COST_CURVE_REPAIRED(problem, repaired))
@@ -291,3 +294,6 @@ def _available_warnings(case: Case) -> Iterator[Diagnostic]:
         yield codes.AVAILABLE_FAR_TOO_HIGH.counted(
             f"units whose power in series.csv is over {_FAR} times their max_mw (is it in kW?)", units
         )
+    capped = {unit for unit, values in available.items() if np.nanmax(values) > _ROUNDED_UP * most_mw[unit] > 0}
+    if capped := capped - {*units}:
+        yield codes.AVAILABLE_CAPPED.counted("units whose available power is cut at their max_mw", sorted(capped))

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -29,13 +30,14 @@ COMMITMENT_LAYOUTS = {
     SERIES: LAYOUTS[SERIES],
     **RESERVE_LAYOUTS,
 }
+_FLAGS = ("must_run", "on_before", "quick")
 _LARGEST = 1e9
 
 
-def with_commitment(case: Case, path: Path, notation: Notation | None = None) -> Case:
+def with_commitment(case: Case, path: Path, notation: Notation | None = None, *, is_before_0_6: bool = False) -> Case:
     """Return the case with the data in the subfolder of `path`, if there is one. Raises GridError.
 
-    The rows of a unit replace the rules, or the start costs, that it had.
+    A blank cell keeps the rule that a unit had, except in a run that `is_before_0_6`. New start costs replace all.
     """
     folder = Folder(path / FOLDER, notation or Notation())
     if not folder.files:
@@ -47,11 +49,12 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
         remedy = f"the folder can have {', '.join(COMMITMENT_LAYOUTS)}"
         folder.warnings.append(codes.UNUSED_FILE(f"{FOLDER}/{name} is not read", [f"{FOLDER}/{name}"], remedy))
     units, found = {unit.id: unit for unit in case.grid.resources}, dict[str, UnitRules]()
+    earlier = {rules.id: rules for rules in case.commitment.units}
     for row in _rows(folder, UNITS, case):
         if (name := row.known("id", units)) in found:
             raise row.error(f"unit {name} is given twice", "keep one of the two rows")
-        found[name] = _checked(_rules(row), units[name], row)
-    earlier = {rules.id: rules for rules in case.commitment.units}
+        kept = UnitRules(name) if is_before_0_6 else earlier.get(name, UnitRules(name))
+        found[name] = _checked(_rules(row, kept), units[name], row)
     for row in sorted(_rows(folder, STARTS, case), key=lambda row: row.number("off_h", 0.0)):
         rules = found.get(name := row.known("unit", units), earlier.get(name, UnitRules(name))._replace(start_costs=()))
         costs = (*rules.start_costs, (row.number("off_h", 0.0), row.number("cost")))
@@ -79,15 +82,12 @@ def _rows(folder: Folder, name: str, case: Case) -> list[Row]:
     return rows_of(table, folder.columns(table, COMMITMENT_LAYOUTS[name]), case.grid.measures)
 
 
-def _rules(row: Row) -> UnitRules:
-    def cell(column: str) -> float | bool | None:
-        default = UnitRules._field_defaults[column]
-        if isinstance(default, bool):
-            return row.flag(column, default)
-        return row.optional(column) if default is None else row.number(column, default)
-
-    quick = row.flag("quick", False) if row.cells.get("quick") else None
-    return UnitRules._make([row.text("id"), *map(cell, _RULES[1:]), (), quick])
+def _rules(row: Row, kept: UnitRules) -> UnitRules:
+    columns = (column for column in (*_RULES[1:], "quick") if row.cells.get(column))
+    given: dict[str, Any] = {name: row.flag(name, False) if name in _FLAGS else row.number(name) for name in columns}
+    if given.get("on_before", kept.on_before) != kept.on_before:
+        kept = kept._replace(hours_before=None, power_before_mw=None)
+    return kept._replace(start_costs=(), **given)
 
 
 def _checked(rules: UnitRules, unit: Resource, row: Row) -> UnitRules:

@@ -38,7 +38,7 @@ from topology.imports.pandapower_loads import POWER_KINDS, add_load_models
 from topology.imports.pandapower_series import ControlledSeries
 from topology.imports.pandapower_stores import is_store, store_limits_mw, with_stores
 from topology.imports.pandapower_tables import SIGNS, Element, Tables, read_elements, unwrapped
-from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_windings, two_windings
+from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_windings, two_windings, with_shift_range
 from topology.imports.simbench import Profiles
 from topology.imports.slack_angles import with_slack_angles
 from topology.series import Key, Series
@@ -112,7 +112,11 @@ class _Net:
                 self._draft.note("buses out of service, left out with their elements", row.index, codes.OUT_OF_SERVICE)
         self._add_units()
         self._add_other_demand()
-        for row, branch, shunt_pu in (*self._lines(), *self._transformers()):
+        steps = self._rows("trafo_characteristic_table")
+        for row, fixed, shunt_pu in (*self._lines(), *self._transformers(steps)):
+            branch = (
+                with_shift_range(fixed, row, steps) if fixed.transformer and not self._draft.is_before_0_6 else fixed
+            )
             closed = [bus for bus in (branch.from_bus, branch.to_bus) if (row.id, bus) not in self._open]
             in_service, circuits = row.in_service and len(closed) == 2, circuits_of(row.number("parallel", 1))
             self._draft.add_branch(
@@ -364,8 +368,7 @@ class _Net:
             impedance = size_pu * math.cos(_SWITCH_ANGLE), size_pu * math.sin(_SWITCH_ANGLE)
             yield row, Branch(row.id, tail.id, head.id, *impedance), 0j
 
-    def _transformers(self) -> Iterator[tuple[Element, Branch, complex]]:
-        steps = self._rows("trafo_characteristic_table")
+    def _transformers(self, steps: list[Element]) -> Iterator[tuple[Element, Branch, complex]]:
         for row, high, low in self._between(self._rows("trafo"), "hv_bus", "lv_bus"):
             yield row, *two_windings(at_its_tap(row, steps), high, low)
         for row in self._rows("trafo3w"):

@@ -10,6 +10,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from topology.errors import GridError
 from topology.grid import Branch, Bus, Ratings, TapChanger
 from topology.imports.draft import BASE_MVA
 from topology.imports.pandapower_tables import Element
@@ -61,6 +62,25 @@ def three_windings(row: Element, buses: Mapping[str, Bus], star: Bus) -> Iterato
         core_pu = core_mva / BASE_MVA * abs(ends[1].base_kv / voltages[1]) ** 2
         branch = replace(branch, nameplate_mva=row.nameplate_mva(rated_mva[side]))
         yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])), outage_group=row.id), core_pu
+
+
+def with_shift_range(branch: Branch, row: Element, characteristics: Iterable[Element]) -> Branch:
+    """Return a winding with the phase shifts between the ends of its tap changer, if these are known and differ."""
+    side = row.text("tap_side")
+    if row.kind == "trafo3w" and branch.id != f"{row.id}:{side}":
+        return branch
+    try:
+        taps = (replace(row, cells={**row.cells, "tap_pos": row.number(f"tap_{at}")}) for at in ("pos", "min", "max"))
+        factors = [_tap_factor(at_its_tap(tap, characteristics), side) for tap in taps]
+    except GridError:
+        return branch
+    sign = 1 if side == "hv" else -1
+    shifts_deg = [
+        branch.shift_deg + sign * round(math.degrees(cmath.phase(factor / factors[0])), 9) for factor in factors
+    ]
+    if min(shifts_deg) == max(shifts_deg):
+        return branch
+    return replace(branch, shift_min_deg=min(shifts_deg), shift_max_deg=max(shifts_deg))
 
 
 def tap_changer(row: Element, held_side: str, low_pu: float, high_pu: float) -> tuple[str, TapChanger]:

@@ -16,7 +16,7 @@ from typing import Any
 from topology import codes
 from topology.account import Known, Use
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, Ratings, Resource, UnitData
+from topology.grid import VOLTAGE_RANGE_PU, Branch, Bus, Case, ControllableLink, Ratings, Resource, UnitData
 from topology.imports.draft import BASE_MVA, LEFT_OUT, Draft
 
 _SIDES = {1: "ONE", 2: "TWO", 3: "THREE"}
@@ -253,6 +253,8 @@ class _Conversion:
             point = Bus(name, area=bus.area, base_kv=bus.base_kv, name=row["pairing_key"])
             self._add_line(row, bus, self._draft.buses.setdefault(name, point), self._ratings(row, {"NONE": bus}), far)
             self._draft.add_reactive(name, 0.0 if row["paired"] else _or_zero(row["q0"]))
+            if not self._draft.is_before_0_6:  # A point on a line has no equipment, and so no limits of its own.
+                self._draft.limit_voltage(name, *VOLTAGE_RANGE_PU)
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))
                 self._draft.note("boundary points whose exchange is fixed", point.name or name, codes.FORMAT_CONVENTION)

@@ -26,10 +26,11 @@ from gridaccord.inputs.series_files.units import (
     price_unit_in,
     unit_warnings,
 )
-from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.diagnostics import Diagnostic, without
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray
+from topology.codes import AVAILABLE_CAPPED
 from topology.composites import POWER_OF_CIRCUITS, circuits_named
 from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.csv_folder.layout import SERIES
@@ -297,6 +298,7 @@ def _use_warnings(case: Case, source: _Source, means: FloatArray) -> Iterator[Di
 
 def _doubts(case: Case) -> tuple[Diagnostic, ...]:
     try:
-        return check_plausibility(replace(case, warnings=()), "series").diagnostics
+        # A file above a unit's capacity gets a warning of its own.
+        return without(check_plausibility(replace(case, warnings=()), "series").diagnostics, AVAILABLE_CAPPED)
     except GridError as error:
         raise GridError("series", "", error.problem, f"{error.remedy}. Check `column`, `unit` and `scale`") from None

@@ -100,6 +100,15 @@ def test_three_windings_phase_shifters_and_boundary_points():
 
 
 @pytest.mark.slow
+def test_a_boundary_point_gets_no_guessed_limit_of_voltage():
+    network = pypowsybl.network.create_micro_grid_be_network()
+    data = case_of(network, buses_of(network), Draft(Path("be"))).reactive
+    points = [bus for bus in data.buses if bus.endswith(":boundary")]
+    assert min(data.bus(bus).max_voltage_pu for bus in points) > 1.1
+    assert data.without_limits.isdisjoint(points)
+
+
+@pytest.mark.slow
 def test_a_tie_line_between_380_and_400_kv_is_one_line():
     network = pypowsybl.network.create_micro_grid_be_network()
     network.merge(pypowsybl.network.create_micro_grid_nl_network())
