@@ -51,10 +51,10 @@ def figures(tables: Tables) -> Json:
     prices, balances = (one.filter(pc.field("carrier") == ELECTRICITY) for one in (all_prices, tables["balances"]))
     other_buses = tables["prices"].filter(pc.field("carrier") != ELECTRICITY)["bus"].unique()
     is_electric = ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
-    ties = _ties(tables["tie_lines"].filter(is_electric), place)
+    ties = lines_by_interval(tables["tie_lines"].filter(is_electric), place)
     if "links" in tables:
         links = tables["links"].filter(is_electric & (pc.field("from_region") != pc.field("to_region")))
-        ties += both_ways(_ties(links.rename_columns({"link": "branch"}), place))
+        ties += both_ways(lines_by_interval(links.rename_columns({"link": "branch"}), place))
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
@@ -208,7 +208,7 @@ def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
     return [{"eur": total(way, "cost_eur_per_h"), "shed_mwh": total(way, "shed_mw")} for way in ways]
 
 
-def _ties(table: pa.Table, place: Place) -> list[Json]:
+def lines_by_interval(table: pa.Table, place: Place) -> list[Json]:
     """Return each tie-line or link with its columns by interval."""
     found: dict[str, list[Mapping[str, object]]] = {}
     for row in table.to_pylist():

@@ -3,6 +3,7 @@
 const NETWORK = DATA.network;
 const BUS_PRICES = new Map(DATA.buses.map((one) => [one.bus, one]));
 const MOST_NAMED = 150, WORST_LISTED = 8;
+const LINK_DASHES = "12 3 3 3";
 const lowest = (values) => values.filter(known).reduce((one, other) => Math.min(one, other), Infinity);
 const highest = (values) => values.filter(known).reduce((one, other) => Math.max(one, other), -Infinity);
 const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;
@@ -47,8 +48,8 @@ function drawBranches(view, at, radius) {
     const loading = view.loading(line), level = view.full(line) ? 3 : loading >= 0.9 ? 2 : loading >= 0.6 ? 1 : 0;
     return withTip(svg("path", {
       d: `M${one}Q${one[0] + dx / 2 - dy * bend} ${one[1] + dy / 2 + dx * bend} ${other}`, fill: "none", stroke: LEVELS[level][1], "data-branch": line.branch,
-      "stroke-width": radius * (0.25 + (0.6 * Math.abs(view.power(line) || 0)) / most), "stroke-dasharray": view.power(line) ? null : "4 4",
-    }), `line ${branchName(line)}`, () => [
+      "stroke-width": radius * (0.25 + (0.6 * Math.abs(view.power(line) || 0)) / most), "stroke-dasharray": line.is_link ? LINK_DASHES : view.power(line) ? null : "4 4",
+    }), `${line.is_link ? "link" : "line"} ${branchName(line)}`, () => [
       ["market", `${powerText(line.flow_mw[chosen], 1)} · ${percent(share(line, chosen))}`],
       ...(line.ac ? [["AC", `${scaled(AC_VIEW.power(line), 1)} ${POWER.unit.replace("W", "VA")} · ${percent(AC_VIEW.loading(line))}`]] : [])]);
   });
@@ -70,7 +71,8 @@ function drawNetwork(view, width) {
   return [
     svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "the buses and lines of the grid; the table below has the values" }, [drawBranches(view, at, radius), buses]),
     now.some(known) ? ramp(number(low, view.digits), number(high, view.digits), view.unit) : el("p", { class: "bad-text" }, "There is no solution for this interval."),
-    legend([...[`below 60 %, or no ${STUDY ? "constant " : ""}limit`, "60 % or more", "90 % or more", view.worst].map((name, level) => [name, LEVELS[level][1], null]), ["no flow", LEVELS[0][1], "4 4"]]),
+    legend([...[`below 60 %, or no ${STUDY ? "constant " : ""}limit`, "60 % or more", "90 % or more", view.worst].map((name, level) => [name, LEVELS[level][1], null]), ["no flow", LEVELS[0][1], "4 4"],
+      ...(NETWORK.branches.some((line) => line.is_link) ? [["controllable link", LEVELS[0][1], LINK_DASHES]] : [])]),
     values(["bus", view.unit.split(" ")[0]], () => NETWORK.buses.map((bus, index) => [bus.bus, number(now[index], view.digits)])),
   ];
 }
@@ -81,7 +83,7 @@ function showNetwork() {
   slider.max = labels.length - 1;
   slider.addEventListener("input", () => choose(Number(slider.value)));
   put("network-note", NETWORK.located ? `Buses are at their coordinates${others ? `, or else beside a neighbour (${number(others)})` : ""}.` : "Coordinates are not available, so the drawing is schematic.",
-    " The width of a line shows its flow, and the colour its loading. Controllable links are not drawn.");
+    " The width of a line shows its flow, and the colour its loading.");
   choices("network-choice", [...(DATA.ac ? [AC_VIEW] : []), MARKET_VIEW].map((view) => [view.name, () => fit("network", (width) => drawNetwork(view, width))]));
 }
 

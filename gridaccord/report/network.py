@@ -9,9 +9,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from gridaccord.report.figures import Json, Place, Tables
+from gridaccord.report.figures import Json, Place, Tables, lines_by_interval
 from gridaccord.report.layout import Coordinates, positions
-from gridaccord.report.links import real_prices
+from gridaccord.report.links import both_ways, real_prices
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.run_market import stored_case
 from gridaccord.scenario.scenario import read_scenario
@@ -44,6 +44,9 @@ def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
     ac = by_interval(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")
     voltages = by_interval(tables.get("ac_buses"), "bus", place, "voltage_pu", "violated")
     branches = [{**one, **dc[one["branch"]], "ac": ac.get(one["branch"])} for one in branches]
+    if "links" in tables:
+        links = tables["links"].filter(pc.field("from_bus").isin(electric) & pc.field("to_bus").isin(electric))
+        branches += both_ways(lines_by_interval(links.rename_columns({"link": "branch"}), place))
     return drawing(names, branches, coordinates, voltages)
 
 

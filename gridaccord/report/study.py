@@ -142,12 +142,12 @@ def _grid(study: StoredStudy, steps: Steps, outline: Mapping[str, Any], lmp: pd.
         regions = {"from_region": region_of[line["from_bus"]], "to_region": region_of[line["to_bus"]]}
         if is_small or len({*regions.values()}) > 1:
             lines.append(line | regions | _flow(steps, line, flows_mw[line["branch"]], study))
-    between = [line for line in lines if line["from_region"] != line["to_region"]]
-    ties = [line for line in between if not line["is_link"]] + both_ways([line for line in between if line["is_link"]])
+    lines = [line for line in lines if not line["is_link"]] + both_ways([line for line in lines if line["is_link"]])
+    ties = [line for line in lines if line["from_region"] != line["to_region"]]
     if not (is_small and region_of):
         return {"buses": [], "ties": ties, "network": None, "has_map": True}
-    drawn = ("branch", "from_bus", "to_bus", "flow_mw", "limit_mw", "binding")
-    branches = [{key: line[key] for key in drawn} for line in lines if not line["is_link"]]
+    drawn = ("branch", "from_bus", "to_bus", "flow_mw", "limit_mw", "binding", "is_link")
+    branches = [{key: line[key] for key in drawn} for line in lines]
     coordinates = {bus: (north, east) for bus, (north, east) in outline["coordinates"].items()}
     in_order = (bus for region in study.overview.region_totals for bus in region_of if region_of[bus] == region)
     return {

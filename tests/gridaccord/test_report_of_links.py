@@ -72,6 +72,8 @@ def test_a_page_has_one_link_between_real_buses(results, name):
     assert link["shadow_price_eur_per_mwh"] == pytest.approx([0.9 * 80 - 20, 0.9 * 200 - 80], abs=0.001)
     assert [one["bus"] for one in data["buses"]] == [one["bus"] for one in data["network"]["buses"]] == ["a", "b"]
     assert data["network"]["located"] == 2
+    drawn = [line for line in data["network"]["branches"] if line.get("is_link")]
+    assert [(line["from_bus"], line["to_bus"]) for line in drawn] == [("a", "b")]
     for extreme in ("lmp_min_eur_per_mwh", "lmp_max_eur_per_mwh"):
         assert data["areas"]["west"][extreme] == pytest.approx([20, 200], abs=0.001)
         assert data["areas"]["east"][extreme] == pytest.approx([80, 80], abs=0.001)
