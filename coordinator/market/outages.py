@@ -36,7 +36,7 @@ FACTOR_TOLERANCE = 2.0**-24
 _NEAR_LIMIT = 0.05
 _WORST_OUTAGES = 3
 """How many outages of a line become limits at once. More save rounds; fewer keep more lines private."""
-_FEW_LINES = 500
+FEW_LINES = 500
 _KEPT_ENTRIES = 1 << 25
 """The factors of joint outages are kept up to 256 MB."""
 
@@ -253,7 +253,7 @@ class OutageFactors:
     @classmethod
     def of(cls, network: DcNetwork) -> OutageFactors:
         """Return the factors of a whole network that has outages. Equal large networks share one object."""
-        if network.branch_count <= _FEW_LINES:
+        if network.branch_count <= FEW_LINES:
             return cls._computed(network)
         return cls._shared(network)
 
@@ -338,12 +338,20 @@ class OutageFactors:
             true[limit, : len(failing)] = self._solved(failing)[1][limits.line[limit]]
         return true
 
-    def screened(self, flow_w: FloatArray, known: OutageLimits, tolerance_w: float, margin: float = 0.0) -> Screened:
+    def screened(
+        self,
+        flow_w: FloatArray,
+        known: OutageLimits,
+        tolerance_w: float,
+        margin: float = 0.0,
+        lacks_offers: bool = False,
+    ) -> Screened:
         """Return the worst outages of each line that they load to more than `1 - margin`, except for `known` ones.
 
         If the clearing has to break a known limit of a line, return all of the line's other broken limits.
+        That waits while the clearing `lacks_offers`, which may still relieve the line.
         """
-        line, outage, is_over = self._lacking(flow_w, known, tolerance_w, margin)
+        line, outage, is_over = self._lacking(flow_w, known, tolerance_w, margin, lacks_offers)
         return Screened(self._limits_of(line, outage), is_over)
 
     def extended(self, known: OutageLimits, flow_w: FloatArray, tolerance_w: float) -> OutageLimits | None:
@@ -352,7 +360,7 @@ class OutageFactors:
         return known + self._limits_of(line, outage) if is_over.any() else None
 
     def _lacking(
-        self, flow_w: FloatArray, known: OutageLimits, tolerance_w: float, margin: float
+        self, flow_w: FloatArray, known: OutageLimits, tolerance_w: float, margin: float, lacks_offers: bool = False
     ) -> tuple[IntArray, IntArray, BoolArray]:
         """Return the line and the outage of each limit of `screened`, and whether it is broken."""
         line, outage, after_w = self._loaded(flow_w, tolerance_w, margin, known.line)
@@ -364,7 +372,7 @@ class OutageFactors:
         order = np.lexsort((outage, -np.ceil(excess_w / (tolerance_w + 0.37)), line))
         rank = np.empty_like(order)
         rank[order] = np.arange(len(order)) - np.searchsorted(line[order], line[order])
-        is_hopeless = np.isin(line, line[is_known & is_over])
+        is_hopeless = np.isin(line, line[is_known & is_over]) & (not lacks_offers)
         is_chosen = ~is_known & ((rank < _WORST_OUTAGES) | (is_over & is_hopeless))
         chosen = order[is_chosen[order]]
         return line[chosen], outage[chosen], is_over[chosen]

@@ -88,7 +88,8 @@ BEFORE = {
     Rule.SUSPENDED_CARRIERS: "A carrier without tie-lines keeps its LMP, so a converter gains or loses the difference.",
     Rule.SUSPENSION_INSTRUCTS: "Power beyond the plan may count as the unit's own loss.",
     Rule.UPLIFT_BY_VALUE: "Electric demand pays all of it, if electricity is among the products.",
-    Rule.FIRST_WINDOW: "With one hub, it publishes every offer below the value of lost load.",
+    Rule.FIRST_WINDOW: "With one hub, it publishes every offer below the value of lost load. It states all "
+    "outages of an overloaded line even while many offers are unpublished.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
     Rule.DEVIATIONS: "A deviation is a deficit or a surplus of the region that makes up for it.",

@@ -614,8 +614,10 @@ class RegionAgent(OfferingRegion):
             flow_w = np.append(np.rint(own_w).astype(np.int64), self._public.tie_flow_w(boundary.angle))
             if screen is not None:
                 overload_w = self._rules.overload_w(2)
+                # Chains without a first window must vote as their earlier releases do.
+                lacks_offers = not self._window.reveals_first and vote.misplaced_steps > self._current.steps.count // 4
                 more = screen.add_findings(
-                    vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round, overload_w
+                    vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round, overload_w, lacks_offers
                 )
             if self._losses is not None:
                 others = [kind.limits for kind in self._stated.kinds]
@@ -623,8 +625,10 @@ class RegionAgent(OfferingRegion):
             if not (vote.misplaced_steps and self._stated.needs_all_offers):
                 vote.stated_rows.extend(self._stated.proposal(flow_w, self._rules))
             vote.accept &= not (vote.loss_rows or vote.stated_rows)
-        for line in sorted({*self._loaded_lines(own_w, margin).tolist(), *more}):
-            vote.flowgates.append(self._lines.flowgate(line, splits_grid=screen is not None and screen.splits[line]))
+        lines = sorted({*self._loaded_lines(own_w, margin).tolist(), *more})
+        for line, rest_fine in zip(lines, self._lines.outage_susceptances_fine(integers(lines)).tolist(), strict=True):
+            splits = screen is not None and screen.splits[line]
+            vote.flowgates.append(self._lines.flowgate(line, splits_grid=splits, outage_susceptance_fine=rest_fine))
 
     def close(self) -> None:
         """End an interval that all regions accepted. Its prices become the centre of the next price window."""

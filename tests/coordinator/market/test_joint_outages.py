@@ -11,11 +11,12 @@ from coordinator.market.certificate import verify
 from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.region import RegionAgent
-from coordinator.market.direct.overloads import Overload, overloads
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.offers import MICRO
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.runs.results.checks.transfer_rules import transfers_micro
+from gridaccord.studies.clearing.saved import check_saved_point
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.interval.test_full_lines import flat_net, offer
 from tests.coordinator.market.test_kinds_of_limits import with_sums
@@ -24,9 +25,9 @@ from tests.coordinator.market.test_outages_and_losses import operated
 from tests.support.coupling import MW, couple, generator, open_session, small_market
 from tests.support.families import check_batch
 from tests.support.random_grids import Recipe, make_market
-from topology.dc import UNLIMITED_W, build_dc_network
+from topology.dc import UNLIMITED_W, build_dc_network, splitting_outages
 from topology.errors import GridError
-from topology.grid import ControllableLink, NamedOutage, Resource
+from topology.grid import Case, ControllableLink, NamedOutage, Resource
 from topology.plausibility import outage_warnings
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
 from topology.terminals import with_terminals
@@ -65,7 +66,7 @@ def check_named_outages(seed):
     for own in (cut.interconnection.tie_ids, *(region.network.branch_ids for region in cut.regions)):
         named += [NamedOutage(f"o{len(named)}", (*random.sample(own, random.randint(2, 3)),))] if len(own) > 3 else []
     market = with_outages(market, (*(one.id for one in named), "L0"), *named)
-    left_out = overloads(market.grid, np.zeros(12)).left_out
+    left_out = splitting_outages(market.network)
     cost, watts = reference_cost(
         market, [one.branches for one in (*named, NamedOutage("L0", ("L0",))) if one.id not in left_out]
     )
@@ -177,14 +178,32 @@ def test_other_units_replace_a_lost_unit_or_link_in_proportion_to_their_size():
         NamedOutage("spur", ("L1", "L2", "L3")),
     ]
     named += [NamedOutage("cable", links=("H",)), NamedOutage("both", ("L0",), ("H",))]
-    grid = replace(triangle(*named[:3]).grid, links=(ControllableLink("H", "0", "2", 0, 99),), named_outages=(*named,))
+    grid = replace(
+        triangle(*named[:3]).grid, links=(ControllableLink("H", "0", "2", 0, 99, saved_mw=30),), named_outages=(*named,)
+    )
     grid = replace(grid, security=tuple(one.id for one in named))
+    # Only a running unit picks up, so b makes 100 W.
+    saved_mw = {"a": 89.9999, "b": 0.0001, "c": 60}
+    grid = replace(grid, resources=tuple(replace(unit, saved_mw=saved_mw[unit.id]) for unit in grid.resources))
     grid = with_terminals(grid)
-    injection_mw = {"2": -150, "a:terminal": 90, "c:terminal": 60, "H:from": -30, "H:to": 30}
-    found = overloads(grid, np.array([injection_mw.get(bus.id, 0.0) for bus in grid.buses]) * MW)
+    saved = check_saved_point(Case(grid))
     # Without c, a makes 45 MW more and b 15. Two thirds of a's power and one third of b's take L2.
-    expected = [("both", 90), ("c", 75), ("cable", 60)]
-    assert found.found == tuple(Overload(name, "L2", pytest.approx(mw), pytest.approx(55)) for name, mw in expected)
-    assert found.left_out == ("spur", "all")
+    expected = [("both", 89.9999), ("c", 75), ("cable", 60)]
+    assert [(row.outage, row.branch, row.flow_mw, row.limit_mw) for row in saved.overloads] == [
+        (name, "L2", pytest.approx(mw), pytest.approx(55)) for name, mw in expected
+    ]
+    assert saved.left_out == ["spur"]
+    missing_mw = {row["outage"]: row["excess_mw"] for row in saved.security["violations"] if not row["branch"]}
+    assert missing_mw["all"] == pytest.approx(150)
     warnings = " ".join(outage_warnings(grid, build_dc_network(grid)))
     assert "split the grid" not in warnings, "the pick-up secures a named outage, although it has no fixed factors"
+
+
+@pytest.mark.parametrize(("lacks_offers", "limits"), [(False, 6 - 3), (True, 0)])
+def test_all_outages_of_an_overloaded_line_wait_for_missing_offers(lacks_offers, limits):
+    """Each of six parallel lines overloads the seventh. The three worst are limits already, but stay broken."""
+    market = small_market([(0, 1, 0.1)] * 7, "AA", [generator("a", 0, (MW, 10))], {1: MW}, limits_mw={0: 100})
+    factors = OutageFactors.of(with_outages(market, "n-1").network)
+    flow_w = np.full(7, 100.0 * MW)
+    known = factors.screened(flow_w, NO_OUTAGE_LIMITS, 1).limits
+    assert len(factors.screened(flow_w, known, 1, lacks_offers=lacks_offers).limits) == limits

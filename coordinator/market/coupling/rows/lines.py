@@ -25,39 +25,40 @@ class CommittedLines:
         self._rows_fine = to_fine(reduction.boundary_rows(lines))
         self._leaf = {line: leaf for leaf, line in enumerate(lines.tolist())}
         self._salts = SaltTree(seed, len(lines)).salts
-        self.outage_susceptance_fine = self._outage_susceptances_fine(reduction)
-        """For each line, the one number that others need to know about its outage. It is 0 if the line cannot fail."""
+        self._reduction = reduction
         self.tree = MerkleTree(
             [leaf_hash(self._salts[leaf] + self._content(line)) for line, leaf in self._leaf.items()]
         )
 
-    def _outage_susceptances_fine(self, reduction: KronReduction) -> IntArray:
-        """Return each susceptance, less the part that the region's interior passes at fixed boundary angles."""
+    def outage_susceptances_fine(self, lines: IntArray) -> IntArray:
+        """Return the one number that others need to know about each line's outage, or 0 if the line cannot fail.
+
+        It is the susceptance, less the part that the region's interior passes at fixed boundary angles.
+        """
         network, found = self._region.network, np.zeros(self._region.network.branch_count)
         if network.security is not None:
-            outages = np.flatnonzero(network.security.can_fail)
-            for block in blocks(outages):
-                inside = reduction.interior_response(block)[block, np.arange(len(block))]
+            for block in blocks(lines[network.security.can_fail[lines]]):
+                inside = self._reduction.interior_response(block)[block, np.arange(len(block))]
                 found[block] = network.susceptance_w_per_rad[block] - inside
-        return to_fine(np.where(np.abs(found) < 0.5, 0.0, found))
+        return to_fine(np.where(np.abs(found) < 0.5, 0.0, found)[lines])
 
-    def _after_outage(self, line: int) -> tuple[int, int, int]:
+    def _emergency_limits_w(self, line: int) -> tuple[int, int]:
         security = self._region.network.security
-        if security is None:
-            return 0, 0, 0
-        return int(security.flow_min_w[line]), int(security.flow_max_w[line]), int(self.outage_susceptance_fine[line])
+        return (0, 0) if security is None else (int(security.flow_min_w[line]), int(security.flow_max_w[line]))
 
     def _content(self, line: int) -> bytes:
         network, row = self._region.network, self._rows_fine[self._leaf[line]]
         content = flowgate_content(
             network.branch_ids[line], row, int(network.flow_min_w[line]), int(network.flow_max_w[line])
         )
-        return content if network.security is None else content + outage_content(*self._after_outage(line)[:2])
+        return content if network.security is None else content + outage_content(*self._emergency_limits_w(line))
 
-    def flowgate(self, line: int, *, splits_grid: bool) -> pb.Flowgate:
-        """Return the message that publishes a line."""
+    def flowgate(self, line: int, *, splits_grid: bool, outage_susceptance_fine: int | None = None) -> pb.Flowgate:
+        """Return the message that publishes a line. The susceptances of many lines are faster to solve together."""
+        if outage_susceptance_fine is None:
+            outage_susceptance_fine = self.outage_susceptances_fine(np.array([line])).item()
         network, leaf = self._region.network, self._leaf[line]
-        emergency_min_w, emergency_max_w, outage_susceptance_fine = self._after_outage(line)
+        emergency_min_w, emergency_max_w = self._emergency_limits_w(line)
         return pb.Flowgate(
             region=self._region.index,
             branch=network.branch_ids[line],

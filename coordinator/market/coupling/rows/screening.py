@@ -22,7 +22,7 @@ from coordinator.market.coupling.rows.table import ActiveRows, LineKey
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import dot
-from coordinator.market.outages import OutageFactors, OutageLimits, joints_on
+from coordinator.market.outages import FEW_LINES, OutageFactors, OutageLimits, joints_on
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import Security, splitting_lines
@@ -71,7 +71,7 @@ class Screen:
         self._own_rows = reduction.boundary_rows(np.arange(self._own))
         self._factor = self._own_rows @ public.impedance.matrix[self._block]
         self._seen: _Seen | None = None
-        self._moved = self._moved_per_w(from_fine(lines.outage_susceptance_fine))
+        self._moved = self._moved_per_w(lines)
 
     def _line_ends(self) -> tuple[IntArray, IntArray]:
         """Return the ends of own lines and tie-lines. Each connected part of another region counts as one node."""
@@ -80,12 +80,13 @@ class Screen:
         node[self._block] = self._region.boundary
         return np.append(network.from_bus, node[ties.tie_from]), np.append(network.to_bus, node[ties.tie_to])
 
-    def _moved_per_w(self, outage_susceptance: FloatArray) -> FloatArray:
+    def _moved_per_w(self, lines: CommittedLines) -> FloatArray:
         """Return the injections at the boundary that replace each own outage, per W of the failing line's flow."""
         passed = (self._factor[:, self._block] * self._own_rows).sum(axis=1)
-        rest = outage_susceptance - passed
         counts = self._security.can_fail & (np.abs(self._own_rows).max(axis=1, initial=0.0) > 1e-3)
-        return np.asarray(np.abs(self._own_rows) / np.where(counts, np.abs(rest), np.inf)[:, None])
+        rest = np.full(self._own, np.inf)
+        rest[counts] = from_fine(lines.outage_susceptances_fine(np.flatnonzero(counts))) - passed[counts]
+        return np.asarray(np.abs(self._own_rows / rest[:, None]))
 
     def _see(self, rows: ActiveRows) -> _Seen:
         if self._seen is not None and len(self._seen.line_of_gate) == len(rows.gates):
@@ -99,6 +100,8 @@ class Screen:
         factors = self._factors(rows, gates)
         if self._seen is not None and self._seen.keys == keys[: len(self._seen.keys)]:
             factors.continue_from(self._seen.factors)
+        elif ties.region_count == 1 and len(keys) == self._own > FEW_LINES:
+            factors.continue_from(OutageFactors.of(network))
         self._seen = _Seen(keys, gates, line_of_gate, factors)
         return self._seen
 
@@ -153,6 +156,7 @@ class Screen:
         gate_flow_w: IntArray,
         round_number: int,
         overload_w: float | None = None,
+        lacks_offers: bool = False,
     ) -> list[int]:
         """Check a result, add limits and reach to the vote, and return the own lines that must become flowgates.
 
@@ -162,7 +166,7 @@ class Screen:
         seen, margin = self._see(rows), objection_margin(round_number)
         overload_w = self._tolerance_w if overload_w is None else overload_w
         all_w = np.append(flow_w, gate_flow_w[seen.gates]).astype(np.float64)
-        limits, overloaded = seen.factors.screened(all_w, self._as_seen(rows), overload_w, margin)
+        limits, overloaded = seen.factors.screened(all_w, self._as_seen(rows), overload_w, margin, lacks_offers)
         is_public = np.zeros(len(all_w), dtype=np.bool_)
         is_public[seen.line_of_gate[seen.line_of_gate >= 0]] = True
         own_w, was_private = all_w[: self._own], ~is_public[: self._own]
