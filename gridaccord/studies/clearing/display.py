@@ -37,9 +37,9 @@ from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary, commitment_note
 from gridaccord.terminal import show_caution, show_diagnostics, table_console
 from gridaccord_base.diagnostics import Diagnostic, restored, without
+from topology import codes
 from topology.ac.check import summary_lines
 from topology.account import Entry, Use
-from topology.codes import AC_ASSUMPTION, LOADING_NOT_CHECKED, OUTAGES_NOT_CHECKED
 from topology.grid import Measure
 from topology.labels import Labels
 from topology.validation import counted
@@ -50,6 +50,7 @@ _WIDTH_OF_FILES = 140
 _TIME_WIDTH = 25
 _LONGEST_UNFOLDED = 24
 _MOST_ROWS = 20
+_CONVENTIONS = (codes.FORMAT_CONVENTION, codes.ZERO_REACTANCE, codes.OUT_OF_SERVICE)
 Checks = Mapping[str, Any]
 """The summaries `security` and `ac`, as far as these checks were made."""
 
@@ -455,9 +456,11 @@ def _show_pairs(console: Console, pairs: Mapping[str, str]) -> None:
 
 def _show_warnings(warnings: Sequence[Diagnostic]) -> None:
     """The lines of the AC check have its assumptions."""
-    show_diagnostics(
-        without(map(restored, warnings), AC_ASSUMPTION, LOADING_NOT_CHECKED, OUTAGES_NOT_CHECKED), err=False
-    )
+    others = without(map(restored, warnings), codes.AC_ASSUMPTION, codes.LOADING_NOT_CHECKED, codes.OUTAGES_NOT_CHECKED)
+    shown = without(others, *_CONVENTIONS)
+    show_diagnostics(shown, err=False)
+    if hidden := len(others) - len(shown):
+        _line(_console(), f"note: `gridaccord validate` says how the file was read ({hidden} more)")
 
 
 def _line(console: Console, text: str) -> None:

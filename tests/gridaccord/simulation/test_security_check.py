@@ -65,7 +65,9 @@ def test_outages_that_the_market_leaves_out_are_listed_apart(tmp_path):
     assert (result.security.verdict, result.security.is_secure) == ("secure in part", False)
     overloads = {(outage, line): 300 - 220 for outage in ("spur", "unit-block") for line in ("east", "west")}
     assert excess_mw(result, secured=False) == overloads | {("unit-hydro", ""): 200}
-    assert result.security.intervals.to_numpy().tolist() == [[6, 2, 0, 0, 0]]
+    assert result.security.intervals.to_numpy().tolist() == [[6, 2, 0, 0, 0, 2, 1]]
+    statement = "secure against all 2 line outages (not counting 1 that would split the grid)"
+    assert result.security.summary["statement"] == statement
 
 
 def test_a_line_that_is_not_selected_fails_too(tmp_path):
@@ -193,12 +195,13 @@ def test_a_verdict_claims_nothing_for_branches_without_a_limit(tmp_path, ratings
     assert result.ac.verdict.startswith("within all stated limits" if any(unchecked) else "within all limits")
 
 
-def test_an_outage_that_breaks_only_a_limit_of_voltage_is_found(tmp_path, monkeypatch):
-    """Without t1, 50 MW flow through 0.8 pu, so v**2 * (1 - v**2) = 0.4**2, and v**2 = 0.8."""
-    monkeypatch.setattr(check, "_MOST_STRAINING", 1)
+def test_an_outage_that_breaks_only_a_limit_of_voltage_is_found(tmp_path):
+    """Without t1, 50 MW flow through 0.8 pu, so v**2 * (1 - v**2) = 0.4**2, and v**2 = 0.8. Without t2, x is half."""
     result = study(double_line(tmp_path, "t2,hv,town,0,0.8,200,200", 50)).simulate(ac=True)
     assert result.security.verdict == "NOT secure"
-    assert result.ac.outages["lowest_voltage_pu"].tolist() == pytest.approx([0.8**0.5], abs=1e-4)
+    assert result.ac.outages["lowest_voltage_pu"].tolist() == pytest.approx(
+        [0.8**0.5, (0.5 + 0.21**0.5) ** 0.5], abs=1e-4
+    )
 
 
 def test_a_joint_outage_that_lowers_a_voltage_is_found(tmp_path):

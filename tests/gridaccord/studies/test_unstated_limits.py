@@ -2,12 +2,11 @@
 
 import json
 
-import numpy as np
 import pytest
 
 import gridaccord as ga
-from coordinator.market.direct.overloads import overloads
 from gridaccord.scenario.market import Choices, market_of
+from gridaccord.studies.clearing.saved import check_saved_point
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from tests.topology.imports.pandapower_files import frame
@@ -160,7 +159,7 @@ def substation(folder, demand_mw, nameplates_mva=(10,)):
 def test_a_transformer_of_pandapower_is_checked_against_its_nameplate(tmp_path):
     study = ga.Study(substation(tmp_path, 15))
     assert study.simulate(ac=True).ac.branches["loading"].tolist() == pytest.approx([1.5], abs=1e-3)
-    assert overloads(study.case.grid, np.array([15e6, -15e6])).found[0][1:4] == ("trafo_0", pytest.approx(15), 10)
+    assert check_saved_point(study.case).overloads[0][2:5] == ("trafo_0", pytest.approx(15), 10)
 
 
 @pytest.mark.parametrize("demand_mw", [10, 15])

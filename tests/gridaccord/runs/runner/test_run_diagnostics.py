@@ -165,7 +165,10 @@ def test_only_a_sound_and_secure_run_has_a_green_page(doubtful, insecure, tmp_pa
     with opened_browser(tmp_path / "profile") as browser:
         browser.open(secure.report.as_uri())
         assert browser.text("#verdict.good").startswith("✓ verified")
-        assert browser.text("#security h3") == "✓ The dispatch is secure"
+        assert (
+            browser.text("#security h3")
+            == "✓ The dispatch is secure against all 2 line outages (not counting 1 that would split the grid)"
+        )
         assert browser.text("[data-check=outages]") == "✓"
         assert not browser.text(".doubtful")
 
