@@ -34,9 +34,9 @@ from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_
 from coordinator.market.central import rounded_clearing, solve_central_flowgates
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import offer_from_cost
-from coordinator.market.direct.overloads import overloads
 from coordinator.market.offers import MarketRules, build_book, tabulate
 from gridaccord.scenario.cases import MarketInterval, market_intervals
+from gridaccord.studies.clearing.saved import check_saved_point
 from topology.arrays import FloatArray
 from topology.dc import build_dc_network
 from topology.grid import Case, Grid, Ratings, load_name
@@ -150,15 +150,17 @@ def measure(name: str) -> Row:
         for one in case.grid.branches
         for mw in one.ratings[:1]
     )
-    grid = replace(case.grid, branches=tuple(rated), security="n-1")
+    net_mw = zip(case.grid.buses, (injection_w / W_PER_MW).tolist(), strict=True)
+    buses = tuple(replace(bus, demand_mw=-injection_mw, shunt_mw=0.0) for bus, injection_mw in net_mw)
+    grid = replace(case.grid, buses=buses, resources=(), branches=tuple(rated), security="n-1")
     started = time.process_time()
-    found = overloads(grid, injection_w)
+    found = check_saved_point(Case(grid))
     cpu_s = time.process_time() - started
     network, ids = _peer_network(_published_tables(name), grid, -injection_w / W_PER_MW)
     outages = [ids[one.id] for one in grid.branches if one.in_service and one.id not in found.left_out]
     started = time.process_time()
     theirs, peer_s = _peer_overloads(network, outages), time.process_time() - started
-    ours = {(ids.get(one.outage, ""), ids[one.branch]): abs(one.flow_mw) for one in found.found}
+    ours = {(ids.get(one.outage, ""), ids[one.branch]): abs(one.flow_mw or 0) for one in found.overloads}
     limit_mw = {ids[one.id]: one.ratings.emergency_mw for one in grid.branches}
     alone = {key: mw for key, mw in (ours | theirs).items() if key not in ours or key not in theirs}
     return {

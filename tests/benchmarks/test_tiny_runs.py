@@ -52,6 +52,11 @@ FORKED_RUNS = (
     Run("table_reading --hours 20 --meters 20", "meters +1,9\\d\\d values", "times as long"),
     Run("theft --seeds 1 --meters 1000 --quick", "PASS  95 % of the slow meters are named", "1 in 10,000 honest"),
     Run("carriers --networks 1 --only-random", r"\| 1 random networks \| 3 \|"),
+    Run(
+        "ac_outages {recorded_outages} tests/gridaccord/markets/security/grids --cases four_substations",
+        "PASS  the same outages fail",
+        "CPU time",
+    ),
     Run("contingencies --cases 14_ieee", "PASS  both find the same overloads", "CPU time"),
     Run("contingencies --secured --cases 39_epri", "PASS  each of its overloads is listed"),
     Run("seasonal --days 14 --step 12 --buses 3", "the cost differs by .*: met", "times"),

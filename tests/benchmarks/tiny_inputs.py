@@ -138,6 +138,14 @@ def recorded_pandapower(folder: Path) -> Path:
     return script
 
 
+def recorded_outages(folder: Path) -> Path:
+    """Write a program that repeats the outages that pandapower finds failing in `four_substations`."""
+    answer = '{"failed": ["trafo_6", "trafo_7"], "lowest_pu": {}, "cpu_s": 1}'
+    script = _written(folder / "python", f"#!/bin/sh\necho '[{answer}, {answer}]'\n")
+    script.chmod(0o700)
+    return script
+
+
 def scenario(folder: Path) -> Path:
     """Write a scenario of two hours with five buses."""
     grid = ROOT / "examples/five_buses/grid"
