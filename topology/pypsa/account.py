@@ -57,4 +57,4 @@ def _stored_names(path: Path) -> list[str]:
     if path.suffix == ".nc" and path.is_file():
         with import_module("xarray").open_dataset(path) as stored:
             return list(map(str, stored.data_vars))
-    return [*csv_files(path)] if (path / "network.csv").is_file() else []
+    return [*csv_files(path)] if (path / "buses.csv").is_file() else []

@@ -71,7 +71,9 @@ class _Importer:
         """PyPSA writes no scenarios to CSV files."""
 
     def get_attributes(self) -> dict[Any, Any]:
-        frame = _frame(self._table("network", ("name", "pypsa_version")), {"name": "string"})
+        frame = pd.DataFrame()
+        if "network" in self._files:
+            frame = _frame(self._table("network", ("name", "pypsa_version")), {"name": "string"})
         # A spreadsheet may have turned the version into a date.
         return next(iter(frame.to_dict("records")), {}) | {"pypsa_version": self._network.pypsa_version}
 

@@ -66,8 +66,10 @@ _NOT_EXPANDED = (
 
 
 def is_pypsa(path: Path) -> bool:
-    """Return whether a path is a netCDF file, or a folder that PyPSA wrote."""
-    return path.suffix == NETCDF or ((path / "network.csv").is_file() and not (path / "system.csv").exists())
+    """Return whether a path is a netCDF file, or a folder for PyPSA. A hand-made one may lack network.csv."""
+    tables = {file.stem.lower() for file in path.glob("*.csv")}
+    is_hand_made = {"buses", "generators", "loads"} <= tables and tables.isdisjoint(("units", "branches"))
+    return path.suffix == NETCDF or (("network" in tables or is_hand_made) and "system" not in tables)
 
 
 def pypsa_library(source: str) -> Any:

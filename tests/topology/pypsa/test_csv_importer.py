@@ -26,6 +26,7 @@ SAVED = {
     "one weighting": {
         "snapshots": CLEAN["snapshots"].replace("snapshot", "snapshot,objective").replace(":00", ":00,1")
     },
+    "by hand": {"network": None},
     "sorted": {"loads-p_set": ";town\n1;900.25\n2;1100\n0;1250.5"},
     "no index": {
         "loads-p_set": "town\n1250.5\n900.25\n1100",
@@ -37,7 +38,8 @@ SAVED = {
 
 def folder(path, files):
     for name, text in files.items():
-        (path / f"{name}.csv").write_text(text, encoding="utf-8")
+        if text:
+            (path / f"{name}.csv").write_text(text, encoding="utf-8")
     return path
 
 
