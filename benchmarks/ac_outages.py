@@ -27,7 +27,7 @@ from gridaccord.scenario.saved import at_saved_point
 from gridaccord.studies.clearing.saved import check_saved_point
 from topology.dc import build_dc_network
 
-_CASES = "case5,case6ww,case9,case14,case24_ieee_rts,case30,case39,case57,case89pegase,case118,case_illinois200"
+_CASES = "case4gs,case5,case6ww,case9,case14,case24_ieee_rts,case30,case_ieee30,case39,case57,case118"
 _PEER = Path(__file__).parent / "peers/outages_with_pandapower.py"
 _COLUMNS = (
     Column("case", "case"),

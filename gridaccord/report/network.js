@@ -3,7 +3,7 @@
 const NETWORK = DATA.network;
 const BUS_PRICES = new Map(DATA.buses.map((one) => [one.bus, one]));
 const MOST_NAMED = 150, WORST_LISTED = 8;
-const LINK_DASHES = "12 3 3 3";
+const LINK_DASHES = "7 3 2 3";
 const lowest = (values) => values.filter(known).reduce((one, other) => Math.min(one, other), Infinity);
 const highest = (values) => values.filter(known).reduce((one, other) => Math.max(one, other), -Infinity);
 const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;

@@ -85,7 +85,7 @@ class SecurityLog:
             "statement": self._statement(failing),
             "is_secure": verdict == "secure",
             **self._coverage._asdict(),
-            "findings": [*self._findings(violations, failed_in_ac)],
+            "findings": [*self._findings(violations, failed_in_ac, intact_fails_in_ac)],
             "violations": [_record(*self._worst[key], self._intervals[key]) for key in ranked],
         }
 
@@ -107,10 +107,14 @@ class SecurityLog:
             )
         return f"secure {claim}"
 
-    def _findings(self, violations: Sequence[Violation], failed_in_ac: Sequence[str]) -> Iterator[str]:
+    def _findings(
+        self, violations: Sequence[Violation], failed_in_ac: Sequence[str], intact_fails: bool
+    ) -> Iterator[str]:
         outages, secured, cutting_off_demand, unrated, unmonitored, *_ = self._coverage
         if intact := [violation.branch for violation in violations if not violation.outage]:
             yield f"overloaded branches in the intact grid: {_counted(intact)}"
+        if intact_fails:
+            yield "the intact grid fails the AC check"
         groups = (True, secured, "secured outages"), (False, outages - secured, "outages that the market leaves out")
         for is_secured, count, words in groups:
             own = [violation for violation in violations if violation.outage and violation.secured == is_secured]

@@ -39,6 +39,7 @@ def test_a_collapse_of_the_intact_grid_is_not_secure_by_any_way_in(tmp_path):
     case = GRIDS / "collapse/case.m"
     printed = gridaccord("clear", case, "--security", "n-1", "--ac").out
     assert printed.startswith("security         NOT secure: it fails even without an outage")
+    assert "the intact grid fails the AC check" in printed
     study = ga.Study(case, security="n-1", organizations=1, devices={"meters": 5, "flexible_share": 0})
     assert study.simulate(ac=True).security.verdict == "NOT secure"
     assert study.simulate(ac=True, output=tmp_path / "study", workers=1).security.verdict == "NOT secure"
