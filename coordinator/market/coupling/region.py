@@ -614,8 +614,8 @@ class RegionAgent(OfferingRegion):
             flow_w = np.append(np.rint(own_w).astype(np.int64), self._public.tie_flow_w(boundary.angle))
             if screen is not None:
                 overload_w = self._rules.overload_w(2)
-                # Chains without a first window must vote as their earlier releases do.
-                lacks_offers = not self._window.reveals_first and vote.misplaced_steps > self._current.steps.count // 4
+                # The hub lacks more steps than it has. Chains without a first window vote as earlier releases do.
+                lacks_offers = not self._window.reveals_first and vote.misplaced_steps > len(self._current.order)
                 more = screen.add_findings(
                     vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round, overload_w, lacks_offers
                 )
