@@ -37,7 +37,7 @@ _UNIT = re.compile(r" *[(\[].*[)\]]$")
 _OWN_UNITS = ("mw", "mwh", "mva", "mvar", "kv", "pu")
 
 
-class FolderNetwork(pypsa.Network):  # type: ignore[misc]  # PyPSA is not checked.
+class FolderNetwork(pypsa.Network):
     """A network with one more importer, beside PyPSA's own for CSV, Excel and netCDF."""
 
     def import_from_tables(self, folder: Path) -> list[Diagnostic]:
