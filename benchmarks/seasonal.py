@@ -3,8 +3,8 @@
     python -m benchmarks.seasonal [--seeds 1 2 3 4 5] [--step 3] [--days 364] [--buses 6] [--scale 1] [--part-days 7]
     python -m benchmarks.seasonal NETWORK.nc ...
 
-The networks have reservoirs, batteries and hydrogen caverns of a country's size. A network of your own must have no
-cyclic store. Both programs read the same file in this process, with one thread, and their CPU time includes reading.
+The networks have reservoirs, batteries and hydrogen caverns of a country's size.
+Both programs read the same file in this process, with one thread, and their CPU time includes reading.
 The growth compares the study with that of a file that has only the first tenth of the hours.
 With `--part-days`, the parts run one after the other. They and the undivided study both store their results.
 The two take turns, and the shortest time of each counts.
@@ -33,6 +33,7 @@ from topology.arrays import FloatArray
 
 MOST_DIFFERENCE = 0.02
 MOST_GROWTH = 12
+MOST_OF_PYPSA = 0.7
 MOST_OF_UNDIVIDED = 1.15
 _PLANTS = {"nuclear": (0.22, 12), "combined cycle": (0.33, 65), "gas turbine": (0.3, 130), "diesel": (0.6, 280)}
 """The capacity of each kind of plant as a share of the mean demand of its bus, and its typical cost per MWh."""
@@ -168,7 +169,7 @@ def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
     network.export_to_netcdf(folder / "tenth.nc")
     growth = study.cpu_s / ours(folder / "tenth.nc").cpu_s
     met += [
-        is_met(f"{study.cpu_s / peer.cpu_s:.2f} times PyPSA's CPU time", study.cpu_s <= peer.cpu_s),
+        is_met(f"{study.cpu_s / peer.cpu_s:.2f} times PyPSA's CPU time", study.cpu_s <= MOST_OF_PYPSA * peer.cpu_s),
         is_met(f"ten times the hours take {growth:.1f} times as long", growth <= MOST_GROWTH),
     ]
     return all(met)

@@ -32,11 +32,6 @@ MODULES = {
     "actors.gateway.csv_file": "gridaccord.operation.gateway.adapters.csv_file",
     "actors.gateway.mqtt": "gridaccord.operation.gateway.adapters.mqtt",
     "actors.gateway.sunspec": "gridaccord.operation.gateway.adapters.sunspec",
-    "actors.look_ahead": "gridaccord.scenario.look_ahead",
-    "actors.look_ahead.budgets": "coordinator.commitment.programs.whole_period",
-    "actors.look_ahead.grid_rows": "coordinator.commitment.programs.grid_rows",
-    "actors.look_ahead.periods": "coordinator.commitment.programs.periods",
-    "actors.look_ahead.program": "coordinator.commitment.programs.look_ahead",
     "actors.members": "gridaccord.cli.consortium.members",
     "actors.openadr": "gridaccord.operation.openadr",
     "actors.origin": "gridaccord.cli.accounts.origin",
@@ -305,9 +300,6 @@ MODULES = {
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""
 
 NAMES = {
-    "coordinator.commitment.programs.periods": dict.fromkeys(
-        ("StoreSite", "followers"), "gridaccord.scenario.look_ahead.sites"
-    ),
     "coordinator.commitment.programs.solver": dict.fromkeys(
         ("Terms", "times"), "coordinator.commitment.programs.formulation"
     ),
@@ -672,6 +664,7 @@ NAMES = {
 """Maps today's name of a module to the names that have left it. Each leads to `module`, or to `module:new_name`."""
 
 MEMBERS = {
+    "coordinator.market.outages": {"OutageFactors.left_out": "gridaccord.retired:outages_left_out"},
     "coordinator.market.flowgate_program": {
         "FlowgateProgram.magnified": "coordinator.market.earlier_prices:_magnified",
         "FlowgateProgram.room_at": "coordinator.market.earlier_prices:_room_at",

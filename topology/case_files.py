@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from topology.account import check_account
+from topology.codes import UNUSED_FILE
 from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
 from topology.csv_folder.layout import ACTUAL, LAYOUTS, NEW_IN_0_4, NEW_IN_0_5, NEW_IN_0_7, SERIES
@@ -133,6 +134,10 @@ def _read_case(
         folder = path if path.is_dir() else path.parent
         case = read_pypsa(path, plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6)
         case = with_unread_tables(with_actual(with_reactive(case, folder), folder), folder)
+        if unread := sorted(commitment_files(path)):
+            remedy = "give these rules in the PyPSA network, or use a copy from `convert`"
+            problem = "files that are not read beside a PyPSA network"
+            case = replace(case, warnings=(*case.warnings, UNUSED_FILE.counted(problem, unread, remedy)))
         return _as_before(case, has_resistances=False) if as_before else case
     if not path.is_dir():
         problem = "has an unknown format" if path.exists() else "does not exist"

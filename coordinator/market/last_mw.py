@@ -247,8 +247,7 @@ def _followed(market: SolvedMarket, room: Room) -> tuple[BoolArray, BoolArray]:
     while (count := int(can_follow.sum())) > known:
         known = count
         # A chain of stores needs a pass for each interval, so the columns that can add nothing are dropped.
-        is_open = np.bincount(column, ~can_follow.all(axis=0)[row])[column] > 0
-        row, column, ratio = (part[is_open] for part in (row, column, ratio))
+        row, column, ratio = Supply(row, column, ratio).only(np.bincount(column, ~can_follow.all(axis=0)[row]) > 0)
         for sign, bound in zip((-1, 1), room.columns, strict=True):
             rises = (sign * ratio > 0).astype(np.int64)
             is_blocked = ~can_follow[1 - rises, row]

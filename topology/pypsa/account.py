@@ -14,7 +14,7 @@ from topology.pypsa.schema import Verdict, verdict_on
 _OWN_COLUMNS = Known(used=f"area country {AUXILIARY}", no_effect="location v_nom")
 """Modellers add these columns, which PyPSA does not define. Its solver copies `v_nom` from buses to lines."""
 _WITHOUT_EFFECT = ("line_types", "transformer_types", "shapes", "sub_networks")
-_OF_THE_WHOLE = ("network", "snapshots", "investment_periods", "scenario", "meta", "crs")
+_OF_THE_WHOLE = ("network", "snapshots", "investment_periods", "scenario", "meta", "crs", "actual.csv")
 
 
 def account_of(network: Any, source: str) -> Account:

@@ -317,7 +317,7 @@ class LookAhead:
             cost = np.append(steps.price_micro_per_mwh * (1 - discount) / MICRO * self._weight[number], np.zeros(links))
             parts.append((feed, np.full(len(feed), number), low_w, np.append(steps.width_w, network.link_max_w), cost))
         feed, self._offer_period, low_w, high_w, cost = map(np.concatenate, zip(*parts, strict=True))
-        columns = self._program.columns(low_w / W_PER_MW, high_w / W_PER_MW, cost)
+        columns = self._program.columns(np.asarray(low_w / W_PER_MW), high_w / W_PER_MW, cost)
         firsts = np.searchsorted(self._offer_period, np.arange(len(self._periods)))
         self._steps = [
             columns[first:][: period.steps.count] for first, period in zip(firsts, self._periods, strict=True)

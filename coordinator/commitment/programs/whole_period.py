@@ -100,7 +100,7 @@ class BudgetProgram(LookAhead):
             restarts=restarts,
         )
         self._unit_fixed_mw = np.array([at.fixed_w for at in periods]) / W_PER_MW
-        self._on = np.full(self._unit_fixed_mw.shape, -1)
+        self._on: IntArray = np.full(self._unit_fixed_mw.shape, -1)
         place = np.concatenate([at.unit_of_step for at in periods])
         steps = np.concatenate(self._steps)[place >= 0]
         entries: list[Entries] = [(self._offer_period[steps] * self._on.shape[1] + place[place >= 0], steps, 1.0)]

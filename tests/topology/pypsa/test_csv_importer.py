@@ -99,3 +99,9 @@ def test_a_network_for_a_power_flow_gets_the_voltages_of_pypsa(tmp_path, files):
     network.pf()
     voltages_pu = ga.Study(tmp_path).simulate(ac=True).ac.buses["voltage_pu"]
     assert voltages_pu.tolist() == pytest.approx(network.buses_t.v_mag_pu.to_numpy().ravel(), abs=1e-6)
+
+
+def test_rules_beside_a_network_are_reported_as_unread(tmp_path):
+    (tmp_path / "commitment").mkdir()
+    case = read_case(folder(tmp_path, CLEAN | {"commitment/reserves": "id,required_mw\nall,30"}))
+    assert raised("unused-file", case.diagnostics).subjects == ("commitment/reserves.csv",)
