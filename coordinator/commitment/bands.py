@@ -6,6 +6,7 @@ needs no result of another, and the planned dispatch is always among its choices
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -14,6 +15,8 @@ from coordinator.commitment.model import Assets, Output, Plan, State, Unit, Unit
 from coordinator.commitment.storage import last_energies_wh
 
 _LONGEST = 2**32 - 1
+_NEARLY = 0.975
+"""With losses, a plan leaves 2 % of each ramp to the market."""
 
 
 class Band(NamedTuple):
@@ -65,6 +68,24 @@ def bands(unit: Unit, plan: UnitPlan) -> list[Band]:
     for top, bottom, most_w in ramps:
         highest[top] = min(highest[top], low[bottom] + most_w)
     return [Band(*ends) for ends in zip(low, highest, strict=True)]
+
+
+def tight_intervals(unit: Unit, plan: UnitPlan) -> Iterator[int]:
+    """Yield the intervals before and after each ramp that a plan uses up, if the ramp is narrower than the unit."""
+    for number in range(1, len(plan.on)):
+        if (
+            plan.on[number - 1]
+            and plan.on[number]
+            and (before := unit.output(number - 1))
+            and (now := unit.output(number))
+        ):
+            rise_w = plan.power_w[number] - plan.power_w[number - 1]
+            ramps = (
+                (unit.ramp_up_w, rise_w + plan.reserve_w[number], now.max_w - before.min_w),
+                (unit.ramp_down_w, -rise_w, before.max_w - now.min_w),
+            )
+            if any(_NEARLY * ramp_w <= used_w and ramp_w < range_w for ramp_w, used_w, range_w in ramps):
+                yield from (number - 1, number)
 
 
 def offers(unit: Unit, plan: UnitPlan) -> list[Output]:

@@ -7,41 +7,21 @@ day-ahead market can, and the ramping unit then offers a few watts at that price
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
+from coordinator.commitment.bands import tight_intervals
 from coordinator.commitment.disclosure import RegionDay, disclosed_order, disclosure_of
-from coordinator.commitment.model import Plan, Unit, UnitPlan
+from coordinator.commitment.model import Plan
 from coordinator.commitment.pricing.step import Grid, planned_prices
 from coordinator.commitment.programs.day_program import is_in_doubt
 from coordinator.market.last_mw import MOST_GRAIN_W
 from coordinator.market.offers import MarketRules
 
-_NEARLY = 0.975
-"""With losses, a plan leaves 2 % of each ramp to the market."""
-
 
 class Anchor(NamedTuple):
     power_w: int
     price_micro_per_mwh: int
-
-
-def tight_intervals(unit: Unit, plan: UnitPlan) -> Iterator[int]:
-    """Yield the intervals before and after each ramp that a plan uses up, if the ramp is narrower than the unit."""
-    for number in range(1, len(plan.on)):
-        if (
-            plan.on[number - 1]
-            and plan.on[number]
-            and (before := unit.output(number - 1))
-            and (now := unit.output(number))
-        ):
-            rise_w = plan.power_w[number] - plan.power_w[number - 1]
-            ramps = (
-                (unit.ramp_up_w, rise_w + plan.reserve_w[number], now.max_w - before.min_w),
-                (unit.ramp_down_w, -rise_w, before.max_w - now.min_w),
-            )
-            if any(_NEARLY * ramp_w <= used_w and ramp_w < range_w for ramp_w, used_w, range_w in ramps):
-                yield from (number - 1, number)
 
 
 def ramp_anchors(

@@ -98,6 +98,8 @@ class DayProgram:
         self._lost = rules.value_of_lost_load_micro_per_mwh * max(self.weight_h) / MILLION
         self._rounding_mw = _rounding_mw(disclosures)
         self._room_mw = 0.0 if is_exact else self._rounding_mw
+        self.has_needless_margins = rules.has_grain and self._room_mw == _MOST_ROOM_MW and not is_in_doubt(disclosures)
+        """True if the market is so large that its grain covers all rounding."""
         # With a grain, the watts that rounding misplaces set no price. So a plan can use whole ramps.
         spare = 0.0 if is_exact or rules.has_grain else _SPARE_RAMP
         spare = _SPARE_RAMP_IN_DOUBT if is_in_doubt(disclosures) else spare

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from coordinator.commitment.bands import tight_intervals
 from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
 from coordinator.commitment.horizon import binding_part
 from coordinator.commitment.model import (
@@ -199,7 +200,22 @@ def _has_whole_watts(solved: Solved) -> bool:
 def _dispatched(
     disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
 ) -> Turn:
-    return rounded_turn(disclosures, decided, *dispatch(disclosures, decided, rules))
+    """Return the last turn. If ramps hold units in their bands, even a margin of 1 kW on a line would set prices."""
+    day, solved = dispatch(disclosures, decided, rules)
+    turn = rounded_turn(disclosures, decided, day, solved)
+    units = (
+        pair
+        for region, plan in zip(disclosures, turn.plans, strict=True)
+        for pair in zip(region.assets.units, plan.units, strict=True)
+    )
+    if (
+        day.has_needless_margins
+        and disclosures[0].reserves is None
+        and any(any(tight_intervals(*pair)) for pair in units)
+    ):
+        exact = DayProgram(disclosures, decided, rules, is_exact=True)
+        return rounded_turn(disclosures, decided, exact, exact.without_waste())
+    return turn
 
 
 def rounded_turn(

@@ -11,7 +11,7 @@ from statistics import fmean
 from types import MappingProxyType
 from typing import NamedTuple
 
-from coordinator.commitment.bands import Band, begun, continued, state_after, within
+from coordinator.commitment.bands import Band, begun, continued, state_after, tight_intervals, within
 from coordinator.commitment.costs import day_cost_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import (
@@ -25,7 +25,7 @@ from coordinator.commitment.model import (
     gap_between,
     is_small,
 )
-from coordinator.commitment.pricing.ramps import Anchor, ramp_anchors, tight_intervals
+from coordinator.commitment.pricing.ramps import Anchor, ramp_anchors
 from coordinator.commitment.pricing.refinement import with_focus, with_true_cost
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
