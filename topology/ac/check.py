@@ -255,6 +255,7 @@ def summary(
         "highest_voltage_pu": high,
         "highest_loading": loading,
         "intact_fails": intact_fails(checked),
+        "solved_outages": count,
         "failed_outages": [*harmful],
         "findings": findings,
         "assumptions": [*map(str, assumptions)],

@@ -34,7 +34,8 @@ _LEVELS = ("period", "timestep", "snapshot")
 _WEIGHTS = dict.fromkeys(("objective", "stores", "generators", "weightings", "years"), "float")
 _NOT_FINITE = frozenset(("", "nan", "inf", "+inf", "-inf", "infinity", "-infinity"))
 _UNIT = re.compile(r" *[(\[].*[)\]]$")
-_OWN_UNITS = ("mw", "mwh", "mva", "mvar", "kv", "pu")
+_OWN_UNITS = ("mw", "mwh", "mva", "mvar", "kv", "pu", "km", "ohm")
+_MAIN_COLUMNS = frozenset(("bus", "bus0", "bus1", "p_nom", "s_nom", "e_nom", "v_nom", "x", "p_set", "marginal_cost"))
 
 
 class FolderNetwork(pypsa.Network):
@@ -98,7 +99,7 @@ class _Importer:
             return None
         components = self._network.c[kind]
         types = components.defaults["type"].to_dict() | dict.fromkeys(("area", "country"), "string")
-        table = self._table(kind, (components.name, *types))
+        table = self._table(kind, (components.name, *types), has_own_columns=True)
         index = "name" if "name" in table.names and table.names[0] != components.name else table.names[0]
         # A further port of a link, such as `bus2`, has the types of its first ports.
         for name in (name for name in table.names if name[-1:].isdecimal() and name not in types):
@@ -143,11 +144,14 @@ class _Importer:
     def _tables(self, pattern: str, names: Collection[str]) -> Iterator[tuple[str, Table]]:
         return ((match[1], self._table(file, names)) for file in self._files if (match := re.fullmatch(pattern, file)))
 
-    def _table(self, file: str, names: Collection[str]) -> Table:
+    def _table(self, file: str, names: Collection[str], *, has_own_columns: bool = False) -> Table:
         """Read a file, and give its columns the spelling of these `names`."""
         table = read_table(self._files[file], partial(_header, {*map(_key, names)} - {""}))
         self.warnings += table.warnings
         missing = {keyword(name): name for name in sorted({*names} - {*table.names})}
+        # Beside main columns in PyPSA's spelling, `Type` or `Active` is the modeller's own column, as it is to PyPSA.
+        if has_own_columns and _MAIN_COLUMNS.isdisjoint(missing.get(_key(name)) for name in table.names):
+            missing = {key: name for key, name in missing.items() if name == "name"}
         spelled: list[str] = []
         for name in table.names:
             meant = name if name in names or not name else missing.get(_key(name), name)
@@ -169,6 +173,9 @@ class _Importer:
             with suppress(CellError):
                 times = [*map(TimeReader((), Notation(date_order=order)), texts)]
                 readings.append(pd.to_datetime(times, utc=True).tz_localize(None))
+        if not readings:
+            with suppress(ValueError):  # PyPSA also reads months, such as 2030-01.
+                readings.append(pd.to_datetime(texts, format="ISO8601", utc=True).tz_localize(None))
         chosen = min(readings, key=lambda times: times.max() - times.min(), default=texts)
         if not all(map(chosen.equals, readings)):
             problem = f"the day or the month may come first, and {texts[-1]} is read as {chosen[-1]}"

@@ -131,11 +131,21 @@ class Element:
         return found
 
 
+def _check_standard_types(source: str, network: Any) -> None:
+    for kind, table in zip(BRANCHES, ("line_types", "transformer_types"), strict=True):
+        types = network.c[kind].static["type"]
+        unknown = types[~types.isin(["", *network.c[table].names])]
+        if not unknown.empty:
+            problem = f"the type {unknown.iloc[0]!r} is not in {table}"
+            raise GridError(source, f"{kind} {unknown.index[0]}", problem, "add it there, or leave `type` empty")
+
+
 class Elements:
     """The active elements of a network. Raises GridError if the market cannot represent one of them."""
 
     def __init__(self, source: str, network: Any) -> None:
         self.source, self.network = source, network
+        _check_standard_types(source, network)
         network.calculate_dependent_values()
         self._kinds = {
             kind: self._read(kind)

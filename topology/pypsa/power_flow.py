@@ -10,17 +10,20 @@ from topology.pypsa.elements import DISPATCHED, Elements
 
 
 def is_for_power_flow(elements: Elements) -> bool:
-    """Return whether a network has no costs, and lacks capacities that an optimization would need."""
+    """Return whether a network lacks capacities that an optimization would need."""
     units = elements.of(*DISPATCHED)
     has_costs = any(
         unit.curves or unit["marginal_cost"].any() or unit["marginal_cost_quadratic"].any() for unit in units
     )
-    if has_costs or elements.extendable or elements.network.is_solved or not elements.of("generators"):
+    if elements.extendable or elements.network.is_solved or not elements.of("generators"):
         return False
-    is_unsized = any(
-        group and not any(part.capacity.any() for part in group) for group in (units, elements.of("lines"))
-    )
-    return is_unsized or any(unit.result("p_set").any() and not unit.capacity.any() for unit in units)
+    if not any(unit.capacity.any() for unit in units):
+        return True
+    fixed = [unit for unit in units if unit.result("p_set").any()]
+    lines = elements.of("lines")
+    lacks_ratings = bool(lines) and not any(line.capacity.any() for line in lines)
+    has_no_choice = bool(fixed) or len(units) == 1
+    return not has_costs and ((lacks_ratings and has_no_choice) or not all(unit.capacity.any() for unit in fixed))
 
 
 def as_in_power_flow(network: Any) -> Any:

@@ -136,6 +136,7 @@ class _Reader:
         self._is_for_power_flow = not is_before_0_6 and is_for_power_flow(elements)
         if self._is_for_power_flow:
             elements = Elements(elements.source, as_in_power_flow(elements.network))
+            plan = "never"
         self._snapshots = Snapshots(elements.network, is_before_0_6=is_before_0_6)
         if not (self._snapshots.times or is_before_0_6) and EmissionReader(elements, self._snapshots).needs_series():
             self._snapshots = Snapshots(elements.network, needs_times=True)

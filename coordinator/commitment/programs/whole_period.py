@@ -103,7 +103,7 @@ class BudgetProgram(LookAhead):
         self._on: IntArray = np.full(self._unit_fixed_mw.shape, -1)
         place = np.concatenate([at.unit_of_step for at in periods])
         steps = np.concatenate(self._steps)[place >= 0]
-        entries: list[Entries] = [(self._offer_period[steps] * self._on.shape[1] + place[place >= 0], steps, 1.0)]
+        entries: list[Entries] = [(self._offer_period[steps] * len(self._on[0]) + place[place >= 0], steps, 1.0)]
         first = self._program.column_count
         entries += [self._add_unit(placed, periods) for placed in units]
         self._unit_columns = slice(first, self._program.column_count)

@@ -25,6 +25,7 @@ class SecurityResult:
     failed_in_ac: Sequence[str] = ()
     """The outages after which the AC check finds a broken limit, or no solution."""
     intact_fails_in_ac: bool = False
+    solved_in_ac: int | None = None
 
     def __repr__(self) -> str:
         return f"SecurityResult(verdict={self.verdict!r}, findings={self.findings!r})"
@@ -35,7 +36,7 @@ class SecurityResult:
         log = SecurityLog()
         violations = ((start, Violation(*cells)) for start, *cells in self.violations.itertuples())
         log.add(Coverage(*map(int, self.intervals.max().fillna(0))), violations)
-        return log.summary(self.failed_in_ac, self.intact_fails_in_ac)
+        return log.summary(self.failed_in_ac, self.intact_fails_in_ac, self.solved_in_ac)
 
     @property
     def verdict(self) -> str:

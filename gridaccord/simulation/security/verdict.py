@@ -62,7 +62,9 @@ class SecurityLog:
             if key not in self._worst or violation.excess_mw > self._worst[key][1].excess_mw:
                 self._worst[key] = start, violation
 
-    def summary(self, failed_in_ac: Sequence[str] = (), intact_fails_in_ac: bool = False) -> dict[str, Any]:
+    def summary(
+        self, failed_in_ac: Sequence[str] = (), intact_fails_in_ac: bool = False, solved_in_ac: int | None = None
+    ) -> dict[str, Any]:
         """Return the verdict, the findings in words, and the violations from the worst on.
 
         The AC check has found a broken limit or no solution after each outage in `failed_in_ac`.
@@ -82,14 +84,14 @@ class SecurityLog:
             verdict = "secure"
         return {
             "verdict": verdict,
-            "statement": self._statement(failing),
+            "statement": self._statement(failing, solved_in_ac),
             "is_secure": verdict == "secure",
             **self._coverage._asdict(),
             "findings": [*self._findings(violations, failed_in_ac, intact_fails_in_ac)],
             "violations": [_record(*self._worst[key], self._intervals[key]) for key in ranked],
         }
 
-    def _statement(self, failing: set[str]) -> str:
+    def _statement(self, failing: set[str], solved_in_ac: int | None) -> str:
         """Return the verdict on the intact grid and the secured outages alone, with its scope."""
         coverage = self._coverage
         kind = "line outage" if coverage.secured_lines == coverage.secured else "selected outage"
@@ -105,6 +107,9 @@ class SecurityLog:
             claim += (
                 f" (not counting {coverage.splitting:,} that would split the grid)" if coverage.secured else " only"
             )
+        # The stored check of an earlier release has only some outages.
+        if solved_in_ac is not None and solved_in_ac < coverage.secured:
+            claim += f" in the DC model, but the AC check has solved only {solved_in_ac:,}"
         return f"secure {claim}"
 
     def _findings(
@@ -133,9 +138,11 @@ class SecurityLog:
             yield f"unmonitored branches, which are not checked after an outage: {unmonitored:,}"
 
 
-def ac_failures(ac_summary: Mapping[str, Any] | None) -> tuple[Sequence[str], bool]:
-    """Return the outages that fail an AC check, and whether the intact grid fails it."""
-    return (ac_summary["failed_outages"], ac_summary["intact_fails"]) if ac_summary else ((), False)
+def ac_failures(ac_summary: Mapping[str, Any] | None) -> tuple[Sequence[str], bool, int | None]:
+    """Return the outages that fail an AC check, whether the intact grid fails it, and how many it has solved."""
+    if not ac_summary:
+        return (), False, None
+    return ac_summary["failed_outages"], ac_summary["intact_fails"], ac_summary["solved_outages"]
 
 
 def _counted(names: Iterable[str]) -> str:

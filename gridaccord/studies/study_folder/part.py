@@ -97,9 +97,11 @@ def stored_security(table: Callable[[str], pd.DataFrame]) -> SecurityResult | No
     """Return the security check of a study, if it has one. `table` gives a frame by its name, or an empty one."""
     if (intervals := table("security_intervals")).empty:
         return None
-    failed = [*failed_outages(_records(table("ac_outages")))]
+    outages = _records(table("ac_outages"))
+    intact = _records(table("ac_intervals"))
+    solved = len({row["outage"] for row in outages}) if intact else None
     return SecurityResult(
-        intervals, table("security_violations"), failed, intact_fails(_records(table("ac_intervals")))
+        intervals, table("security_violations"), [*failed_outages(outages)], intact_fails(intact), solved
     )
 
 

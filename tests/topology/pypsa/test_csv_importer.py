@@ -105,3 +105,20 @@ def test_rules_beside_a_network_are_reported_as_unread(tmp_path):
     (tmp_path / "commitment").mkdir()
     case = read_case(folder(tmp_path, CLEAN | {"commitment/reserves": "id,required_mw\nall,30"}))
     assert raised("unused-file", case.diagnostics).subjects == ("commitment/reserves.csv",)
+
+
+def test_own_columns_and_months_are_read_as_pypsa_reads_them(tmp_path):
+    files = {
+        "generators": "name,bus,p_nom,marginal_cost,Active,Efficiency (%)\nhydro,north,1800,10,False,90",
+        "lines": "name,bus0,bus1,x,s_nom,Type,length (km)\nl,north,south,10,2000,overhead,30",
+        "snapshots": ",snapshot\n0,2030-01\n1,2030-02\n2,2030-03",
+    }
+    result = ga.Study(folder(tmp_path, CLEAN | files)).simulate()
+    assert result.totals["production_cost"] == pytest.approx(10 * (1250.5 + 900.25 + 1100))
+    assert result.prices.index.month.tolist() == [1, 2, 3]
+
+
+def test_an_unknown_line_type_is_refused_by_name(tmp_path):
+    lines = "name,bus0,bus1,x,s_nom,type\nl,north,south,10,2000,overhead"
+    with pytest.raises(GridError, match="lines l: the type 'overhead' is not in line_types"):
+        read_case(folder(tmp_path, CLEAN | {"lines": lines}))

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import gridaccord as ga
+from gridaccord.simulation.security.verdict import Coverage, SecurityLog
 from tests.gridaccord.support import gridaccord
 from tests.support.diagnostics import raised
 from topology.ac import check
@@ -119,3 +120,10 @@ def test_files_beside_a_case_lose_nothing_silently(tmp_path):
     assert (rules.min_up_h, rules.start_costs, rules.stop_cost) == (3, ((0, 400),), 300)
     assert read_case(case, is_before_0_6=True).commitment.units[0].stop_cost == 0
     assert raised("available-capped", read_case(case).diagnostics).subjects == ("gen2",)
+
+
+def test_a_stored_ac_check_of_some_outages_claims_nothing_about_the_others():
+    log = SecurityLog()
+    log.add(Coverage(8, 8, 0, 0, 0, secured_lines=8), [])
+    assert log.summary(solved_in_ac=8)["statement"] == "secure against all 8 line outages"
+    assert log.summary(solved_in_ac=5)["statement"].endswith("in the DC model, but the AC check has solved only 5")
