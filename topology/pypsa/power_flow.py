@@ -39,5 +39,6 @@ def as_in_power_flow(network: Any) -> Any:
     slacks = generators.static.query("control == 'Slack'").index
     generators.dynamic["p"] = network.get_switchable_as_dense("Generator", "p_set")
     generators.dynamic["p_set"] = generators.dynamic["p_set"].drop(columns=slacks, errors="ignore")
-    generators.static.loc[slacks, "p_set"] = np.nan
+    # As in `pf()`, a slack supplies or takes whatever is left, also beyond its capacity.
+    generators.static.loc[slacks, ["p_set", "p_nom", "p_min_pu"]] = np.nan, np.inf, -1.0
     return network

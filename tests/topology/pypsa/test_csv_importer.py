@@ -80,6 +80,7 @@ def test_doubtful_dates_and_names_are_reported(tmp_path):
     [
         {"generators": "name,bus,p_set\nplant,a,100"},
         {"generators": "name,bus,p_set,p_nom\nplant,a,100,200"},
+        {"generators": "name,bus,p_set,p_nom\nplant,a,100,200\nroof,c,150,150"},
         {
             "generators": "name,bus,p_set,control\nroof,c,30,PQ\nplant,a,,Slack",
             "storage_units": "name,bus,p_set\nbattery,c,-20",
