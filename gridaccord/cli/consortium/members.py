@@ -119,13 +119,15 @@ def admit(
     """
     new, opened = read_settings(member, Member), Home(home)
     own = _own_chains(opened, None)
-    chains = chain or own
     if output is not None and output.exists():
         raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
     if snapshot and output is None:
         raise ConfigurationError("--snapshot: the snapshots need a folder; add -o DIR")
     if not force:
         check_admission(opened, new)
+    chains = chain or _default_seats(opened, new)
+    if not chain and (others := [name for name in own if name not in chains]):
+        echo(f"{new.name} is a member already, and gets no seat on {', '.join(others)} without --chain")
 
     async def work(client: Client, opened: Home) -> None:
         known = await known_chains(client)
@@ -272,6 +274,22 @@ def _own_chains(home: Home, wanted: list[str] | None) -> list[str]:
     if unknown:
         raise ConfigurationError(f"{home.path}: this node has no vote on chain {unknown[0]}; use {', '.join(own)}")
     return wanted or own
+
+
+def _default_seats(home: Home, member: Member) -> list[str]:
+    """Return the chains that an admitted member validates if the operator names none.
+
+    A newcomer gets all chains of this node. A member that has moved, or has a seat somewhere, keeps only its seats:
+    an unwanted seat would open a private region to the member, and could stop that region.
+    """
+    own = _own_chains(home, None)
+    known = [peer for peer in home.settings.peers if peer.organization == member.name]
+    if not known:
+        return own
+    followed = [one.name for one in home.settings.follows if (home.chain_folder(one.name) / LEDGER).exists()]
+    seats = [name for name in (*own, *followed) if validator_of(member.name) in _next_seats(home, name)]
+    has_moved = any(peer.address != member.address and peer.is_among(member.peer.consensus_keys) for peer in known)
+    return seats if seats or has_moved else own
 
 
 def _next_seats(home: Home, chain: str) -> tuple[str, ...]:

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 
 from benchmarks.cluster import CHAIN, Cluster
-from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.machine.registry import CURRENT, PENDING, committee
 from coordinator.node.between.seats import epoch_without_seat, has_caught_up
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import ChainSettings, Home
-from coordinator.node.setup.members import MEMBER, write_settings
+from coordinator.node.setup.members import MEMBER, Member, write_settings
 from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import Chain
 from tests.coordinator.node.consortium_harness import HUB, WITHIN_S, Consortium
@@ -129,3 +130,20 @@ def test_a_node_learns_of_the_seats_that_it_lost_and_gained_while_it_was_away(tm
         change_without_delta("admit", cluster.home("delta") / MEMBER)
         asyncio.run(cluster.wait_until(lambda status: status.may_vote, ["delta"], WITHIN_S))
         assert '"rejoin": true' in cluster.log("delta")
+
+
+@pytest.mark.slow
+@simulated()
+def test_a_change_of_address_gives_no_seat(tmp_path):
+    intervals = {**write_grid(tmp_path), "stepper": "alpha", "collateral": 10**8}
+    with Consortium(tmp_path, organizations=MEMBERS, seats=SEATS, intervals=intervals) as consortium:
+        asyncio.run(consortium.ready())
+        beta = consortium.home("beta")
+        seats = committee(consortium.state("beta", "north").view, PENDING).names
+        # Alpha validates the hub, and its file comes twice. Beta cannot see the seats of gamma.
+        for name in ("alpha", "alpha", "gamma"):
+            member = read_settings(consortium.home(name) / MEMBER, Member)
+            write_settings(tmp_path / MEMBER, member.model_copy(update={"address": f"{name}.example:7100"}))
+            assert "gets no seat on north" in succeed("member", "admit", beta, tmp_path / MEMBER).out
+            assert committee(consortium.state("beta", "north").view, PENDING).names == seats
+    assert {peer.address for peer in Home(beta).settings.peers} == {"alpha.example:7100", "gamma.example:7100"}
