@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreError
-from coordinator.ledger.storage.database import copy_database
+from coordinator.ledger.storage.database import REMEDY, copy_database, open_database
 from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.ledger.storage.store import Store
+from coordinator.ledger.verification.audit_file import AuditedFile
+from coordinator.ledger.verification.audit_report import Failure
 from coordinator.node.api.gateway_alerts import ALERTS_FILE
 from coordinator.node.setup.home import LAST_BACKUP, Home
 from gridaccord.backup.folder import (
@@ -92,9 +94,14 @@ def files_below(folder: Path) -> Iterator[Path]:
 
 
 def _checked_height(source: Path, copy: Path) -> int:
-    """Return the height of a copied ledger, after the checks that a node makes when it starts."""
+    """Return the height of a copied ledger, if its state, blocks and receipts match their hashes."""
     try:
-        with Store.open(copy, read_only=True) as store:
+        with Store.open(copy, read_only=True) as store, closing(open_database(copy, read_only=True)) as connection:
+            file = AuditedFile(copy, connection, lambda report: None)
+            for height in range(store.first_height, store.state.header.height + 1):
+                file.receipts(file.block(height).header)
             return store.state.header.height
+    except Failure as failure:
+        raise BackupError(f"{source}: {failure.finding}; {REMEDY}") from None
     except StoreError as error:
         raise BackupError(f"{source}: {str(error).removeprefix(f'{copy}: ')}") from None

@@ -5,6 +5,7 @@ keys            private keys
 sign_guard      remembers the votes of a key, so that the key never signs conflicting ones
 journal_file    the journal: votes and blocks that a validator needs again after a restart
 database        the SQLite file of a ledger
+index_file      an index beside a ledger, which begins again if it is damaged
 reading_sheets  the readings of many meters for one interval, in one row
 reading_store   meter readings, which can be pruned
 state_pages     keeps the entries that pile up with time on disk instead of in memory

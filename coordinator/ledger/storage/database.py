@@ -81,7 +81,10 @@ _OLDEST_SQLITE = (3, 37)
 """The first version with STRICT tables. Earlier ones take a file with such tables for damaged."""
 _CACHE_KIB = 1_024
 """The page cache of one connection. A node has five connections per ledger, and the operating system caches too."""
-REMEDY = "move the ledger away and start the node; it will fetch all blocks again"
+REMEDY = (
+    "if other validators have this chain, move the ledger away and start the node; it will fetch all blocks again."
+    " Otherwise use `gridaccord restore` and `gridaccord recover`"
+)
 MIGRATE = (
     "this ledger has format 2, which can be read but not continued;"
     " keep it, and carry its books over to a new chain with `gridaccord migrate FOLDER -o NEW`"

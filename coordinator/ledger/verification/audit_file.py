@@ -12,6 +12,7 @@ from coordinator.consensus.certificate import Certificate, decode_certificate
 from coordinator.consensus.epochs import boundary_height
 from coordinator.consensus.header import Header, decode_header, payload_digest
 from coordinator.ledger.formats.block import Block
+from coordinator.ledger.formats.history import leaves_root
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX, StateTree, tree_of
 from coordinator.ledger.machine.boundary import decode_boundary
@@ -60,6 +61,14 @@ class AuditedFile:
             if stored != derived:
                 raise Failure("blocks", height, field, f"{stored.hex()[:16]} instead of {derived.hex()[:16]}")
         return Block(header, payload)
+
+    def receipts(self, header: Header) -> list[bytes]:
+        """Return the encoded receipts of a block, which must be those that its header names."""
+        rows = dict(self.rows("SELECT place, receipt FROM receipts WHERE height = ? ORDER BY place", header.height))
+        stored = [*rows.values()]
+        if not stored or leaves_root(stored) != header.receipts_root or [*rows] != [*range(len(rows))]:
+            raise Failure("receipts", header.height, "receipt", "the receipts do not match the header")
+        return stored
 
     def certificate(self, height: int) -> Certificate | None:
         """Return the certificate of a height, if there is one. It is not verified."""

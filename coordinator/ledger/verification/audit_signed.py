@@ -14,7 +14,7 @@ from coordinator.consensus.header import Header
 from coordinator.consensus.light_client import LightClient
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.formats.history import Frontier, leaves_root, peak_places
+from coordinator.ledger.formats.history import Frontier, peak_places
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.boundary import decode_boundary, follow
 from coordinator.ledger.machine.genesis import Genesis
@@ -130,10 +130,6 @@ class SignedBlocks:
     def _signed_block(self, block: Block, client: LightClient, check_readings: _CheckReadings) -> None:
         height = block.header.height
         certificate = self._verified_certificate(block.header, client)
-        rows = dict(self._file.rows("SELECT place, receipt FROM receipts WHERE height = ? ORDER BY place", height))
-        stored = [*rows.values()]
-        if not stored or leaves_root(stored) != block.header.receipts_root or [*rows] != [*range(len(rows))]:
-            raise Failure("receipts", height, "receipt", "the receipts do not match the header")
-        receipts = [Receipt.decode(row) for row in stored]
+        receipts = [Receipt.decode(row) for row in self._file.receipts(block.header)]
         with named("readings", height, "root"):
             self._file.count(receipts, *check_readings(block, receipts), certificate)

@@ -19,12 +19,12 @@ from coordinator.escrow.protocol.types import (
     decode_event,
 )
 from coordinator.ledger.formats.receipt import Receipt as BlockReceipt
-from coordinator.ledger.storage.database import open_sqlite
+from coordinator.ledger.storage.index_file import open_index
 from coordinator.ledger.storage.store import Store
-from coordinator.runtime import runtime
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("escrow-index")
+_TABLE = "events (kind INTEGER, sid BLOB, height INTEGER, place INTEGER, number INTEGER, PRIMARY KEY (kind, sid))"
 _BLOCKS_PER_STEP = 1_000
 
 
@@ -40,22 +40,11 @@ class EventPlace:
 class EscrowIndex:
     """Finds an event in the ledger, given its kind and its settlement id.
 
-    Writes are not synced to disk, because rows lost in a crash can be rebuilt from the ledger.
+    Commits do not wait for the disk, because rows lost in a crash can be rebuilt from the ledger.
     """
 
     def __init__(self, path: Path) -> None:
-        self._connection = open_sqlite(path)
-        _FORMAT.stamp_database(self._connection, path)
-        path.chmod(0o600)
-        for statement in (
-            f"PRAGMA journal_mode = {runtime().journal_mode}",
-            "PRAGMA synchronous = OFF",
-            "PRAGMA cache_size = 16",
-            "CREATE TABLE IF NOT EXISTS events (kind INTEGER, sid BLOB, height INTEGER, place INTEGER, number INTEGER,"
-            " PRIMARY KEY (kind, sid)) WITHOUT ROWID",
-            "CREATE TABLE IF NOT EXISTS done (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER)",
-        ):
-            self._connection.execute(statement)
+        self._connection = open_index(path, _FORMAT, _TABLE)
         row = self._connection.execute("SELECT height FROM done").fetchone()
         self._done = 0 if row is None else row[0]
 

@@ -6,32 +6,22 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from coordinator.ledger.formats.receipt import END_OF_BLOCK, Receipt
-from coordinator.ledger.storage.database import open_sqlite
+from coordinator.ledger.storage.index_file import open_index
 from coordinator.ledger.storage.store import Store
-from coordinator.runtime import runtime
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("transaction-index")
+_TABLE = "places (digest BLOB PRIMARY KEY, height INTEGER, place INTEGER)"
 
 
 class TransactionIndex:
     """Maps a transaction's digest to the height of its block and the transaction's place in that block.
 
-    Writes are not synced to disk, because the ledger can restore any rows that a crash loses.
+    Commits do not wait for the disk, because the ledger can restore any rows that a crash loses.
     """
 
     def __init__(self, path: Path) -> None:
-        self._connection = open_sqlite(path)
-        _FORMAT.stamp_database(self._connection, path)
-        path.chmod(0o600)
-        for statement in (
-            f"PRAGMA journal_mode = {runtime().journal_mode}",
-            "PRAGMA synchronous = OFF",
-            "PRAGMA cache_size = 16",
-            "CREATE TABLE IF NOT EXISTS places (digest BLOB PRIMARY KEY, height INTEGER, place INTEGER) WITHOUT ROWID",
-            "CREATE TABLE IF NOT EXISTS done (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER)",
-        ):
-            self._connection.execute(statement)
+        self._connection = open_index(path, _FORMAT, _TABLE)
 
     def catch_up(self, store: Store) -> None:
         """Index all blocks that are missing here."""
