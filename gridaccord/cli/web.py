@@ -14,7 +14,7 @@ from typing import Annotated
 
 import typer
 
-from coordinator.ledger.storage.files import create_private
+from coordinator.ledger.storage.files import create_private, is_private
 from gridaccord.operation.serving.server import HttpServer, listening_address
 from gridaccord.operation.serving.tls import renewing_context
 from gridaccord.terminal import echo
@@ -80,7 +80,7 @@ def _stored_token(file: Path) -> str:
     """Return the token in a file. A missing file is created."""
     if not file.exists():
         create_private(file, secrets.token_urlsafe(24).encode() + b"\n")
-    if file.stat().st_mode & 0o077:
+    if not is_private(file.stat()):
         raise ConfigurationError(f"{file}: other users can read the token; run chmod 600, and consider a new token")
     token = file.read_text("utf-8-sig", "replace").strip()
     if not re.fullmatch(r"[!-~]{20,200}", token):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
+import stat
 from abc import ABC, abstractmethod
 from importlib import import_module
 from pathlib import Path
@@ -51,6 +52,14 @@ def create_private(path: Path, data: bytes) -> None:
     finally:
         _beside(path).unlink(missing_ok=True)
     sync_folder(path)
+
+
+def is_private(status: os.stat_result) -> bool:
+    """Return whether a file is fit for a secret, because other users have no access to it.
+
+    Root may share a read-only file with a group. That is how Kubernetes gives a secret to an unprivileged process.
+    """
+    return not status.st_mode & 0o077 or (status.st_uid == 0 and stat.S_IMODE(status.st_mode) == 0o440)
 
 
 def replace_file(path: Path, data: bytes) -> None:

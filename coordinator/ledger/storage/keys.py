@@ -12,7 +12,7 @@ from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Signer, KeyRing
 from coordinator.ledger.errors import KeyFileError
-from coordinator.ledger.storage.files import create_private, install_replacement, write_replacement
+from coordinator.ledger.storage.files import create_private, install_replacement, is_private, write_replacement
 from coordinator.runtime import runtime
 
 _SEED_SIZE = 32
@@ -52,11 +52,12 @@ def load_seed(path: Path) -> bytes:
     """Return the private bytes of a key. Raises KeyFileError like `load_key`."""
     try:
         with path.open("rb") as stream:
-            mode = stat.S_IMODE(os.fstat(stream.fileno()).st_mode)
+            status = os.fstat(stream.fileno())
             text = stream.read(2 * _SEED_SIZE + 2)
     except FileNotFoundError:
         raise KeyFileError(f"{path}: there is no key; create one, or check the path") from None
-    if mode & 0o077:
+    if not is_private(status):
+        mode = stat.S_IMODE(status.st_mode)
         raise KeyFileError(
             f"{path}: other users can access the key (mode {mode:04o}); run chmod 600, and consider a new key"
         )

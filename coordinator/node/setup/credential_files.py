@@ -12,6 +12,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from coordinator.ledger.storage.files import is_private
 from coordinator.node.setup.identity import Credentials, read_identity
 from gridaccord_base.errors import ConfigurationError
 
@@ -39,11 +40,12 @@ def _stamp_of(file: Path) -> tuple[int, ...]:
 def read_credentials(key_file: Path) -> Credentials:
     """Return a key with its certificates. Raises ConfigurationError."""
     try:
-        mode = stat.S_IMODE(key_file.stat().st_mode)
+        status = key_file.stat()
         credentials = Credentials(*(file.read_bytes() for file in files_of(key_file)))
     except OSError as error:
         raise ConfigurationError(f"{error.filename}: {error.strerror}; is this a node's folder?") from None
-    if mode & 0o077:
+    if not is_private(status):
+        mode = stat.S_IMODE(status.st_mode)
         raise ConfigurationError(f"{key_file}: mode {mode:04o} lets other users read the key; chmod 600 it")
     object.__setattr__(credentials, "key_file", key_file.absolute())
     return credentials

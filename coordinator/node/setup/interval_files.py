@@ -29,6 +29,7 @@ from coordinator.ledger.machine.file_digests import bound_digests
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.files import is_private
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
@@ -234,10 +235,12 @@ def region_knowledge(view: View, public: PublicNetwork, folder: Path, files: byt
 
 def _secret(path: Path) -> bytes:
     try:
-        mode, secret = stat.S_IMODE(path.stat().st_mode), path.read_bytes()
+        status = path.stat()
+        secret = path.read_bytes()
     except OSError as error:
         raise ConfigurationError(f"{path}: {error.strerror}; copy the region's secret there") from None
-    if mode & 0o077:
+    if not is_private(status):
+        mode = stat.S_IMODE(status.st_mode)
         raise ConfigurationError(f"{path}: mode {mode:04o} lets other users read the secret; chmod 600 it")
     if len(secret) != SECRET_BYTES:
         raise ConfigurationError(f"{path}: has {len(secret)} bytes instead of {SECRET_BYTES}; copy it again")

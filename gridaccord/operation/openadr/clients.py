@@ -11,7 +11,7 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
-from coordinator.ledger.storage.files import create_private
+from coordinator.ledger.storage.files import create_private, is_private
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Name, Strict, read_settings
 
@@ -50,7 +50,7 @@ def read_clients(path: Path) -> Mapping[str, Client]:
     """Read the clients by name. Raises ConfigurationError if the file is invalid or other users can read it."""
     if not path.is_file():
         raise ConfigurationError(f"{path}: there is no such file; list the clients and their secrets in it")
-    if path.stat().st_mode & 0o077:
+    if not is_private(path.stat()):
         raise ConfigurationError(f"{path}: other users can read the secrets in this file; chmod 600 it")
     return read_settings(path, Clients).clients
 
@@ -60,7 +60,7 @@ def token_key(path: Path) -> bytes:
     if not path.exists():
         create_private(path, secrets.token_bytes(_KEY_SIZE))
     key = path.read_bytes()
-    if len(key) != _KEY_SIZE or path.stat().st_mode & 0o077:
+    if len(key) != _KEY_SIZE or not is_private(path.stat()):
         problem = "the key is damaged, or other users can read it"
         raise ConfigurationError(f"{path}: {problem}; delete it, and clients will get new tokens")
     return key

@@ -7,6 +7,7 @@ import os
 import tempfile
 from itertools import pairwise
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -250,3 +251,17 @@ def test_keys_are_private_and_never_overwritten(tmp_path: Path) -> None:
             load_key(path)
     with pytest.raises(KeyFileError, match="no key"):
         load_key(tmp_path / "other")
+
+
+def test_only_root_may_share_a_key_with_a_group(tmp_path, monkeypatch):
+    made = create_key(tmp_path / "key")
+
+    def load(owner, mode):
+        with monkeypatch.context() as patch:
+            patch.setattr(os, "fstat", lambda _: SimpleNamespace(st_uid=owner, st_mode=mode))
+            return load_key(tmp_path / "key")
+
+    assert load(0, 0o440).public_key == made.public_key
+    for owner, mode in ((1000, 0o440), (0, 0o444), (0, 0o460)):
+        with pytest.raises(KeyFileError, match="other users can access"):
+            load(owner, mode)
