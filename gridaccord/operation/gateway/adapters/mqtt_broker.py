@@ -11,9 +11,10 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from threading import Condition, Event, Thread
+from threading import Condition, Event, Semaphore, Thread
 from typing import Any
 
+from coordinator.ledger.storage.files import is_private
 from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Address, DeviceError, host_and_port, imported
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File, Strict
@@ -22,6 +23,8 @@ _PUBLISHED_WITHIN_S, _KEEP_ALIVE_S = 5.0, 20
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.25, 4.0
 """Pauses between attempts to connect. Longer ones would cause missed readings."""
 _UNSUPPORTED_VERSION = 0x84
+_MOST_UNCONFIRMED = 20
+"""The client library sends no more messages at once, whatever the broker allows."""
 NEVER = -float("inf")
 Listener = Callable[[bytes], None]
 
@@ -48,6 +51,8 @@ class _Session:
         self.ended, self.changed = Event(), Condition()
         self.greeting: Any = None
         """The broker's answer to the login."""
+        self.quota = Semaphore(0)
+        """A broker disconnects a client that has more unconfirmed messages than its Receive Maximum (MQTT 5, 4.9)."""
         self.current: dict[str, bytes] = {}
         self._subscriptions: dict[str, int] = {}
         self._denials: dict[int, str] = {}
@@ -67,10 +72,13 @@ class _Session:
             library = imported("paho.mqtt.properties")
             properties = library.Properties(library.PacketTypes.PUBLISH)
             properties.MessageExpiryInterval = REPEAT_S  # A broker may keep messages for a device that is offline.
-        number = self.client.publish(topic, payload, qos=1, properties=properties).mid
-        if not self.wait_for(lambda: number in self._confirmations):
-            self.ended.set()
-            raise DeviceError(f"{topic}: the broker did not confirm the message")
+        with self.quota:
+            if self.ended.is_set():
+                raise DeviceError(f"{topic}: the broker is not connected: the connection was lost")
+            number = self.client.publish(topic, payload, qos=1, properties=properties).mid
+            if not self.wait_for(lambda: number in self._confirmations):
+                self.ended.set()
+                raise DeviceError(f"{topic}: the broker did not confirm the message")
         reason = self._confirmations.pop(number)
         if reason.value:
             remedy = "check the user's rights" if reason.is_failure else "check that the device is online"
@@ -188,6 +196,7 @@ class BrokerConnection:
 
     def _on_connect(self, client: object, session: _Session, flags: object, reason: Any, properties: object) -> None:
         session.greeting = reason
+        session.quota.release(min(getattr(properties, "ReceiveMaximum", _MOST_UNCONFIRMED), _MOST_UNCONFIRMED))
         if not reason.is_failure:
             self._cause = "the connection was lost"
             for topic in tuple(self._listeners):
@@ -220,6 +229,6 @@ def _password(broker: Broker, folder: Path) -> str | None:
     if broker.password_file is None:
         return None
     path = folder / broker.password_file
-    if path.stat().st_mode & 0o077:
+    if not is_private(path.stat()):
         raise ConfigurationError(f"{path}: other users can read the password; chmod 600 it")
     return path.read_text(encoding="utf-8-sig").strip()

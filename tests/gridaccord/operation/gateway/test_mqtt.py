@@ -4,7 +4,9 @@ import json
 import socket
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from select import select
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 from threading import Thread
 from types import SimpleNamespace
@@ -233,3 +235,32 @@ def test_a_retained_availability_lasts_until_the_next_one(clock, meter, port, wo
     meter(topic="other")
     clock.now_s += 3600
     assert plug.is_in_service() == (other == "online")
+
+
+@pytest.mark.slow
+def test_a_burst_keeps_to_the_receive_maximum_of_the_broker(tmp_path):
+    bursts = []
+
+    class TakesThree(BaseRequestHandler):
+        """Confirms its messages only once the client has paused."""
+
+        def handle(self):
+            self.request.recv(1024)
+            self.request.sendall(bytes.fromhex("2006 0000 03 210003"))
+            while sum(bursts) < 13:
+                numbers = []
+                while select([self.request], [], [], 0.1)[0]:
+                    _, size = self.request.recv(2, socket.MSG_WAITALL)
+                    numbers.append(self.request.recv(size, socket.MSG_WAITALL)[3:5])
+                bursts.append(len(numbers))
+                self.request.sendall(b"".join(b"\x40\x02" + number for number in numbers))
+
+    with ThreadingTCPServer(("127.0.0.1", 0), TakesThree) as server, ThreadPoolExecutor(12) as threads:
+        server.daemon_threads = True
+        connection = mqtt_broker.BrokerConnection(
+            mqtt_broker.Broker(address=f"127.0.0.1:{server.server_address[1]}"), tmp_path
+        )
+        server.handle_request()
+        soon(lambda: connection.publish("x", "0"))
+        list(threads.map(connection.publish, "x" * 12, "1" * 12))
+    assert (sum(bursts), max(bursts)) == (13, 3)
