@@ -10,18 +10,17 @@ import sys
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import ExitStack, chdir, contextmanager, redirect_stdout, suppress
+from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager, redirect_stdout, suppress
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
+from pkgutil import resolve_name
 from tempfile import TemporaryDirectory
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import DEFAULT, patch
 
 import grpc
 import ray
-from ray._private.services import ConsolePopen
-from ray._raylet import AuthenticationTokenLoader, Config  # type: ignore[attr-defined]
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from actors.cluster.sources import source_archive
@@ -42,6 +41,7 @@ _SEVERAL_MACHINES = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
 _WITHOUT_STATISTICS = {"enable_metrics_collection": False, "event_stats": False, "task_events_report_interval_ms": 0}
 """A local cluster has no dashboard that could show them."""
 _AUTH_MODE = "RAY_AUTH_MODE"
+_TOKEN_LOADER = "ray._raylet.AuthenticationTokenLoader.instance"
 OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
 _FETCH_S = 60.0
@@ -111,10 +111,26 @@ def _fetch_sources_in_turn() -> None:
         ray.wait(tasks, num_returns=len(tasks), timeout=_FETCH_S)
 
 
+def _private(name: str) -> Any:
+    """Return something that is no part of Ray's public interface. Raises ServiceError if this Ray lacks it."""
+    try:
+        return resolve_name(name)
+    except (ImportError, AttributeError):
+        remedy = "install the version of Ray in requirements.lock, or use `run --in-process`"
+        raise ServiceError(f"Ray {ray.__version__} lacks {name}, which GridAccord needs; {remedy}") from None
+
+
+def _replaced(name: str, value: Any = DEFAULT) -> AbstractContextManager[Any]:
+    """Replace a private name of Ray within a `with` block, by default with a function that does nothing."""
+    _private(name)
+    return patch(name, value)
+
+
 def _read_environment() -> None:
-    Config.initialize("")  # Ray has read the environment at its import, and has no public way to read it again.
+    # Ray has read the environment at its import, and has no public way to read it again.
+    _private("ray._raylet.Config.initialize")("")
     # A process demands the token in this cache from its workers, whatever the settings say.
-    AuthenticationTokenLoader.instance().reset_cache()
+    _private(_TOKEN_LOADER)().reset_cache()
 
 
 @contextmanager
@@ -138,7 +154,7 @@ def _check_token_modes(address: str) -> None:
 
     Ray lets such a process join. The process then refuses the calls of workers, and waits for their results for ever.
     """
-    if "://" in address or not AuthenticationTokenLoader.instance().has_token() or not _answers_without_token():
+    if "://" in address or not _private(_TOKEN_LOADER)().has_token() or not _answers_without_token():
         return
     ray.shutdown()
     problem = f"the Ray cluster at {address} uses no token, but this process demands one"
@@ -162,9 +178,9 @@ def confined_to_machine() -> Iterator[None]:
     """
     with (
         # The API server asks the metadata services of three clouds, even with the dashboard and usage statistics off.
-        patch("ray._private.node.Node.start_api_server"),
+        _replaced("ray._private.node.Node.start_api_server"),
         # Otherwise Ray looks up the route to a public name server to find its address, and listens on all interfaces.
-        patch("ray._private.ray_constants.ENABLE_RAY_CLUSTER", False),
+        _replaced("ray._private.ray_constants.ENABLE_RAY_CLUSTER", False),
     ):
         # Restore only this variable. Ray sets others as it starts, and needs them later.
         before, os.environ[_SEVERAL_MACHINES] = os.environ.get(_SEVERAL_MACHINES), "0"
@@ -182,7 +198,8 @@ def forking_beside_grpc() -> Iterator[None]:
     Ray forks, and gRPC restarts its polling thread in the child. That thread aborts the child if Python closes its file
     before `exec` (github.com/grpc/grpc/issues/43055). The files of Python and gRPC close at `exec` anyway.
     """
-    with patch("ray._private.services.ConsolePopen", partial(ConsolePopen, close_fds=False)):
+    name = "ray._private.services.ConsolePopen"
+    with _replaced(name, partial(_private(name), close_fds=False)):
         yield
 
 
@@ -192,7 +209,7 @@ def _without_monitors() -> Iterator[None]:
 
     One would add machines, and the other would forward the output of workers. Ray has no public setting for this.
     """
-    with patch("ray._private.node.Node.start_monitor"), patch("ray._private.node.Node.start_log_monitor"):
+    with _replaced("ray._private.node.Node.start_monitor"), _replaced("ray._private.node.Node.start_log_monitor"):
         yield
 
 

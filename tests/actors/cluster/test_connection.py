@@ -95,3 +95,14 @@ def test_only_the_processes_of_a_local_cluster_are_batch_jobs(monkeypatch):
     policies.append(os.SCHED_IDLE)
     connect("local")
     assert at_start[-1] == policies[-1] == os.SCHED_IDLE, "the user's own choice stays"
+
+
+@pytest.mark.parametrize(
+    "name", ["ray._raylet.Config", "ray._private.services.ConsolePopen", "ray._private.node.Node.start_api_server"]
+)
+def test_a_ray_that_lacks_a_private_name_does_not_start(monkeypatch, name):
+    monkeypatch.setattr(os, "environ", {})
+    monkeypatch.setattr(ray, "init", lambda **_: pytest.fail("Ray was started"))
+    monkeypatch.delattr(name)
+    with pytest.raises(ServiceError, match=f"lacks {name}.*; install the version"):
+        connect("local")
