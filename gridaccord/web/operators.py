@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.node.api.member_alerts import absence
 from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.meter_keys import state_folder
@@ -80,7 +81,8 @@ def alerts(status: pb.StatusReply) -> Iterator[Json]:
             problem = f"Money of {chain.name} has waited for the hub's decision for over 15 minutes."
             yield _alert(problem, "Check that the hub has new blocks, and that this node reads them.")
     for peer in status.peers:
-        if not peer.connected:
+        # After a while, the node has an alert of its own.
+        if not peer.connected and not any(text.startswith(absence(peer.name)) for text in status.alerts):
             remedy = "Check its address in `node.yaml` and the firewall, or ask its operator to start it."
             yield _alert(f"There is no connection to {peer.name}: {peer.reason}", remedy)
 

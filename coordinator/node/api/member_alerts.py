@@ -50,6 +50,11 @@ _CONVICTED_EPOCHS = 3
 """Evidence may come an epoch late, and a new key takes two more to get its seat."""
 
 
+def absence(peer: str) -> str:
+    """Return the words with which the alert about an absent peer begins."""
+    return f"the node {peer} has had no connection"
+
+
 class AbsentPeers:
     """Remembers since when each peer has had no connection."""
 
@@ -65,7 +70,7 @@ class AbsentPeers:
         return [
             Alert(
                 Kind.PEER,
-                f"the node {peer} has had no connection since {since:%Y-%m-%d %H:%M} UTC{endings[peer]}",
+                f"{absence(peer)} since {since:%Y-%m-%d %H:%M} UTC{endings[peer]}",
                 peer,
             )
             for peer, since in self._since.items()

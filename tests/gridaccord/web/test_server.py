@@ -145,3 +145,11 @@ def test_wrong_options_get_one_line(village: Village, tmp_path: Path) -> None:
         ran = gridaccord("web", *arguments)
         assert (ran.code, ran.err.count("\n")) == (1, 1)
         assert reason in ran.err
+
+
+def test_an_absent_peer_has_one_alert():
+    own = "the node beta has had no connection since 2030-01-01 10:00 UTC"
+    status = pb.StatusReply(
+        alerts=[f"{own}: start it"], peers=[{"name": "beta"}, {"name": "gamma", "reason": "refused"}]
+    )
+    assert [alert["problem"] for alert in alerts(status)] == [own, "There is no connection to gamma: refused"]
