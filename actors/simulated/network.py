@@ -16,14 +16,13 @@ from cryptography import x509
 from grpc.aio import AbortError, AioRpcError, Metadata
 
 from actors.simulated.processes import PROCESS, Process
+from coordinator.node.network.keepalive import SILENCE_S
 from coordinator.node.network.sockets import Options, Sockets
 from coordinator.node.setup.identity import Credentials
 from coordinator.runtime import runtime
 
 _Codec = Callable[[Any], Any]
 _LOOK_S = 0.1
-_KEEPALIVE_S = 7
-"""After so many seconds of silence, gRPC's pings have ended a connection."""
 
 
 class Network(Sockets):
@@ -56,7 +55,7 @@ class Network(Sockets):
             await asyncio.sleep(1)
             silent_s = {call: silent_s.get(call, 0) + 1 for call in self.calls if call.is_silent or call.is_paused}
             for call, seconds in silent_s.items():
-                if seconds >= _KEEPALIVE_S:
+                if seconds >= SILENCE_S:
                     call.end(grpc.StatusCode.UNAVAILABLE, "ping timeout")
 
     def end_broken_calls(self) -> None:

@@ -5,7 +5,11 @@ A machine that freezes or loses its link closes no connection. Only an unanswere
 
 import os
 
-_PING_EVERY_MS, _ANSWER_MS = 3_000, 4_000
+_PING_EVERY_MS = 3_000
+_ANSWER_MS = 20_000
+"""On a slow link, a ping waits behind the data that is already queued."""
+SILENCE_S = (_PING_EVERY_MS + _ANSWER_MS) // 1000
+"""After so many seconds of silence, the pings have ended a connection."""
 KEEPALIVE = (
     ("grpc.keepalive_time_ms", _PING_EVERY_MS),
     ("grpc.keepalive_timeout_ms", _ANSWER_MS),
