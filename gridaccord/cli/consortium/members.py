@@ -115,7 +115,7 @@ def admit(
     after the next full epoch.
 
     If the members do not all validate the same chains, use --chain to list the chains that the organization will
-    validate. Every member must give the same list.
+    validate. Every member must give the same list. Without --chain, a member that has a seat or has moved gains none.
     """
     new, opened = read_settings(member, Member), Home(home)
     own = _own_chains(opened, None)

@@ -12,7 +12,7 @@ from coordinator.commitment.programs.unit_rows import UnitColumns, can_follow
 HOURS = 10
 
 
-@pytest.mark.parametrize(("min_up", "min_down"), product((1, 2, 3), repeat=2))
+@pytest.mark.parametrize(("min_up", "min_down"), [*product((1, 2, 3), repeat=2)])
 def test_a_unit_rests_for_its_minimum_down_time_after_an_outage(min_up, min_down):
     for first, length, until in product(range(4), (1, 2, 3), range(6, HOURS + 1)):
         outage = range(first, first + length)
