@@ -166,9 +166,9 @@ def test_a_cap_has_the_price_of_the_intervals_that_a_ramp_joins():
     assert totals.tolist() == pytest.approx([18_000 - 60 * 10 - 100 * 40, 25], rel=1e-5)
 
 
-def test_plans_that_miss_the_price_of_a_cap_over_midnight_state_the_true_price():
-    with pytest.raises(ga.StrictError, match=r"instead of 25\.00"):
-        ramping_under_a_cap(hours=12)
+def test_a_cap_has_its_true_price_if_a_ramp_joins_two_days():
+    totals = ramping_under_a_cap(hours=12)[["total_cost", "co2_shadow_price"]]
+    assert totals.tolist() == pytest.approx([12 * (18_000 - 60 * 10 - 100 * 40), 25], rel=1e-5)
 
 
 @pytest.mark.heavy
