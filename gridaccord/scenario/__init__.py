@@ -12,8 +12,9 @@ horizon        fits the intervals of a case to devices and to chains, and gives 
 saved          the operating point that a file has saved, as a market for the smallest redispatch
 units          the offers of units, with the steps of quadratic costs, and within the price cap
 forecast       the prices that stores can expect
-look_ahead/    plans all stores together, over a horizon of any length
+store_sites    the stores that follow the look-ahead, and their limits as arrays
 case_plan      derives each region's devices and their offers from the case
+look_ahead/    plans all stores together, over a horizon of any length
 day_ahead/     the day-ahead stage of a case: its inputs, and its plans
 households     the offers and batteries of households with accounts of their own
 allotment      the offers with which units keep limits on CO2 and energy

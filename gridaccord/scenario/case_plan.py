@@ -24,7 +24,7 @@ from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.forecast import Forecast, expected_prices
 from gridaccord.scenario.horizon import networks_of, without_gaps
-from gridaccord.scenario.look_ahead.sites import StoreSite as StoreSite
+from gridaccord.scenario.store_sites import StoreSite as StoreSite
 from gridaccord.scenario.units import has_quadratic_costs, unit_offers
 from topology.dc import DcNetwork, build_dc_network
 from topology.grid import Case, Grid, load_name

@@ -29,8 +29,8 @@ from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import recorded_worth
 from gridaccord.scenario.look_ahead.coarse import columns_of
 from gridaccord.scenario.look_ahead.outlook import EXACT_COLUMNS
-from gridaccord.scenario.look_ahead.sites import store_limits
 from gridaccord.scenario.market_model import ScenarioMarket
+from gridaccord.scenario.store_sites import store_limits
 from gridaccord.simulation.offers import OfferTables
 from topology.arrays import FloatArray, IntArray
 from topology.budgets import can_be_broken, has_users, in_intervals, use_per_mwh

@@ -12,10 +12,10 @@ import numpy as np
 from actors.fleet.plan import MILLION
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.look_ahead.outlook import SeamState, cycle_state, state_of_cycle
-from gridaccord.scenario.look_ahead.sites import followers
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.store_sites import followers
 from gridaccord.simulation.budget_horizon import searched_program
 from gridaccord.simulation.offers import OfferTables
 from topology.grid import Case

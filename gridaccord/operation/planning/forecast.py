@@ -29,10 +29,10 @@ from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.day_ahead.stores import beginning_at, with_reachable_limits
-from gridaccord.scenario.look_ahead.sites import StoreSite
 from gridaccord.scenario.market_model import Planning, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
+from gridaccord.scenario.store_sites import StoreSite
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.case_files import read_case

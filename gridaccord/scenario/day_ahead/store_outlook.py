@@ -27,7 +27,7 @@ from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.scenario.day_ahead.stores import ending_at, energy_per_recorded, is_plain, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
-from gridaccord.scenario.look_ahead.sites import StoreSite, followers, store_limits
+from gridaccord.scenario.store_sites import StoreSite, followers, store_limits
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.varying import Values, of_network, varied_grid

@@ -21,7 +21,7 @@ from coordinator.commitment.model import (
 )
 from coordinator.commitment.programs.periods import StoreLimits
 from coordinator.commitment.storage import energy_after, spillable_w, units_per_wh
-from gridaccord.scenario.look_ahead.sites import planned_prices, store_limits
+from gridaccord.scenario.store_sites import planned_prices, store_limits
 
 
 def is_plain(store: PlannedStore, days: Sequence[range], duration_s: int) -> bool:

@@ -2,7 +2,6 @@
 
 It only advises. Each store bids from its `Target`s, and the market of each interval decides.
 
-sites       the stores that follow the look-ahead, and their limits as arrays
 targets     turns planned powers and prices into the targets of a store
 terminal    the value of the energy that is left when a window or a day's plan ends
 bound       a cost that no plan is below

@@ -16,7 +16,7 @@ from coordinator.commitment.model import Worth
 from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
-from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
+from gridaccord.scenario.store_sites import StoreSite, store_limits
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 

@@ -16,7 +16,7 @@ from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MarketRules, StepKind, StepLoads, StepTable
 from gridaccord.scenario.look_ahead.bound import buy_first_energy
-from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
+from gridaccord.scenario.store_sites import StoreSite, store_limits
 from topology.arrays import FloatArray, IntArray
 
 _MOST_BLOCKS = 52

@@ -24,9 +24,9 @@ from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.scenario.look_ahead.bound import selling_at, stage_cost
 from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
-from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
 from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
 from gridaccord.scenario.look_ahead.terminal import probed_values, steering_value
+from gridaccord.scenario.store_sites import StoreSite, store_limits
 from topology.arrays import BoolArray, FloatArray
 from topology.units import W_PER_MW
 

@@ -24,9 +24,9 @@ from coordinator.market.offers import MICRO, build_book
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import beginning_at
 from gridaccord.scenario.look_ahead.coarse import columns_of
-from gridaccord.scenario.look_ahead.sites import store_limits
 from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.store_sites import store_limits
 from gridaccord.simulation.day.schedules import Expected
 from topology.arrays import FloatArray
 

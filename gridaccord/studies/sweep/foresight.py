@@ -25,8 +25,8 @@ from coordinator.commitment.programs.periods import Period
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, MarketRules, StepKind, build_book, tabulate
-from gridaccord.scenario.look_ahead.sites import StoreSite, store_limits
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.store_sites import StoreSite, store_limits
 from topology.arrays import FloatArray
 from topology.regions import RegionCut
 from topology.series import SECONDS_PER_HOUR
