@@ -1,4 +1,4 @@
-"""What `clear --saved` adds: the checks of the saved point, and the redispatch of each region."""
+"""Checks the saved point for `clear --saved`, and gives the redispatch of each region."""
 
 from __future__ import annotations
 
