@@ -6,6 +6,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class SignRequest(_message.Message):
+    __slots__ = ("chain_id", "transaction")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    transaction: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ..., transaction: _Optional[bytes] = ...) -> None: ...
+
+class SignReply(_message.Message):
+    __slots__ = ("signature",)
+    SIGNATURE_FIELD_NUMBER: _ClassVar[int]
+    signature: bytes
+    def __init__(self, signature: _Optional[bytes] = ...) -> None: ...
+
 class NodeRequest(_message.Message):
     __slots__ = ("chain_id", "kind", "content")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
@@ -226,7 +240,7 @@ class StatusReply(_message.Message):
     def __init__(self, node: _Optional[str] = ..., organization: _Optional[str] = ..., public_key: _Optional[bytes] = ..., chains: _Optional[_Iterable[_Union[ChainStatus, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., alerts: _Optional[_Iterable[str]] = ..., uncleared: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ChainStatus(_message.Message):
-    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro", "unsettled_micro", "seats", "frozen_regions", "catching_up")
+    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro", "unsettled_micro", "seats", "frozen_regions", "catching_up", "protocol_version", "first_height", "first_time_ms", "ledger_bytes")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     HEIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -259,6 +273,10 @@ class ChainStatus(_message.Message):
     SEATS_FIELD_NUMBER: _ClassVar[int]
     FROZEN_REGIONS_FIELD_NUMBER: _ClassVar[int]
     CATCHING_UP_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    FIRST_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    LEDGER_BYTES_FIELD_NUMBER: _ClassVar[int]
     name: str
     chain_id: bytes
     height: int
@@ -291,7 +309,11 @@ class ChainStatus(_message.Message):
     seats: _containers.RepeatedScalarFieldContainer[str]
     frozen_regions: _containers.RepeatedScalarFieldContainer[str]
     catching_up: bool
-    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ..., unsettled_micro: _Optional[int] = ..., seats: _Optional[_Iterable[str]] = ..., frozen_regions: _Optional[_Iterable[str]] = ..., catching_up: _Optional[bool] = ...) -> None: ...
+    protocol_version: int
+    first_height: int
+    first_time_ms: int
+    ledger_bytes: int
+    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ..., unsettled_micro: _Optional[int] = ..., seats: _Optional[_Iterable[str]] = ..., frozen_regions: _Optional[_Iterable[str]] = ..., catching_up: _Optional[bool] = ..., protocol_version: _Optional[int] = ..., first_height: _Optional[int] = ..., first_time_ms: _Optional[int] = ..., ledger_bytes: _Optional[int] = ...) -> None: ...
 
 class Collateral(_message.Message):
     __slots__ = ("region", "asset", "limit_micro", "debt_micro", "reserved_micro", "free_micro", "low")
@@ -357,6 +379,20 @@ class PeerStatus(_message.Message):
     reason: str
     def __init__(self, name: _Optional[str] = ..., public_key: _Optional[bytes] = ..., connected: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
 
+class SnapshotRequest(_message.Message):
+    __slots__ = ("chain_id", "from_ms")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_MS_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    from_ms: int
+    def __init__(self, chain_id: _Optional[bytes] = ..., from_ms: _Optional[int] = ...) -> None: ...
+
+class SnapshotPart(_message.Message):
+    __slots__ = ("data",)
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    data: bytes
+    def __init__(self, data: _Optional[bytes] = ...) -> None: ...
+
 class BlockRequest(_message.Message):
     __slots__ = ("chain_id", "height", "digest")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
@@ -406,14 +442,18 @@ class ParticipantRequest(_message.Message):
     def __init__(self, chain_id: _Optional[bytes] = ..., participant: _Optional[str] = ...) -> None: ...
 
 class ParticipantReply(_message.Message):
-    __slots__ = ("public_key", "next_sequence", "height")
+    __slots__ = ("public_key", "next_sequence", "height", "first_height", "missing_history")
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    MISSING_HISTORY_FIELD_NUMBER: _ClassVar[int]
     public_key: bytes
     next_sequence: int
     height: int
-    def __init__(self, public_key: _Optional[bytes] = ..., next_sequence: _Optional[int] = ..., height: _Optional[int] = ...) -> None: ...
+    first_height: int
+    missing_history: str
+    def __init__(self, public_key: _Optional[bytes] = ..., next_sequence: _Optional[int] = ..., height: _Optional[int] = ..., first_height: _Optional[int] = ..., missing_history: _Optional[str] = ...) -> None: ...
 
 class AccountRequest(_message.Message):
     __slots__ = ("chain_id", "owner", "asset")
