@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
-from dataclasses import asdict, replace
+from dataclasses import asdict, fields, replace
 from enum import StrEnum
 from math import isfinite
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -356,34 +356,7 @@ def clear(
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     strictness = strictness_of(strict, accept)
-    settings = Settings(
-        regions,
-        convention.value if convention else None,
-        segments,
-        relax_minimum,
-        window,
-        round_limit,
-        seed,
-        asset,
-        security=outage_list(security),
-        losses=losses,
-        voltage=voltage,
-        commitment=commitment or day_ahead,
-        group_size=group_size,
-        saved=saved,
-        day_ahead=day_ahead,
-        real_time_minutes=real_time_minutes,
-        look_ahead_h=look_ahead,
-        plan_gap=plan_gap,
-        plan_nodes=plan_nodes,
-        co2_price=co2_price,
-        value_of_lost_load=value_of_lost_load,
-        violation_price=violation_price,
-        monitored=branch_list(monitored),
-        monitored_from_kv=monitored_from_kv,
-        emergency_factor=emergency_factor,
-        price_reference=price_reference.value,
-    )
+    settings = _settings(locals())
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
     content = with_parts_apart(content) if settings.voltage else content
@@ -473,35 +446,7 @@ def couple(
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     strictness = strictness_of(strict, accept)
-    settings = Settings(
-        regions,
-        convention.value if convention else None,
-        segments=segments,
-        idle_stores=idle_stores,
-        relax_minimum=relax_minimum,
-        window_per_mwh=window,
-        round_limit=round_limit,
-        seed=seed,
-        asset=asset,
-        security=outage_list(security),
-        losses=losses,
-        voltage=voltage,
-        commitment=commitment or day_ahead,
-        group_size=group_size,
-        saved=saved,
-        day_ahead=day_ahead,
-        real_time_minutes=real_time_minutes,
-        look_ahead_h=look_ahead,
-        plan_gap=plan_gap,
-        plan_nodes=plan_nodes,
-        co2_price=co2_price,
-        value_of_lost_load=value_of_lost_load,
-        violation_price=violation_price,
-        monitored=branch_list(monitored),
-        monitored_from_kv=monitored_from_kv,
-        emergency_factor=emergency_factor,
-        price_reference=price_reference.value,
-    )
+    settings = _settings(locals())
     scenarios = scenario_folders(case)
     if output is not None:
         claim_folder(output)
@@ -633,6 +578,21 @@ def convert(
     show_diagnostics(warnings, in_full=True)
     _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
     strictness.check(warnings)
+
+
+def _settings(options: Mapping[str, Any]) -> Settings:
+    """Return the settings among the options of `clear` or `couple`. Most settings are named like their option."""
+    by_name = {field.name: options[field.name] for field in fields(Settings) if field.name in options}
+    return replace(
+        Settings(**by_name),
+        convention=options["convention"].value if options["convention"] else None,
+        window_per_mwh=options["window"],
+        security=outage_list(options["security"]),
+        commitment=options["commitment"] or options["day_ahead"],
+        look_ahead_h=options["look_ahead"],
+        monitored=branch_list(options["monitored"]),
+        price_reference=options["price_reference"].value,
+    )
 
 
 def _plans(plan: bool | None, settings: Settings) -> Following:
