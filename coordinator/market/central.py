@@ -109,32 +109,17 @@ class NeededRows:
             if not any(one is given for given in (problem.losses, *problem.given))
         }
 
-    @property
-    def problem(self) -> Problem:
-        """The problem with the rows so far of losses, and of the other kinds that follow the dispatch."""
-        given = tuple(one for one in self.limits if one.follows_dispatch)
-        return replace(self._problem, losses=by_field(self.limits)[1], given=given)
+    def extend(self, columns: FloatArray, losses: Losses | None = None) -> bool:
+        """Add what a solution of `angle_program` shows to be missing. Return False if the solution is final.
 
-    @property
-    def outages(self) -> OutageLimits:
-        return by_field(self.limits)[0]
-
-    def program(self, *, elastic: bool) -> ProgramArrays:
-        """Return the `angle_program` with the rows so far."""
-        return _angle_program(self._problem, self.limits, elastic)
-
-    def extend(self, columns: FloatArray, added_w: FloatArray | None = None, losses: Losses | None = None) -> bool:
-        """Add what a solution of `program` shows to be missing. Return False if the solution is final.
-
-        `added_w` is what the caller's own columns inject at each bus. `losses` are those of the solution.
+        `losses` are those of the solution.
         """
         network, steps = self._problem.network, self._problem.steps.count
         for kind, search in self._searches.items():
             if self.limits[kind].follows_dispatch:
                 power_w = _whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
                 operation = self._problem.operation(power_w[:steps], power_w[steps:])
-                injection_w = operation.injection_w + (0 if added_w is None else _whole(added_w))
-                self.limits[kind] = self.limits[kind].at(operation._replace(injection_w=injection_w))
+                self.limits[kind] = self.limits[kind].at(operation)
             flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
             known = losses if losses is not None and isinstance(self.limits[kind], Losses) else self.limits[kind]
             if (better := search(known.beside(self.limits), flow_w)) is not None:
