@@ -44,7 +44,17 @@ from coordinator.market.coupling.public import (
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import DisplacedProblem, PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
-from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, expect_scope, from_fine, integers, only, parse
+from coordinator.market.coupling.wire import (
+    FINE_BITS,
+    HUB,
+    expect,
+    expect_scope,
+    from_fine,
+    integers,
+    only,
+    parse,
+    parse_interval,
+)
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply
 from coordinator.market.offers import MarketRules
@@ -162,20 +172,12 @@ class Hub:
         """
         after = self.copy()
         problem = after._next_round(submissions)
-        announced = read_announcement(problem, after._from_hub(pb.CouplingResult, result))
+        announced = read_announcement(problem, parse_interval(pb.CouplingResult, result, after._scope, after._interval))
         number = announced.message.round
         expect(number == after._round, HUB, f"the result is for round {number}, not {after._round}")
         check_announcement(problem, announced, self._rules)
         after._store_result(announced)
         vars(self).update(vars(after))
-
-    def _from_hub(self, kind: type[Any], message: bytes) -> Any:
-        """Parse a message from another hub node about the current interval."""
-        parsed = parse(kind, message, HUB)
-        expect_scope(parsed.scope, self._scope, HUB)
-        interval = only(parsed.intervals, HUB)
-        expect(interval.interval == self._interval, HUB, "it sent a message for another interval")
-        return interval
 
     def _next_round(self, submissions: Sequence[bytes]) -> RoundProblem:
         """Store the submissions of all regions and return the problem of the round."""
@@ -245,7 +247,7 @@ class Hub:
         Raises ProtocolError if an angle or price differs from this node's own by more than rounding. The hub is then
         unchanged.
         """
-        message = self._from_hub(pb.BoundaryState, state)
+        message = parse_interval(pb.BoundaryState, state, self._scope, self._interval)
         announced = BoundaryState(*map(integers, (message.angle, message.price_difference, message.flowgate_flow_w)))
         self._computed(injections).check(announced)
         self._boundary = announced

@@ -14,7 +14,6 @@ import hashlib
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
-from typing import Any
 
 import numpy as np
 
@@ -55,6 +54,7 @@ from coordinator.market.coupling.wire import (
     only,
     overwritten,
     parse,
+    parse_interval,
     runs,
     scattered,
     step_contents,
@@ -379,17 +379,9 @@ class RegionAgent(OfferingRegion):
             raise ProtocolError(HUB, "a boundary state arrived before the round's result; send the result first")
         return self._result
 
-    def _from_hub(self, kind: type[Any], message: bytes) -> Any:
-        """Parse a message from the hub about the current interval."""
-        parsed = parse(kind, message, HUB)
-        expect_scope(parsed.scope, self._scope, HUB)
-        interval = only(parsed.intervals, HUB)
-        expect(interval.interval == self._current.interval, HUB, "it sent a message about another interval")
-        return interval
-
     def open_round(self, message: bytes) -> None:
         """Activate the flowgates that the hub announces, in the announced order."""
-        opening = self._from_hub(pb.RoundOpening, message)
+        opening = parse_interval(pb.RoundOpening, message, self._scope, self._current.interval)
         expect(
             opening.round == self._current.round + 1,
             HUB,
@@ -486,7 +478,7 @@ class RegionAgent(OfferingRegion):
     def inject(self, message: bytes) -> bytes:
         """Store the round's result and return the region's equivalent injections at its boundary buses."""
         state, network = self._current, self._region.network
-        result = self._from_hub(pb.CouplingResult, message)
+        result = parse_interval(pb.CouplingResult, message, self._scope, self._current.interval)
         self._check_result(result, state)
         steps, rows = state.steps, len(self._rows)
         published, spared_w = np.split(self._accepted_w(result.acceptances[self.index]), [len(state.order)])
@@ -551,7 +543,7 @@ class RegionAgent(OfferingRegion):
         objective and the gap from the region's certificate, unless supply and demand differ in some component.
         """
         state, result = self._current, self._round_result
-        public = self._from_hub(pb.BoundaryState, message)
+        public = parse_interval(pb.BoundaryState, message, self._scope, self._current.interval)
         size = len(self._public.interconnection.boundary_ids)
         covered = len(public.angle) == size and len(public.price_difference) == size
         expect(

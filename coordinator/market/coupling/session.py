@@ -21,6 +21,7 @@ import hashlib
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TypeVar
 
 import numpy as np
@@ -150,24 +151,24 @@ class CouplingSession:
         regions, hub = self.regions, self.hub
         before = len(hub.gates)
         commitments = closure.parallel(
-            [_bound(r.commit, interval, s, window.within(round_limit)) for r, s in zip(regions, steps, strict=True)]
+            [partial(r.commit, interval, s, window.within(round_limit)) for r, s in zip(regions, steps, strict=True)]
         )
         self._count(traffic, "OfferCommitment", commitments)
         hub.start(interval, commitments, beacon)
         for number in range(1, round_limit + 1):
             submissions = watch.parallel([r.submit for r in regions])
-            result = watch.serial(_bound(hub.clear, submissions))
-            injections = watch.parallel([_bound(r.inject, result) for r in regions])
-            state = watch.serial(_bound(hub.boundary_state, injections))
-            votes = watch.parallel([_bound(r.vote, state) for r in regions])
-            decision = watch.serial(_bound(hub.tally, votes))
+            result = watch.serial(partial(hub.clear, submissions))
+            injections = watch.parallel([partial(r.inject, result) for r in regions])
+            state = watch.serial(partial(hub.boundary_state, injections))
+            votes = watch.parallel([partial(r.vote, state) for r in regions])
+            decision = watch.serial(partial(hub.tally, votes))
             self._count(traffic, "Submission", submissions)
             self._count(traffic, "BoundaryInjection", injections)
             self._count(traffic, "Vote", votes)
             traffic.count("CouplingResult", "hub", result)
             traffic.count("BoundaryState", "hub", state)
             traffic.count("RoundOpening", "hub", decision.opening)
-            watch.parallel([_bound(r.open_round, decision.opening) for r in regions])
+            watch.parallel([partial(r.open_round, decision.opening) for r in regions])
             if decision.agreement:
                 for region in regions:
                     region.close()
@@ -223,10 +224,6 @@ def congested_lines(cut: RegionCut, clearings: Sequence[Clearing], public: Publi
 
 def _accepts(vote: bytes) -> bool:
     return bool(pb.Vote.FromString(vote).intervals[0].accept)
-
-
-def _bound(function: Callable[..., _T], *arguments: object) -> Callable[[], _T]:
-    return lambda: function(*arguments)
 
 
 def split_book(cut: RegionCut, book: OfferBook, rules: MarketRules) -> list[StepTable]:

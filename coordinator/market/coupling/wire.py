@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Collection, Iterable, Sequence
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import numpy as np
 from google.protobuf.message import DecodeError, Message
@@ -56,6 +56,15 @@ def expect_scope(scope: _Scope, expected: _Scope, sender: int) -> None:
     )
     expect(scope.topology_id == expected.topology_id, sender, "the message is for another topology; publish it again")
     expect(sender < 0 or scope.region == sender, sender, f"the message gives its sender as region {scope.region}")
+
+
+def parse_interval(kind: type[Any], data: bytes, scope: _Scope, interval: Message, sender: int = HUB) -> Any:
+    """Return the content of a message. Raises ProtocolError unless the message is about this scope and interval."""
+    message = parse(kind, data, sender)
+    expect_scope(message.scope, scope, sender)
+    content = only(message.intervals, sender)
+    expect(content.interval == interval, sender, "it sent a message for another interval")
+    return content
 
 
 def expect(condition: bool, sender: int, problem: str) -> None:

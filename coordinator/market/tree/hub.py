@@ -19,7 +19,7 @@ from coordinator.market.coupling.public import (
 )
 from coordinator.market.coupling.published import Published
 from coordinator.market.coupling.rows.table import tie_loss_price
-from coordinator.market.coupling.wire import HUB, expect, expect_scope, from_fine, integers, only, parse
+from coordinator.market.coupling.wire import HUB, expect, expect_scope, from_fine, integers, parse, parse_interval
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed
 from coordinator.market.flowgate_program import ROOM_W
@@ -86,10 +86,7 @@ class GroupHub:
         self._interval, self._round, self._commitments = interval, 0, []
         self._submissions: dict[int, Submission] = {}
         for member, (data, scope) in enumerate(zip(commitments, self._scopes, strict=True)):
-            message = parse(pb.OfferCommitment, data, member)
-            expect_scope(message.scope, scope, member)
-            self._commitments.append(only(message.intervals, member))
-            expect(self._commitments[-1].interval == interval, member, "it sent a message for another interval")
+            self._commitments.append(parse_interval(pb.OfferCommitment, data, scope, interval, member))
 
     def collect(self, submissions: Sequence[bytes]) -> None:
         """Store the first submission of each member. Raises ProtocolError."""
