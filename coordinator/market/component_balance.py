@@ -15,7 +15,7 @@ import scipy.sparse as sp
 
 from coordinator.market.fixed_point import scaled
 from coordinator.market.sites import NO_CONVERTED_STEPS, ConvertedSteps, rounding_w
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.units import RATIO_BITS
 
 
@@ -74,15 +74,11 @@ class ComponentBalance:
 
     def exact_sums(self, quantity: IntArray) -> IntArray:
         """Return the same as `sums`, in integers."""
-        total = np.zeros(self.components, dtype=np.int64)
-        np.add.at(total, self.row, scaled(quantity[self.column], self.ratio))
-        return total
+        return sums_by(self.row, scaled(quantity[self.column], self.ratio), self.components)
 
     def worth(self, price: IntArray) -> IntArray:
         """Return the value per MWh of each offer step and link, given the price in each component."""
-        value = np.zeros(self.columns, dtype=np.int64)
-        np.add.at(value, self.column, scaled(price[self.row], self.ratio))
-        return value
+        return sums_by(self.column, scaled(price[self.row], self.ratio), self.columns)
 
     def room(self, quantity: FloatArray, lower: FloatArray, upper: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Return how far the injection into each component could rise, and how far it could fall. Ignore flowgates."""

@@ -44,7 +44,7 @@ from coordinator.market.fixed_point import (
 from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, Withdrawal
 from coordinator.market.offers import MarketRules
 from coordinator.market.voltages import Voltages
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.dc import RESISTANCE_BITS, UNLIMITED_W, DcNetwork
 
 TOLERANCE_PER_MILLE = 15
@@ -193,17 +193,17 @@ class Losses(Limits):
         """About twice the losses of each bus at `near_w`. A zone withdraws its losses in these proportions."""
         has_row = (self.passes > 0)[self.zone_of_end]
         end_w = self._line_loss_w(self.near_w) + has_row * np.sign(self.ends.resistance)
-        net_w = _sums(self.zone_of_end, end_w, len(self.loss_w))
-        cancels = _sums(self.zone_of_end, np.abs(end_w), len(net_w)) > _MOST_GROSS_PER_NET * np.abs(net_w)
+        net_w = sums_by(self.zone_of_end, end_w, len(self.loss_w))
+        cancels = sums_by(self.zone_of_end, np.abs(end_w), len(net_w)) > _MOST_GROSS_PER_NET * np.abs(net_w)
         # In both cases, the weights of a zone have a positive sum.
         sign = np.sign(np.where(cancels[self.zone_of_end], end_w, net_w[self.zone_of_end]))
         # Without any resistance, a zone can still have the losses of cores.
-        is_bare = has_row & (_sums(self.zone_of_end, np.abs(end_w), len(net_w)) == 0)[self.zone_of_end]
-        return _sums(self.ends.bus, sign * end_w + is_bare, len(self.zone))
+        is_bare = has_row & (sums_by(self.zone_of_end, np.abs(end_w), len(net_w)) == 0)[self.zone_of_end]
+        return sums_by(self.ends.bus, sign * end_w + is_bare, len(self.zone))
 
     @cached_property
     def _zone_weight_w(self) -> IntArray:
-        return _sums(self.zone, self._weight_w, len(self.loss_w))
+        return sums_by(self.zone, self._weight_w, len(self.loss_w))
 
     @property
     def range_w(self) -> IntArray:
@@ -241,7 +241,7 @@ class Losses(Limits):
 
     def true_w(self, flow_w: IntArray) -> IntArray:
         """Return each zone's sum of resistance * flow**2, and what its feeders add."""
-        dc_w = _sums(self.zone_of_end, self._line_loss_w(flow_w[self.ends.line]), len(self.loss_w)) // 2
+        dc_w = sums_by(self.zone_of_end, self._line_loss_w(flow_w[self.ends.line]), len(self.loss_w)) // 2
         return dc_w + self.added_by_feeders_w(flow_w)
 
     def gross_w(self, flow_w: IntArray) -> IntArray:
@@ -259,7 +259,7 @@ class Losses(Limits):
         if self.of_feeders is None:
             return np.zeros_like(self.loss_w)
         added_w = self.of_feeders.added_w(self._line_loss_w(flow_w[self.ends.line]))
-        return _sums(self.zone_of_end, added_w, len(self.loss_w)) // 2
+        return sums_by(self.zone_of_end, added_w, len(self.loss_w)) // 2
 
     def _are_idle(self, zones: BoolArray, flow_w: IntArray) -> BoolArray:
         if self.of_feeders is None or not zones.any():
@@ -301,7 +301,7 @@ class Losses(Limits):
 
     def _distance_w(self, end_w: IntArray, other_w: IntArray) -> IntArray:
         """Return each zone's gross losses at the difference of two sets of flows at the line ends."""
-        return _sums(self.zone_of_end, np.abs(self._line_loss_w(end_w - other_w)), len(self.loss_w)) // 2
+        return sums_by(self.zone_of_end, np.abs(self._line_loss_w(end_w - other_w)), len(self.loss_w)) // 2
 
     def _is_stale(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
         """Return True for each zone whose flows have left those of its slopes, by more than they alternate."""
@@ -352,7 +352,7 @@ class Losses(Limits):
         if swing is not None:
             swing = swing._replace(last_w=np.where(moves, sloped_w, self._last_w))
         marginal_w = self._marginal_w(scaled(self.ends.resistance, around_w), end_w)
-        exact_w = marginal_w - _sums(self.zone_of_end, line_w, len(passes)) // 2
+        exact_w = marginal_w - sums_by(self.zone_of_end, line_w, len(passes)) // 2
         limit_w = np.where(zones, exact_w, self.limit_w)
         return replace(self, around_w=around_w, near_w=near_w, limit_w=limit_w, passes=passes, swing=swing)
 
@@ -402,9 +402,3 @@ def _flows_that_lose(loss_w: IntArray, resistance: IntArray) -> IntArray:
     pairs = zip(loss_w.tolist(), resistance.tolist(), strict=True)
     squares = (max(0, (lost_w << RESISTANCE_BITS) // per_w) if per_w else 0 for lost_w, per_w in pairs)
     return np.array([min(isqrt(square), UNLIMITED_W) for square in squares], dtype=np.int64)
-
-
-def _sums(group: IntArray, values: IntArray, size: int) -> IntArray:
-    total = np.zeros(size, dtype=np.int64)
-    np.add.at(total, group, values)
-    return total

@@ -76,7 +76,7 @@ from coordinator.market.limits import Operation
 from coordinator.market.offers import MarketRules, Objective, StepKind, StepTable
 from coordinator.market.sites import component_at_sites, converted_steps, injection_at_buses, values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
 
@@ -453,8 +453,7 @@ class RegionAgent(OfferingRegion):
         state.order = np.concatenate([state.order, new])
         site_w = steps.injection_w(np.where(self._inframarginal(state), steps.width_w, 0))
         base = injection_at_buses(network, site_w)
-        per_component = np.zeros(self._public.component_count, dtype=np.int64)
-        np.add.at(per_component, self._component, base)
+        per_component = sums_by(self._component, base, self._public.component_count)
         # The hub needs factors for every site with a published offer step or the end of a link.
         sites = np.unique(np.append(steps.bus[state.order], integers(end.bus for end in self._region.link_ends)))
         loading_w, factors = self._factors.loading_w(base), self._factors.unsent(sites, self._pseudonym)

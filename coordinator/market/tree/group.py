@@ -17,7 +17,7 @@ from coordinator.market.tree.messages import ACCEPT, FACTOR_TYPE, Result, parsed
 from coordinator.market.tree.proof import composed
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
-from topology.arrays import IntArray
+from topology.arrays import IntArray, sums_by
 
 
 class MemberGroup(GroupHub):
@@ -82,8 +82,7 @@ class MemberGroup(GroupHub):
         key, first, self._merged_step = np.unique(
             np.stack([alike, pool.price_micro_per_mwh]), axis=1, return_index=True, return_inverse=True
         )
-        self._merged_w = np.zeros(len(first), dtype=np.int64)
-        np.add.at(self._merged_w, self._merged_step, pool.width_w)
+        self._merged_w = sums_by(self._merged_step, pool.width_w, len(first))
         sites, site = np.unique(key[0], return_inverse=True)
         steps = pb.IntervalSubmission(
             interval=self._interval,

@@ -38,7 +38,7 @@ from coordinator.market.tree.messages import ACCEPT, FACTOR_TYPE, Certified, Res
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.regions import Interconnection, RegionGrid
 
 
@@ -135,9 +135,7 @@ class MemberRegion(OfferingRegion):
         return message.SerializeToString(deterministic=True)
 
     def _by_component(self, power_w: IntArray) -> IntArray:
-        total_w = np.zeros(self._component_count, dtype=np.int64)
-        np.add.at(total_w, self._component, power_w)
-        return total_w
+        return sums_by(self._component, power_w, self._component_count)
 
     def vote(self, data: bytes) -> bytes:
         """Accept a round's result, or object with a new submission. Raises ProtocolError.

@@ -41,7 +41,7 @@ from gridaccord.studies.clearing.coupled import (
     RegionResult,
     UnitDispatch,
 )
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, sums_by
 from topology.composites import extra_buses
 from topology.dc import UNLIMITED_W, DcNetwork
 from topology.grid import INSIDE
@@ -225,16 +225,14 @@ def _withdrawn_w(coupled: CoupledInterval, dispatch: Sequence[UnitDispatch]) -> 
     for offer, unit in zip(coupled.offers, dispatch, strict=True):
         offered_w = min(sum(step.width_w for step in offer.steps), -offer.fixed_w) if offer.fixed_w < 0 else 0
         demand_w[position[offer.bus]] -= max(0, min(watts(unit.mw) - offer.fixed_w, offered_w))
-    at_real_sites_w = np.zeros_like(demand_w)
-    np.add.at(at_real_sites_w, network.real_site, demand_w)
-    return at_real_sites_w[: network.bus_count]
+    return sums_by(network.real_site, demand_w, len(demand_w))[: network.bus_count]
 
 
 def _drawn_by_converters_w(network: DcNetwork, site_w: IntArray) -> IntArray:
     ends = network.conversions
-    drawn_w = np.zeros(network.bus_count, np.int64)
-    np.add.at(drawn_w, ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0))
-    return drawn_w
+    return sums_by(
+        ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0), network.bus_count
+    )
 
 
 def _priced_demand(

@@ -17,7 +17,7 @@ from coordinator.market.errors import FixedPointRangeError
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, row_dots
 from coordinator.market.flowgate_program import FactorsBySite
 from coordinator.market.outages import OutageLimits
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 
 _BLOCK_ENTRIES = 1 << 15
 _SUM_LIMIT = 2.0**61
@@ -76,8 +76,7 @@ class SiteFactors(FactorsBySite):
         """Return `row_dots` of the matrix and these values. Raises FixedPointRangeError."""
         if np.bincount(self.site, np.abs(by_column.astype(np.float64))).max(initial=0) >= _SUM_LIMIT:
             raise FixedPointRangeError("the quantities at a bus add up to 2**61 or more; a quantity is out of range")
-        by_site = np.zeros(self.of_gates.shape[1], dtype=np.int64)
-        np.add.at(by_site, self.site, by_column)
+        by_site = sums_by(self.site, by_column, self.of_gates.shape[1])
         blocks = self._blocks(by_site != 0, len(self.of_gates if of_gates_only else self.line))
         return np.concatenate([row_dots(block, by_site[by_site != 0]) for block in blocks])
 
