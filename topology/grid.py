@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 import numpy as np
 
 from gridaccord_base.diagnostics import Code, Diagnostic, restored
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import Entry, reported
 from topology.arrays import FloatArray
@@ -499,9 +500,7 @@ class Grid:
         places = np.array(starts, dtype=np.int64), np.array(ends, dtype=np.int64)
         edges = coo_matrix((np.ones(len(starts)), places), shape=(len(self.buses), len(self.buses)))
         label = csgraph.connected_components(edges, directed=False)[1].tolist()
-        members: dict[int, list[str]] = {}
-        for bus, place in position.items():
-            members.setdefault(label[place], []).append(bus)
+        members = grouped((label[place], bus) for bus, place in position.items())
         components = [frozenset(buses) for buses in members.values()]
         return tuple(sorted(components, key=lambda c: (-len(c), min(position[bus] for bus in c))))
 

@@ -5,11 +5,12 @@ A check passes if the market has followed its rules. These rules allow last reso
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 import pyarrow as pa
 
 from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord_base.grouping import grouped
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
@@ -39,7 +40,7 @@ def last_resorts(tables: _Tables) -> dict[str, list[str]]:
         ("limits", "exceeded limits on sums of flows", exceeded.difference(_OF_FEEDERS)),
         ("voltages", "exceeded limits on voltages or currents", exceeded.intersection(_OF_FEEDERS)),
     )
-    return _by_check((check, words) for check, words, is_used in resorts if is_used)
+    return grouped((check, words) for check, words, is_used in resorts if is_used)
 
 
 def reservations(tables: _Tables) -> dict[str, list[str]]:
@@ -50,7 +51,7 @@ def reservations(tables: _Tables) -> dict[str, list[str]]:
     if any(row["excluded"] or not row["coupled"] for row in intervals):
         alone = "an area that cleared its own market was checked on its own"
         pairs += [(check, alone) for check in ("optimum", "schedule_cost", "outages")]
-    return _by_check(pairs)
+    return grouped(pairs)
 
 
 def outage_penalties(tables: _Tables) -> float:
@@ -66,10 +67,3 @@ def outage_penalties(tables: _Tables) -> float:
 
 def _overloaded(flows: pa.Table) -> pa.Table:
     return flows.filter(pa.array(abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy() > _TOLERANCE_MW))
-
-
-def _by_check(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
-    grouped: dict[str, list[str]] = {}
-    for check, words in pairs:
-        grouped.setdefault(check, []).append(words)
-    return grouped

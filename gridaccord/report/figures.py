@@ -25,6 +25,7 @@ from gridaccord.report.links import both_ways, real_prices
 from gridaccord.report.totals import page_totals
 from gridaccord.runs.results.overview import overview_of
 from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES, each_row
+from gridaccord_base.grouping import grouped
 from topology.grid import ELECTRICITY
 
 Json = dict[str, object]
@@ -174,9 +175,7 @@ def _mix(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
 
 def _series(table: pa.Table, names: Sequence[str], value: str, place: Place) -> list[dict[str, Any]]:
     """Group the rows by the columns `names`. For each group, return the column `value` as a list by interval."""
-    found: dict[tuple[object, ...], list[Mapping[str, object]]] = {}
-    for row in table.to_pylist():
-        found.setdefault(tuple(row[name] for name in names), []).append(row)
+    found = grouped((tuple(row[name] for name in names), row) for row in table.to_pylist())
     return [
         {name: rows[0][name] for name in names} | {value: _by_interval(rows, place, value)} for rows in found.values()
     ]
@@ -210,9 +209,7 @@ def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
 
 def lines_by_interval(table: pa.Table, place: Place) -> list[Json]:
     """Return each tie-line or link with its columns by interval."""
-    found: dict[str, list[Mapping[str, object]]] = {}
-    for row in table.to_pylist():
-        found.setdefault(row["branch"], []).append(row)
+    found = grouped((row["branch"], row) for row in table.to_pylist())
     names = ("branch", "from_bus", "to_bus", "from_region", "to_region")
     varying = ("flow_mw", "limit_mw", "binding", "shadow_price_eur_per_mwh", "rent_micro")
     series = [name for name in varying if name in table.column_names]
@@ -231,10 +228,7 @@ def _misfits(table: pa.Table) -> list[Json]:
 
 def _disputes(table: pa.Table) -> list[Json]:
     """Group the disputes by tie-line and suspected region. Return each group's start time, energy and money."""
-    found: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
-    for row in table.to_pylist():
-        if row["disputed"]:
-            found.setdefault((row["branch"], row["suspect"]), []).append(row)
+    found = grouped(((row["branch"], row["suspect"]), row) for row in table.to_pylist() if row["disputed"])
     return [
         {
             "branch": branch,

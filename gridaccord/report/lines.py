@@ -9,6 +9,7 @@ from typing import Any
 import pyarrow as pa
 
 from coordinator.market.offers import MICRO
+from gridaccord_base.grouping import grouped
 from topology.series import SECONDS_PER_HOUR
 
 
@@ -20,9 +21,7 @@ def limit_counts(tables: Mapping[str, pa.Table]) -> Counter[str]:
 
 def outage_figures(tables: Mapping[str, pa.Table]) -> list[dict[str, object]]:
     """Return each outage that limits the market, the dearest first. If not `is_complete`, some costs are unknown."""
-    by_outage: dict[str, list[dict[str, Any]]] = {}
-    for row in tables["outages"].to_pylist():
-        by_outage.setdefault(row["outage"], []).append(row)
+    by_outage = grouped((row["outage"], row) for row in tables["outages"].to_pylist())
     found: list[dict[str, Any]] = []
     for outage, rows in by_outage.items():
         costs = [row["outage_cost_eur"] for row in rows if row["outage_cost_eur"] is not None]

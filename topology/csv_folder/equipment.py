@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.composites import power_factor_curve
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
@@ -110,9 +111,7 @@ def _with_inverters(
         name = row.known("id", max_mw)
         if data.units.setdefault(name, UnitData.fixed(0.0)).regulates:
             raise row.error(f"{name} holds a voltage", "give it equal min_mvar and max_mvar in ac/units.csv")
-    points: dict[str, list[Row]] = {}
-    for row in curve_rows:
-        points.setdefault(row.text("id"), []).append(row)
+    points = grouped((row.text("id"), row) for row in curve_rows)
     for name, rows in points.items():
         data.curves[name] = _curve(rows, max_mw[name])
         data.units[name] = UnitData.fixed(0.0)

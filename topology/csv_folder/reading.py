@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TypeVar, get_args
 
 from gridaccord_base.diagnostics import without
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import OTHER_FILES, Account, Entry, Use, reported
 from topology.composites import Mix, lossy_link, mix
@@ -186,9 +187,7 @@ def with_files_used(case: Case, path: Path, names: Container[str]) -> Case:
 
 def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface, Row]:
     """Return each interface with its first row. It has a row for each branch, and any of these can give its limits."""
-    rows_of: dict[str, list[Row]] = {}
-    for row in rows:
-        rows_of.setdefault(row.text("id"), []).append(row)
+    rows_of = grouped((row.text("id"), row) for row in rows)
     found = {}
     for name, own in rows_of.items():
         weights = tuple((row.known("branch", branches), row.number("weight", 1.0)) for row in own)
@@ -198,9 +197,7 @@ def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface
 
 def _outages(rows: Iterable[Row]) -> dict[NamedOutage, Row]:
     """Return each outage with its first row. It has a row for each element that fails."""
-    rows_of: dict[str, list[Row]] = {}
-    for row in rows:
-        rows_of.setdefault(row.text("id"), []).append(row)
+    rows_of = grouped((row.text("id"), row) for row in rows)
     kinds, found = ("branch", "link", "unit"), {}
     for name, own in rows_of.items():
         failing = (tuple(row.text("element") for row in own if row.choice("kind", kinds) == kind) for kind in kinds)
@@ -406,9 +403,7 @@ def _converters(rows: Iterable[Row], bus_of: Mapping[str, Bus]) -> Iterator[tupl
 
     Rows with the same id describe different operating points of one converter.
     """
-    rows_of: dict[str, list[Row]] = {}
-    for row in rows:
-        rows_of.setdefault(row.text("id"), []).append(row)
+    rows_of = grouped((row.text("id"), row) for row in rows)
     for first, *others in rows_of.values():
         _check_points(first, others)
         from_bus = first.text("from_bus")

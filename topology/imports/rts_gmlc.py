@@ -21,6 +21,7 @@ from typing import Any
 import numpy as np
 
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import OTHER_FILES, Account, Known, Use
 from topology.arrays import FloatArray
@@ -404,9 +405,7 @@ def _data_file(folder: Folder, pointer: Row) -> Path:
 
 
 def _series(folder: Folder, chosen: Sequence[Row], draft: Draft, unit_of_reservoir: Mapping[str, str]) -> Series:
-    by_file: dict[Path, list[Row]] = {}
-    for pointer in filter(_is_read, chosen):
-        by_file.setdefault(_data_file(folder, pointer), []).append(pointer)
+    by_file = grouped((_data_file(folder, pointer), pointer) for pointer in filter(_is_read, chosen))
     times: list[datetime] = []
     columns: dict[Key, FloatArray] = {}
     for file, pointers in by_file.items():

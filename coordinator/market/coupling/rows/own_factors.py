@@ -20,6 +20,7 @@ from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
 from coordinator.market.limits import FlowSums
 from coordinator.market.sites import values_at_sites
+from gridaccord_base.grouping import grouped
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.kron import KronReduction
@@ -103,9 +104,7 @@ class OwnFactors:
     def unsent(self, sites: IntArray, pseudonym: IntArray) -> list[pb.FactorBlock]:
         """Return the factors of these sites that the hub lacks, as matrices with a row for each flowgate."""
         missing, blocks = ~self._sent[:, sites], []
-        gates_of_pattern: dict[bytes, list[int]] = {}
-        for gate, packed in enumerate(np.packbits(missing, axis=1)):
-            gates_of_pattern.setdefault(packed.tobytes(), []).append(gate)
+        gates_of_pattern = grouped((packed.tobytes(), gate) for gate, packed in enumerate(np.packbits(missing, axis=1)))
         for _, gates in sorted(gates_of_pattern.items()):
             if (chosen := sites[missing[gates[0]]]).size:
                 index = np.ix_(gates, chosen)
