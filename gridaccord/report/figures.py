@@ -305,33 +305,22 @@ def _bills(table: pa.Table) -> list[Json]:
     totals = {"metered_mwh": "last", "paid_micro": "sum", "version": "max", "substituted": "last"}
     in_order = table.select([*keys, *totals]).sort_by("version")
     latest = in_order.group_by(keys, use_threads=False).aggregate([*totals.items()])
-    sums: dict[tuple[str, str], Json] = {}
-    for row in each_row(latest.drop_columns(["interval", "resource"])):
-        entry = sums.setdefault(
-            (row["region"], row["kind"]),
-            {
-                "region": row["region"],
-                "kind": row["kind"],
-                "bills": 0,
-                "corrections": 0,
-                "substituted": 0,
-                "injected_mwh": 0.0,
-                "withdrawn_mwh": 0.0,
-                "credit_micro": 0,
-            },
-        )
-        energy = row["metered_mwh_last"]
-        amounts = {
+    rows = (
+        {
+            **row,
             "bills": 1,
             "corrections": row["version_max"] - 1,
             "substituted": int(row["substituted_last"]),
-            "injected_mwh": max(energy, 0.0),
-            "withdrawn_mwh": max(-energy, 0.0),
+            "injected_mwh": max(row["metered_mwh_last"], 0.0),
+            "withdrawn_mwh": max(-row["metered_mwh_last"], 0.0),
             "credit_micro": row["paid_micro_sum"],
         }
-        for name, amount in amounts.items():
-            entry[name] = cast(float, entry[name]) + amount
-    return sorted(sums.values(), key=lambda entry: (str(entry["region"]), str(entry["kind"])))
+        for row in each_row(latest.drop_columns(["interval", "resource"]))
+    )
+    amounts = ["bills", "corrections", "substituted", "injected_mwh", "withdrawn_mwh", "credit_micro"]
+    return sorted(
+        _summed(rows, ["region", "kind"], amounts), key=lambda entry: (str(entry["region"]), str(entry["kind"]))
+    )
 
 
 def _contracts(table: pa.Table) -> list[Json]:
@@ -422,12 +411,11 @@ def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
 
 def _refused(table: pa.Table) -> list[Json]:
     """Count events such as refusals, missing bills and absent validators. Group them by kind and reason."""
-    counts: dict[tuple[str, str], int] = {}
+    counts = Counter[tuple[str, str]]()
     for row in table.to_pylist():
         if row["kind"] not in ("fault", "recovered"):
             reason = str(json.loads(row["detail"] or "{}").get("reason", ""))
-            key = (row["kind"], _NUMBER.sub("…", reason))
-            counts[key] = counts.get(key, 0) + 1
+            counts[row["kind"], _NUMBER.sub("…", reason)] += 1
     return [{"kind": kind, "reason": reason, "count": count} for (kind, reason), count in sorted(counts.items())]
 
 
