@@ -100,7 +100,6 @@ class Node:
         self.executed: dict[bytes, ChainState] = {}
         self.state = chain.application.genesis
         self.signer = chain.application.signer(self.seat, 0)
-        self.delivered_now = False
         self.needs_new_key = False
         skew = chain.options.skew_ns
         self.skew_ns = chain.world.rng.randrange(skew) if skew else 0
@@ -357,7 +356,6 @@ class Node:
         self.disk.append(StoredBlock(header, effect.certificate))
         self.state = after
         self.executed[header.digest] = after
-        self.delivered_now = True
         if len(self.executed) > 64:
             height = header.height
             self.executed = {key: one for key, one in self.executed.items() if one.header.height >= height}

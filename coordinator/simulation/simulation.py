@@ -130,7 +130,9 @@ class Simulation:
 
     def run(self) -> Outcome:
         """Run both phases. A failure is reported in the outcome rather than raised."""
-        return self._outcome(*failure_of(self._phases))
+        failure = failure_of(self._phases)
+        healing_ns = self._done_ns - self._healed_ns
+        return outcome_of(self.seed, [self.chain], self.options.line(), healing_ns, *failure)
 
     def _phases(self) -> None:
         self.chain.start()
@@ -155,21 +157,25 @@ class Simulation:
         self._done_ns = world.now_ns
         world.run(max(RUN_DELTAS * DELTA_NS, world.now_ns), lambda: world.events >= RUN_EVENTS)
 
-    def _outcome(self, kind: str | None, failure: str | None) -> Outcome:
-        world, chain = self.world, self.chain
-        where = f"seed {self.seed}, t={world.now_ns / DELTA_NS:.1f} deltas, {world.trace.last}: {failure}"
-        return Outcome(
-            self.seed,
-            world.events,
-            len(chain.oracle.finalized) - 1,
-            sum(node.restarts for node in chain.nodes),
-            chain.oracle.finalized[-1].epoch + 1,
-            max(0, self._done_ns - self._healed_ns) / DELTA_NS,
-            world.trace.digest,
-            self.options.line(),
-            kind,
-            None if failure is None else where,
-        )
+
+def outcome_of(
+    seed: int, chains: list[Chain], options: str, healing_ns: int, kind: str | None, failure: str | None
+) -> Outcome:
+    """Return the result of a run on these chains, which share one world."""
+    world = chains[0].world
+    where = f"seed {seed}, t={world.now_ns / DELTA_NS:.1f} deltas, {world.trace.last}: {failure}"
+    return Outcome(
+        seed,
+        world.events,
+        sum(len(chain.oracle.finalized) - 1 for chain in chains),
+        sum(node.restarts for chain in chains for node in chain.nodes),
+        sum(chain.oracle.finalized[-1].epoch + 1 for chain in chains),
+        max(0, healing_ns) / DELTA_NS,
+        world.trace.digest,
+        options,
+        kind,
+        None if failure is None else where,
+    )
 
 
 def failure_of(run: Callable[[], None]) -> tuple[str | None, str | None]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass, field
 from functools import partial
@@ -38,17 +38,15 @@ class Settings:
     validators: int | None
     faults: tuple[Fault, ...]
 
-    def run(self, seed: int) -> Outcome:
-        """Run one seed."""
+    def run(self, seed: int, sink: Callable[[str], None] | None = None) -> Outcome:
+        """Run one seed. `sink` gets a line for each event."""
         if self.regions == 1:
-            return run_seed(seed, self.faults, self.validators)
-        return run_interchain_seed(seed, self.regions, self.validators or 4, self.faults)
+            return run_seed(seed, self.faults, self.validators, sink)
+        return run_interchain_seed(seed, self.regions, self.validators or 4, self.faults, sink)
 
     def trace(self, seed: int) -> Outcome:
         """Run one seed and print its events on standard output."""
-        if self.regions == 1:
-            return run_seed(seed, self.faults, self.validators, sink=echo)
-        return run_interchain_seed(seed, self.regions, self.validators or 4, self.faults, sink=echo)
+        return self.run(seed, echo)
 
     def json(self) -> Json:
         """Return the settings as they appear in the results, and in the first line of the file for `--resume`."""

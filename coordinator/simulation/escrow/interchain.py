@@ -55,6 +55,7 @@ from coordinator.simulation.simulation import (
     describe_stuck,
     failure_of,
     make_chain,
+    outcome_of,
     replay,
 )
 from coordinator.simulation.trace import Trace
@@ -146,7 +147,11 @@ class Interchain:
 
     def run(self) -> Outcome:
         """Run with faults, then heal the network and let all settlements end. A failure is returned, not raised."""
-        return self._outcome(*failure_of(self._phases))
+        failure = failure_of(self._phases)
+        options = " | ".join(f"{name} {chain.options.line()}" for name, chain in self.chains.items())
+        outcome = outcome_of(self.seed, [*self.chains.values()], options, self._done_ns - self._healed_ns, *failure)
+        books = self.hub.oracle.states[-1].books
+        return replace(outcome, settlements=len(books.observed.decided) if isinstance(books, HubLedger) else 0)
 
     def _phases(self) -> None:
         for chain in self.chains.values():
@@ -298,24 +303,6 @@ class Interchain:
             if self.world.rng.random() < 0.85:
                 self._submit(self.chains[leg.region], EXPECT + Netting(nonce, (leg,)).encode())
         self._submit(self.hub, NETTING + Netting(nonce, legs).encode())
-
-    def _outcome(self, kind: str | None, failure: str | None) -> Outcome:
-        world, chains = self.world, list(self.chains.values())
-        where = f"seed {self.seed}, t={world.now_ns / DELTA_NS:.1f} deltas, {world.trace.last}: {failure}"
-        books = self.hub.oracle.states[-1].books
-        return Outcome(
-            self.seed,
-            world.events,
-            sum(len(chain.oracle.finalized) - 1 for chain in chains),
-            sum(node.restarts for chain in chains for node in chain.nodes),
-            sum(chain.oracle.finalized[-1].epoch + 1 for chain in chains),
-            max(0, self._done_ns - self._healed_ns) / DELTA_NS,
-            world.trace.digest,
-            " | ".join(f"{name} {chain.options.line()}" for name, chain in self.chains.items()),
-            kind,
-            None if failure is None else where,
-            len(books.observed.decided) if isinstance(books, HubLedger) else 0,
-        )
 
 
 def run_interchain_seed(
