@@ -62,27 +62,14 @@ def clear_json(report: ClearReport, case: str) -> Json:
         "time": result.interval.time or None,
         "convention": report.settings.convention,
         "relaxed_minimum": report.relaxed_minimum,
-        "objective": result.objective,
-        "production_cost": result.production_cost,
-        "co2_t_per_h": result.co2_t_per_h,
-        "rounds": result.rounds,
+        **_result_json(result),
         "regions": len({region.name for region in result.regions}),
         "bytes": report.bytes_setup + result.bytes_sent,
         "bytes_setup": report.bytes_setup,
         "bytes_by_sender": dict(result.bytes_by_sender),
-        "gap": result.gap,
         "gap_relative": result.gap_relative,
-        "seconds": result.seconds,
         "gate_closure_seconds": result.gate_closure_seconds,
-        "disclosed_share": result.disclosed_share,
-        "lmp_min": result.lmp_min,
-        "lmp_weighted": result.lmp_weighted,
-        "lmp_mean": result.lmp_mean,
-        "lmp_max": result.lmp_max,
-        "by_region": [asdict(region) for region in result.regions],
         "links": [{"name": link.name, "flow_mw": link.flow_mw} for link in result.links],
-        **_constraints_json(result),
-        **_tables_json(result),
         **diagnostics_json([*map(restored, report.warnings)]),
     }
     if report.central is not None:
@@ -110,21 +97,8 @@ def interval_json(result: IntervalResult) -> Json:
         "time": result.interval.time,
         "duration_s": result.interval.duration_s,
         "weight_h": result.interval.hours,
-        "objective": result.objective,
-        "production_cost": result.production_cost,
-        "co2_t_per_h": result.co2_t_per_h,
-        "rounds": result.rounds,
+        **_result_json(result),
         "bytes": result.bytes_sent,
-        "gap": result.gap,
-        "seconds": result.seconds,
-        "disclosed_share": result.disclosed_share,
-        "lmp_min": result.lmp_min,
-        "lmp_weighted": result.lmp_weighted,
-        "lmp_mean": result.lmp_mean,
-        "lmp_max": result.lmp_max,
-        "by_region": [asdict(region) for region in result.regions],
-        **_constraints_json(result),
-        **_tables_json(result),
     }
 
 
@@ -152,8 +126,21 @@ def _heading(settings: Settings) -> Json:
     return {"version": release(), "seed": settings.seed, "asset": settings.asset}
 
 
-def _constraints_json(result: IntervalResult) -> Json:
+def _result_json(result: IntervalResult) -> Json:
+    """Return what both `clear` and `couple` print about an interval."""
     return {
+        "objective": result.objective,
+        "production_cost": result.production_cost,
+        "co2_t_per_h": result.co2_t_per_h,
+        "rounds": result.rounds,
+        "gap": result.gap,
+        "seconds": result.seconds,
+        "disclosed_share": result.disclosed_share,
+        "lmp_min": result.lmp_min,
+        "lmp_weighted": result.lmp_weighted,
+        "lmp_mean": result.lmp_mean,
+        "lmp_max": result.lmp_max,
+        "by_region": [asdict(region) for region in result.regions],
         "congested": [
             {
                 "name": branch.name,
@@ -173,12 +160,9 @@ def _constraints_json(result: IntervalResult) -> Json:
         "violations": [asdict(power) for power in result.violations],
         "overloads": [asdict(overload) for overload in result.overloads],
         "penalties": asdict(result.penalties),
+        **{name: records(result, name) for name in ("dispatch", "flows")},
+        **({"own_lmp": dict(result.own_lmp)} if result.own_lmp else {}),
     }
-
-
-def _tables_json(result: IntervalResult) -> Json:
-    tables: Json = {name: records(result, name) for name in ("dispatch", "flows")}
-    return tables | ({"own_lmp": dict(result.own_lmp)} if result.own_lmp else {})
 
 
 def by_shadow_price(branches: Iterable[BranchFlow]) -> list[BranchFlow]:
