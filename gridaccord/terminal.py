@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 _CONTROLS = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 """Control characters, and marks that reverse the direction of text. Tabs and the ends of lines pass."""
 
+AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 Strict = Annotated[bool, typer.Option("--strict", help="Fail on a suspect input or an inexact result.")]
 Accept = Annotated[
     list[str] | None,
@@ -29,6 +31,11 @@ Accept = Annotated[
 def echo(message: object = "", *, err: bool = False, nl: bool = True) -> None:
     """Print a message. Control characters appear as the escapes of JSON, so JSON keeps its meaning."""
     typer.echo(_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", str(message)), err=err, nl=nl)  # noqa: TID251
+
+
+def progress_printer(quiet: bool) -> Callable[[str], None]:
+    """Return a function that prints a line of progress on standard error, or nothing with `--quiet`."""
+    return lambda line: None if quiet else echo(line, err=True)
 
 
 def show_caution(diagnostics: Iterable[Diagnostic]) -> None:

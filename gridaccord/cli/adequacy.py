@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -44,8 +44,8 @@ def adequacy(
     resume: Annotated[bool, typer.Option("--resume", help="Continue or extend the samples in --output.")] = False,
     address: Address = None,
     workers: Workers = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
     strict: Strict = False,
     accept: Accept = None,
 ) -> None:
@@ -55,10 +55,7 @@ def adequacy(
     from gridaccord.api.studies import Study
     from gridaccord.studies.adequacy.sampling import assess
 
-    def say(line: str) -> None:
-        if not quiet:
-            echo(line, err=True)
-
+    say = progress_printer(quiet)
     keys: dict[str, Any] = {"seed": seed, "allow_unread": allow_unread or None}
     study = Study(case, **{key: value for key, value in keys.items() if value is not None})
     scenario = study.scenario.with_strictness(strict, accept)

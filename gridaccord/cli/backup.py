@@ -23,23 +23,23 @@ from gridaccord.backup.restoring import can_rejoin, restore_ledger, restore_node
 from gridaccord.backup.saving import save
 from gridaccord.billing.invoices.ledger import is_invoice_folder, ledger_path, place_of
 from gridaccord.billing.invoices.validator import has_one_validator
-from gridaccord.terminal import echo, show_diagnostics
+from gridaccord.terminal import Quiet, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 
 _HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of the node, or a folder of invoices.")]
 _Json = Annotated[bool, typer.Option("--json", help="Print JSON.")]
-_Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
 def backup(
     home: _HomePath,
     output: Annotated[Path, typer.Option("--output", "-o", help="A new folder. It will hold private keys.")],
     as_json: _Json = False,
-    quiet: _Quiet = False,
+    quiet: Quiet = False,
 ) -> None:
     """Back up a node's keys, settings and ledgers, or a folder of invoices. The node may keep running."""
+    say = progress_printer(quiet)
     saving = save_invoices if is_invoice_folder(home) else save
-    manifest = saving(home, output, lambda name: _progress(f"copying {name}", quiet))
+    manifest = saving(home, output, lambda name: say(f"copying {name}"))
     diagnostics = [*_diagnostics(home, manifest, is_restored=False)]
     _show(manifest, f"{output}: backup of {manifest.node}, with its private keys", diagnostics, as_json)
 
@@ -49,11 +49,12 @@ def restore(
     home: _HomePath,
     chain: Annotated[str | None, typer.Option(help="Replace only this chain's ledger, in a stopped node.")] = None,
     as_json: _Json = False,
-    quiet: _Quiet = False,
+    quiet: Quiet = False,
 ) -> None:
     """Restore a node or a folder of invoices. A node votes again only when it cannot contradict a forgotten vote."""
+    say = progress_printer(quiet)
     manifest = read_manifest(source)
-    _progress(f"restoring the backup of {manifest.created}", quiet)
+    say(f"restoring the backup of {manifest.created}")
     if has_invoices(manifest) and chain is None:
         restore_invoices(source, home)
         result = f"{home}: restored {manifest.node}; never issue invoices from another copy again"
@@ -68,11 +69,6 @@ def restore(
         manifest.heights = {chain: manifest.heights[chain]}
     diagnostics = [*_diagnostics(home, manifest, is_restored=True)]
     _show(manifest, result, diagnostics, as_json)
-
-
-def _progress(text: str, quiet: bool) -> None:
-    if not quiet:
-        echo(text, err=True)
 
 
 def _diagnostics(folder: Path, manifest: Manifest, *, is_restored: bool) -> Iterator[Diagnostic]:

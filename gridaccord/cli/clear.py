@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import nullcontext
 from dataclasses import asdict, fields, replace
 from enum import StrEnum
@@ -49,7 +49,7 @@ from gridaccord.studies.clearing.output import (
 )
 from gridaccord.studies.clearing.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.studies.clearing.summary import summarize
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.verdicts import StrictError, Strictness
@@ -250,11 +250,9 @@ AllowUnread = Annotated[
     bool,
     typer.Option("--allow-unread", help="Go on without the records that cannot be read, although they carry power."),
 ]
-AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
-Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
-def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> tuple[Case, Strictness]:
+def _case_with_series(path: Path, allow_unread: bool, say: Callable[[str], None]) -> tuple[Case, Strictness]:
     """Read a case, or that of a scenario with its keys `strict` and `accept`. Show how each file of series was read."""
     if path.suffix.lower() not in (".yaml", ".yml"):
         return read_case(path, plan="never", allow_unread=allow_unread), Strictness()
@@ -263,7 +261,7 @@ def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> tuple[Case
     case = scenario.model_copy(update=reading).read_case()
     case = replace(case, warnings=(*case.warnings, *free_energy_warnings(case)))
     for entry in scenario.series:
-        _progress(described(entry), quiet)
+        say(described(entry))
     keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}
     if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes", "strict", "accept"}):
         warning = f"keys of the scenario that are no part of its case, and are left out: {', '.join(unused)}"
@@ -280,13 +278,14 @@ def validate(
     accept: Accept = None,
 ) -> None:
     """Check a case, and list its contents, what becomes of each kind of record, and possible mistakes."""
+    say = progress_printer(quiet)
     documents: list[Json] = []
     refused: list[Diagnostic] = []
     for path in scenario_folders(case):
         if documents and not as_json:
             echo()
-        _progress(f"reading {path}", quiet)
-        content, keys = _case_with_series(path, allow_unread, quiet)
+        say(f"reading {path}")
+        content, keys = _case_with_series(path, allow_unread, say)
         intervals = market_intervals(content, str(path))
         extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
         check_case(content, [intervals[number] for number in extremes])
@@ -357,22 +356,17 @@ def clear(
     """Clear one interval of a case: prices, flows and dispatch."""
     strictness = strictness_of(strict, accept)
     settings = _settings(locals())
-    _progress(f"reading {case}", quiet)
+    say = progress_printer(quiet)
+    say(f"reading {case}")
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
     content = with_parts_apart(content) if settings.voltage else content
     intervals = market_intervals(content, str(case))
     interval = interval_at(intervals, time, str(case))
     if settings.commitment:
-        _progress(_COMMITTING, quiet)
-    study = Study(
-        content,
-        settings,
-        intervals if settings.commitment else [interval],
-        ac=ac,
-        say=lambda line: _progress(line, quiet),
-    )
+        say(_COMMITTING)
+    study = Study(content, settings, intervals if settings.commitment else [interval], ac=ac, say=say)
     stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
-    _progress(f"coupling {len(study.region_names)} regions", quiet)
+    say(f"coupling {len(study.region_names)} regions")
     result = study.couple(interval, restarts_totals=True)
     totals = {"totals": study.totals}
     report = ClearReport(
@@ -491,7 +485,7 @@ def _run_scenario(
 
     if settings.commitment:
         show_line(_COMMITTING)
-    study = Study(case, settings, intervals, ac=ac, say=lambda line: _progress(line, quiet))
+    study = Study(case, settings, intervals, ac=ac, say=progress_printer(quiet))
     stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
     intervals = study.intervals
     show_line(
@@ -561,7 +555,8 @@ def convert(
     accept: Accept = None,
 ) -> None:
     """Write a case as a folder of CSV files, or as a PyPSA network."""
-    content, keys = _case_with_series(case, allow_unread, quiet)
+    say = progress_printer(quiet)
+    content, keys = _case_with_series(case, allow_unread, say)
     strictness = strictness_of(strict, accept, keys)
     warnings = [*with_lost_budgets(content), *copy_warnings(content)]
     stop_if_refused(strictness, warnings)
@@ -576,7 +571,7 @@ def convert(
     else:
         write_csv_folder(content, target)
     show_diagnostics(warnings, in_full=True)
-    _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
+    say(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units")
     strictness.check(warnings)
 
 
@@ -613,11 +608,6 @@ def _plans(plan: bool | None, settings: Settings) -> Following:
     if plan is not None:
         return plan or "never"
     return "never" if settings.saved else settings.relax_minimum is None and not is_own_market
-
-
-def _progress(line: str, quiet: bool) -> None:
-    if not quiet:
-        echo(line, err=True)
 
 
 def _print_json(document: Json) -> None:

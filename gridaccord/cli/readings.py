@@ -37,7 +37,16 @@ from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.ledgers.run_ledgers import region_ledgers
 from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
 from gridaccord.strictness import strictness_of
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
+from gridaccord.terminal import (
+    Accept,
+    Quiet,
+    Strict,
+    echo,
+    progress_printer,
+    show_caution,
+    show_diagnostics,
+    table_console,
+)
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.quantities import QuantityError, read_quantity
@@ -120,7 +129,7 @@ def import_file(
     stamp: Annotated[Stamp | None, _format("Whether a time is the start or the end of its interval.")] = None,
     chain: Region = "",
     as_json: AsJson = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     clock_column: Annotated[str | None, _format("The column with the time of day, beside a date.")] = None,
     quality_column: Annotated[str | None, _format("The column that tells measured values from estimates.")] = None,
     measured: Annotated[str | None, _format("The qualities that mean a measured value, separated by commas.")] = None,
@@ -142,11 +151,7 @@ def import_file(
     found, form, header = formats.read(file, given)
     targets = {name: target for name, _, target in (one.rpartition("=") for one in meter or ())}
     naming = Naming(targets, resource, form.direction, formats.meters)
-
-    def progress(text: str) -> None:
-        if not quiet:
-            echo(text, err=True)
-
+    progress = progress_printer(quiet)
     if earlier := [f"{name}: {one}" for name, one in options_in(form).items() if name not in options_in(given)]:
         progress(f"read with {', '.join(earlier)}, as {formats.path} says")
     diagnostics = list(found.warnings)

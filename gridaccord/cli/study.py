@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     diagnostics_json,
     note_texts,
@@ -61,7 +61,7 @@ def study(
     address: Address = None,
     workers: Workers = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     strict: Strict = False,
     accept: Accept = None,
     take_out: Annotated[
@@ -81,10 +81,7 @@ def study(
     from gridaccord.studies.parts.jobs import run_study
     from gridaccord.studies.study_folder.folder import StudyFolder
 
-    def say(line: str) -> None:
-        if not quiet:
-            echo(line, err=True)
-
+    say = progress_printer(quiet)
     started_s = time.monotonic()
     source = Study(scenario, part_days=part_days) if part_days else Study(scenario)
     settings = source.scenario.with_strictness(strict, accept)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     note_texts,
     records,
@@ -60,7 +60,7 @@ def sweep(
     resume: Annotated[bool, typer.Option("--resume", help="Continue the sweep in --output.")] = False,
     address: Address = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     hourly: Annotated[bool, typer.Option("--hourly", help="Also keep the results of every interval.")] = False,
     workers: Workers = None,
     in_process: Annotated[bool, typer.Option("--in-process", help="With chains: one process for each run.")] = False,
@@ -204,15 +204,10 @@ class _Progress:
 
     def __init__(self, plan: Sweep, quiet: bool) -> None:
         self._plan = plan
-        self._quiet = quiet
+        self.say = progress_printer(quiet)
         self.kept = self.failed = 0
         self.unverified = 0
         self.worst_gap = 0.0
-
-    def say(self, line: str) -> None:
-        """Print a line, unless `quiet` is set."""
-        if not self._quiet:
-            echo(line, err=True)
 
     def finished(self, one: Finished) -> None:
         """Count and print a finished combination."""

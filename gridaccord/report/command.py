@@ -50,7 +50,7 @@ from gridaccord.strictness import strictness_of
 from gridaccord.studies.adequacy.folder import AdequacyFolder
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts, restored
 from gridaccord_base.verdicts import doubts
 from topology.ac.check import summary_lines
@@ -63,8 +63,6 @@ RunPath = Annotated[
     Path,
     typer.Argument(metavar="RUN", help="The folder of a run, of a node or of a study."),
 ]
-AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
-Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 WithAc = Annotated[bool, typer.Option("--ac", help="Also check the schedules with an AC power flow.")]
 
 
@@ -86,11 +84,7 @@ def report(
         strictness.check(_report_study(run, as_json), run)
         return
     _check_has_one_market(run)
-
-    def show_progress(line: str) -> None:
-        if not quiet:
-            echo(line, err=True)
-
+    show_progress = progress_printer(quiet)
     verification, counts = create_report(run, show_progress, ac)
     diagnostics = read_diagnostics(run)
     if as_json:

@@ -29,7 +29,7 @@ from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.ledgers.reconciliation import differences_of, hub_ledger
 from gridaccord.ledgers.run_ledgers import chain_file, is_region
-from gridaccord.terminal import echo
+from gridaccord.terminal import AsJson, Quiet, echo
 from gridaccord_base.errors import ConfigurationError
 
 if TYPE_CHECKING:
@@ -50,8 +50,6 @@ CheckpointFile = Annotated[
         help="A recent checkpoint from somebody you trust. It exposes forgeries by former validators.",
     ),
 ]
-AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
-Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
 @dataclass(frozen=True, slots=True)
