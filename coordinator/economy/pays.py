@@ -10,7 +10,7 @@ must therefore compile the same terms to the same text.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from fractions import Fraction
 from functools import lru_cache, reduce
 from typing import NamedTuple
@@ -45,6 +45,7 @@ _MONTH_S = (Factor(_DAYS_OF_MONTH, is_positive=True), Factor("day_s", is_positiv
 """Each local day bears an equal part of a monthly amount."""
 _CONVERSION = re.compile(r"[1-9]\d+(\.\d+)?|0\.0*10*")
 """A bare factor from 10 up, or 0.1, 0.01 and so on, converts cents, kilowatts or months by hand."""
+WITHOUT_PERIOD = "without its period, as in `2 %` for each year or `2000 kWh` for each month, and without duration_s"
 
 Quantities = tuple[tuple[str, str], ...]
 
@@ -87,6 +88,12 @@ def compile_pays(pays: str, quantities: Quantities, currency: str, *, is_right: 
     facts = names.intersection(_FACTS)
     paid_facts = facts.intersection(_leaves(term, with_conditions=False))
     return Compiled(formula, tuple(sorted(compiler.values.items())), facts, paid_facts, term)
+
+
+def counts_periods(stated: Dimension, facts: Collection[str]) -> bool:
+    """Return whether facts already count the periods of a value such as `2 %/year` or `2000 kWh/month`."""
+    counters = ("month_injected_wh", "month_withdrawn_wh") if stated.energy else ("year", "month")
+    return stated.months < 0 and not stated.money and any(fact in facts for fact in counters)
 
 
 class _PaysParser(Parser):
@@ -146,6 +153,7 @@ class _Compiler:
         self._currency = currency
         self.named = {name: _fact(name) for name in _FACTS}
         self.values: dict[str, int] = {}
+        self._stated: dict[str, Dimension] = {}
 
     def add_value(self, name: str, text: str) -> None:
         """Keep a value by its name if it is whole in the chain's units, where pages and OpenADR read it."""
@@ -157,6 +165,7 @@ class _Compiler:
             raise FormulaError(f"{text:.20} is a time of day; give whole numbers to compare with hour and minute")
         quantity = read_quantity(text, self._currency)
         dimension = quantity.dimension
+        self._stated[name] = dimension
         if dimension.money and not self._currency:
             raise FormulaError(f"{text} needs the key `currency`; add it, such as `currency: EUR`")
         if quantity.currency not in ("", self._currency):
@@ -251,7 +260,9 @@ class _Compiler:
     def _remedy(self, term: Term, dimension: Dimension, wanted: Dimension) -> str:
         money = self._currency or "EUR"
         names = dict.fromkeys(_leaves(term, with_conditions=False))
-        if dimension.times(wanted, -1) in (TIME, PLAIN.times(TIME, -1)):
+        if rates := [name for name in names if counts_periods(self._stated.get(name, PLAIN), names)]:
+            return f"write {rates[0]} {WITHOUT_PERIOD}"
+        if dimension.times(wanted, -1) in (TIME, PLAIN.times(TIME, -1)) and {dimension, wanted} & {MONEY, ENERGY}:
             rule = f"multiply a power, or a rate such as {money}/day, by duration_s"
             return f"{rule}, and remove `/ day_s` from such a rate" if "day_s" in names else rule
         values = [name for name in names if name in self.named and name not in _FACTS]

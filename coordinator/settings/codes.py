@@ -9,6 +9,13 @@ CONTRACT_UNITS_UNCHECKED = Code(
     "write `pays` instead, give each value its unit, and remove factors such as 1000000",
     ("payments",),
 )
+CONTRACT_VALUE_UNCLEAR = Code(
+    "contract-value-unclear",
+    Kind.SUSPECT_INPUT,
+    "a factor of `pays` may lack its `%`, or a value for a month or year is divided among the intervals",
+    "write a factor in %, and an escalation or an allowance without its period",
+    ("payments",),
+)
 CONTRACT_WITHOUT_OWNER = Code(
     "contract-without-owner",
     Kind.SUSPECT_INPUT,

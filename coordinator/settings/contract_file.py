@@ -44,7 +44,7 @@ from coordinator.market.offers import MICRO
 from coordinator.settings import codes
 from coordinator.settings.amounts import micro_units
 from coordinator.settings.contract_checks import check_facts, check_refund, check_stated
-from coordinator.settings.contract_slips import check_draft, check_numbers
+from coordinator.settings.contract_slips import check_draft, check_numbers, unclear_values
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.quantities import CURRENCIES_BY_SIGN, QuantityError, read_quantity
@@ -249,7 +249,7 @@ class ContractTerms(Strict):
     def warnings(self, owner: str | None = None) -> list[Diagnostic]:
         """Return the doubts about the terms. `owner` is that of the first resource, unless it has to accept them."""
         terms = self.terms()
-        problems = []
+        problems = list(unclear_values(terms, self._compiled())) if self.pays else []
         if not (self.pays or self.IS_BUILT_IN):
             unchecked = codes.CONTRACT_UNITS_UNCHECKED
             problems.append(unchecked("the units of `formula` are not checked", [self.name], unchecked.remedy))

@@ -10,9 +10,11 @@ from collections.abc import Iterator, Mapping
 from fractions import Fraction
 
 from coordinator.economy.formula import COMPARED, Term
-from coordinator.economy.pays import DRAWN, Quantities
+from coordinator.economy.pays import DRAWN, WITHOUT_PERIOD, Compiled, Quantities, counts_periods
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import PPM, Terms
+from coordinator.settings.codes import CONTRACT_VALUE_UNCLEAR
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.quantities import PLAIN, read_quantity
 
 _CALENDAR = {"minute": range(60), "hour": range(24), "weekday": range(1, 8), "day": range(1, 32), "month": range(1, 13)}
@@ -47,6 +49,25 @@ def check_numbers(terms: Terms, whole: Term) -> None:
             _check_share(part, terms, numbers)
         elif part.token in (*COMPARED, "&&", "||"):
             _check_times(part, numbers)
+
+
+def unclear_values(terms: Terms, compiled: Compiled) -> Iterator[Diagnostic]:
+    """Yield a doubt for each value that passes the check of units, but is seldom meant as it is written."""
+    for name, text in terms.quantities:
+        value = read_quantity(text, terms.currency)
+        if counts_periods(value.dimension, compiled.facts if value.dimension.energy else compiled.paid_facts):
+            problem = f"values.{name}: each interval gets only its own small part of {text}"
+            yield CONTRACT_VALUE_UNCLEAR(problem, [terms.name], f"write {name} {WITHOUT_PERIOD}")
+        elif value.dimension == PLAIN and abs(value.amount) >= 1 and "%" not in text and _scales(name, compiled.term):
+            remedy = f"write `{text} %`, or `{float(100 * value.amount):.15g} %` if you mean this factor"
+            yield CONTRACT_VALUE_UNCLEAR(f"values.{name}: {text} is a factor without a unit", [terms.name], remedy)
+
+
+def _scales(name: str, term: Term) -> bool:
+    """Return whether a value counts outside conditions, and not as a date, as it does in `year - first_year`."""
+    operands = term.operands[1:] if term.token == "?" else term.operands
+    is_date = term.token != "*" and any(Term(fact) in operands for fact in ("year", *_CALENDAR))
+    return term.token == name or (not is_date and any(_scales(name, operand) for operand in operands))
 
 
 def _parts(term: Term) -> Iterator[Term]:
