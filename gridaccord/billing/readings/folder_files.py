@@ -66,16 +66,18 @@ class FolderFiles:
     def read(self, name: str) -> Content:
         """Raises GridAccordError."""
         path = self.folder / name
-        file, form, _ = self._formats.read(path, _FORM, self._time_zone)
+        # A direction for the whole folder would also turn a later consumer's import into export.
+        pattern = json.dumps(glob.escape(name), ensure_ascii=False).replace("{", "{{").replace("}", "}}")
+        for_this_file = _FORM.notation.setting("files", "{{" + pattern + ": {{{key}: {value}}}}}")
+        is_implied = self._implied_device(name, meter := self._named_after(name)) != meter
+        set_direction = "" if is_implied else for_this_file.format(key="direction", value="withdrawn or injected")
+        file, form, _ = self._formats.read(path, _FORM, self._time_zone, set_direction)
         notes = list(file.warnings)
         targets = self.targets(name, {series.meter for series in file.series})
         if form.direction is None:
             targets |= {label: self._implied_device(name, targets[label]) for label in _undirected(file.series)}
         columns = with_sums(file.series, self._formats.meters)
         used = [replace(series, meter=targets[series.meter]) for series in columns if targets[series.meter]]
-        # A direction for the whole folder would also turn a later consumer's import into export.
-        pattern = json.dumps(glob.escape(name), ensure_ascii=False).replace("{", "{{").replace("}", "}}")
-        for_this_file = _FORM.notation.setting("files", "{{" + pattern + ": {{{key}: {value}}}}}")
         naming = Naming(direction=form.direction, how_to_set=for_this_file)
         try:
             of_device = by_device(used, naming, self._meters, (), notes.append)

@@ -26,6 +26,7 @@ from gridaccord.inputs.meter_files.words import (
     INDEX,
     KINDS,
     LOCAL_VALUE,
+    MEASURED,
     METER,
     NO_ENERGY,
     OBIS,
@@ -189,8 +190,10 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
     unit = next(iter(called(UNIT)), None)
     qualities = [place for place in free if words[place] & QUALITY and words[place] <= QUALITY | BESIDE_QUALITY]
     if quality is None:
-        marking = (place for place in free if says(place, lambda cell: keyword(cell) in ESTIMATES))
-        quality = next(iter(qualities or marking), None)
+        qualities += [place for place in free if says(place, lambda cell: keyword(cell) in ESTIMATES)]
+        general = (place for place in free if is_status_of(table.names[place], ""))
+        qualities += [place for place in general if says(place, lambda cell: keyword(cell) in MEASURED)]
+        quality = next(iter(qualities), None)
     step = next((place for place in free if any(map(DURATION.fullmatch, samples[place]))), None)
     free = [place for place in free if place not in (unit, quality, step)]
     labelled = [place for place in called(CHANNEL) if table.keys[place] != "register" or is_text(place)]
@@ -201,6 +204,12 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
     others = [place for place in others if not is_notes(table.names[place]) and not words[place] & NO_ENERGY]
     rivals = *dates[1:], *clocks[1:], *end_dates[1:]
     return Columns(time, end, meter, channels, unit, quality, tuple(others), rivals, step, serials)
+
+
+def is_status_of(status: str, column: str) -> bool:
+    """Return whether a name such as `electricity_status` or `import status` is for the quality of a column."""
+    subject = words_of(status) - QUALITY - BESIDE_QUALITY - BESIDE_DIRECTION - {"energy", "meter", "value"}
+    return bool(words_of(status) & QUALITY) and subject <= words_of(column)
 
 
 def _is_direction(label: str) -> bool:

@@ -23,6 +23,8 @@ from topology.tables.text import DateOrder, DecimalMark
 FORMATS_FILE = "formats.yaml"
 _UNASKED = ("encoding", "time_column", "clock_column", "meter_column", "quality_column", "measured", "direction")
 """The options that apply at once. No file could ask for them, or they overrule nothing."""
+_TRIED = {"unit": "kWh", "kind": "interval", "stamp": "start", "time_zone": "UTC", "decimal": ".", "date_order": "dmy"}
+"""Answers that only serve to find a file's further questions. No value is ever returned with them."""
 
 
 class Options(Strict):
@@ -70,10 +72,13 @@ class Formats:
         self.meters = dict(self._content.meters)
         self._headers = {header: options.given for header, options in self._content.headers.items()}
 
-    def read(self, path: Path, form: MeterFormat, time_zone: str | None = None) -> tuple[MeterFile, MeterFormat, str]:
+    def read(
+        self, path: Path, form: MeterFormat, time_zone: str | None = None, set_direction: str | None = None
+    ) -> tuple[MeterFile, MeterFormat, str]:
         """Return the series of a file, the options that were used, and the file's header. Raises GridError.
 
-        `time_zone` is the last resort for local times.
+        `time_zone` is the last resort for local times. `set_direction` says how to give a direction, or is empty if the
+        file needs none. An error has all the questions that the file leaves open.
         """
         for pattern, options in self._content.files.items():
             if fnmatchcase(path.name, pattern) or path.match(pattern):
@@ -83,13 +88,28 @@ class Formats:
         header, form = opened.header, _with(form, {name: answers.get(name) for name in _UNASKED})
         if form.encoding != opened.form.encoding:
             opened = OpenedFile(path, form)
-        while True:
+        questions: list[GridError] = []
+        content = MeterFile(())
+        while not content.series:
             try:
-                return opened.read(form), form, header
+                content = opened.read(form)
             except GridError as error:
-                asked = {name: answers[name] for name in answers if form.notation.setting(name, "") in error.remedy}
-                if form == (form := _with(form, asked)):
+                if form != (form := _answering(error, form, answers)):
+                    continue
+                if form != (form := _answering(error, form, _TRIED)):
+                    questions.append(error)
+                elif questions:
+                    break  # This fault may come from a tried answer.
+                else:
                     raise
+        if not questions:
+            return content, form, header
+        first, *others = questions
+        remedies = [first.remedy, *(f"{other.problem}; {other.remedy}" for other in others)]
+        if set_direction != "" and not all(series.direction or form.direction for series in content.series):
+            remedy = set_direction or form.notation.setting("direction", "withdrawn or injected")
+            remedies.append(f"the file states no direction; {remedy}")
+        raise GridError(first.source, first.where, first.problem, ". Also, ".join(remedies))
 
     def remember(self, header: str, given: MeterFormat, meters: dict[str, str], *, is_correction: bool) -> None:
         """Save the options of a file. An answer that differs from an earlier one cancels it, unless it corrects it."""
@@ -113,6 +133,10 @@ def options_in(form: MeterFormat) -> dict[str, Any]:
     """Return the options that are set."""
     given = {one.name: getattr(form, one.name) for one in fields(form) if one.name in Options.model_fields}
     return {name: value for name, value in given.items() if value is not None}
+
+
+def _answering(error: GridError, form: MeterFormat, answers: dict[str, Any]) -> MeterFormat:
+    return _with(form, {name: answers[name] for name in answers if form.notation.setting(name, "") in error.remedy})
 
 
 def _with(form: MeterFormat, options: dict[str, Any]) -> MeterFormat:

@@ -29,6 +29,7 @@ from gridaccord.inputs.meter_files.columns import (
     in_stated_zone,
     is_quantity,
     is_start,
+    is_status_of,
     is_time_of_day,
     kind_in,
     may_be_quantity,
@@ -53,6 +54,7 @@ from gridaccord.inputs.meter_files.steps import duration_s, lengths_s
 from gridaccord.inputs.meter_files.units import unit_in, without_unit
 from gridaccord.inputs.meter_files.words import (
     DIRECTION_CODES,
+    INVALID,
     MEASURED,
     MEASURED_IN,
     MISSING,
@@ -317,6 +319,15 @@ class _Reader:
         if self._columns.quality is not None:
             texts, codes, _ = self._table.labels(self._columns.quality)
             numbers[np.array([keyword(text) in NO_USE for text in texts])[codes] & np.isnan(numbers)] = 0
+        names = self._table.names
+        invalid = INVALID - {*map(keyword, (self._form.measured or "").split(","))}
+        for status in self._ignored if self._columns.quality is None else [self._columns.quality, *self._ignored]:
+            is_marked = [
+                status == self._columns.quality or is_status_of(names[status], names[place]) for place in places
+            ]
+            if any(is_marked):
+                texts, codes, _ = self._table.labels(status)
+                numbers[np.array([keyword(text) in invalid for text in texts])[codes] & is_marked] = np.nan
         if lines := self._table.lines[np.isnan(numbers).any(axis=1)].tolist():
             self.warnings.append(
                 BLANK_METER_VALUES.counted("lines with missing values, which stay gaps", list(map(str, lines)))
@@ -512,12 +523,13 @@ class _Reader:
         for place, name in enumerate(table.names):
             if place == self._columns.quality:
                 texts, codes, _ = table.labels(place)
-                measured = MEASURED.union(
+                no_estimates = MEASURED.union(
+                    INVALID,
                     _NO if "estimated" in keyword(name) else [""],
                     map(keyword, (self._form.measured or "").split(",")),
                     *(MEASURED_IN.get(word, ()) for word in words_of(name)),
                 )
-                marks = [keyword(text) not in measured for text in texts]
+                marks = [keyword(text) not in no_estimates for text in texts]
                 if any(marks):
                     problem = f"cells of {name} that mark estimates"
                     remedy = f"if not, {table.notation.setting('measured', 'TEXT,TEXT')}"

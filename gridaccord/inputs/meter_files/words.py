@@ -36,6 +36,8 @@ UNIT = _set("unit units uom einheit eenheid unité unite unidad enhet")
 QUALITY = _set("quality status estimated qualität kvalitet validatiestatus statut obtencion obtención estimado nature")
 BESIDE_QUALITY = _set("flag code method is actual data read reading validation de metodo método real")
 ESTIMATES = _set("estimated estimate substituted geschätzt ersatzwert geschat estimé estimada estimado beregnet")
+INVALID = _set("invalid faulty missing error ungültig fehlerhaft ongeldig invalide inválido")
+"""Qualities with which a value is a gap."""
 NO_USE = _set("no_consumption geen_verbruik pas_de_consommation")
 """Qualities with which a blank value is a measured 0."""
 MEASURED = NO_USE | _set("a actual measured valid validated read ok good w wahrer_wert l1 gemessen")
