@@ -312,6 +312,13 @@ PAYMENT_UNLIKE_ORDER = Code(
     "correct the amount, and omit a bank's fee",
     ("balances",),
 )
+RETURN_WITHOUT_PAYMENT = Code(
+    "return-without-payment",
+    Kind.SUSPECT_INPUT,
+    "a negative instalment fits no earlier one, and counts for the period of its own date",
+    "omit a bank's fee, or name the instalment or its period in the column `for`, as in `period 2030`",
+    ("balances",),
+)
 PAYMENT_OF_CANCELLED_ORDER = Code(
     "payment-of-cancelled-order",
     Kind.SUSPECT_INPUT,

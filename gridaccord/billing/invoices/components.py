@@ -36,7 +36,7 @@ from coordinator.economy.supply.tariffs import (
 )
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
-from gridaccord.billing.invoices.price_units import PEAK_BASIS, StatedPrice, converted
+from gridaccord.billing.invoices.price_units import PEAK_BASIS, StatedPrice, converted, file_unit
 from gridaccord.inputs.series_files.keys import ColumnFormat
 from gridaccord_base.settings import File, Strict
 from topology.tables.text import cleaned
@@ -165,16 +165,18 @@ def seconds_of(day: date | None, zone: str, otherwise_s: int) -> int:
 
 
 _OR_STATED = WrapValidator(lambda value, check: value if isinstance(value, StatedPrice) else check(value))
+_WITHOUT_PERCENT_SIGN = BeforeValidator(
+    lambda value: value.rstrip().removesuffix("%") if isinstance(value, str) else value
+)
 Minute = Annotated[int, BeforeValidator(_minute)]
 Price = Annotated[Decimal, AfterValidator(_price)]
 Date = Annotated[date, BeforeValidator(checked_date)]
-PriceUnit = Literal["per_kwh", "cents_per_kwh", "per_mwh"]
 _Day = Literal["mon", "tue", "wed", "thu", "fri", "sat", "sun", "holiday"]
 _Register = Literal["day", "night", "1", "2", "3", "4", "5", "6", "7", "8", "9"]
 
 
 class VatSettings(Strict):
-    percent: Annotated[Decimal, Field(ge=0, le=100), AfterValidator(_percent)]
+    percent: Annotated[Decimal, Field(ge=0, le=100), AfterValidator(_percent), _WITHOUT_PERCENT_SIGN]
     begins: Annotated[Date | None, Field(alias="from")] = None
 
 
@@ -260,7 +262,7 @@ class RateSettings(ColumnFormat, _DatedSettings):
     plus: Annotated[Price, _OR_STATED] = Decimal(0)
     scale: Annotated[Decimal, BeforeValidator(_scale)] = Decimal(1)
     resource: str = ""
-    unit: PriceUnit | None = None
+    unit: str | None = None
 
     @model_validator(mode="after")
     def _check_keys(self) -> Self:
@@ -269,6 +271,8 @@ class RateSettings(ColumnFormat, _DatedSettings):
         of_files = FILE_KEYS & self.model_fields_set
         if of_files and not self.file:
             raise ValueError(f"`{min(of_files)}` is for a file of prices; remove it, and write a price like 20 ct/kWh")
+        if self.unit is not None:
+            file_unit(self.unit)
         if self.scale != 1 and not isinstance(self.price, str):
             raise ValueError("`scale` is for a file of prices or `market`; remove it")
         if self.resource and self.price != "market":
@@ -446,7 +450,8 @@ class Terms(_Prices):
         """Return the currencies that the prices name."""
         yearly = (rate for holder in (self, *self.components) for rate in getattr(holder, "per_year", ()))
         amounts = (amount for rate in (*self.rates(), *yearly) for amount in rate.amounts)
-        return {amount.currency for amount in amounts if isinstance(amount, StatedPrice)} - {""}
+        units = (file_unit(rate.unit) for rate in self.rates() if rate.unit)
+        return {amount.currency for amount in (*amounts, *units) if isinstance(amount, StatedPrice)} - {""}
 
     def stated_prices_micro(self, item: Item) -> set[int]:
         """Return those prices of an item that state their units."""

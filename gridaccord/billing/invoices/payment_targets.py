@@ -42,6 +42,7 @@ class Targets:
         self._counting = list(unlisted)
         self.unclear: list[tuple[Payment, str, str]] = []
         """The rows that are booked without their `for`, each with a problem and a remedy."""
+        self.stray_returns: list[Payment] = []
 
     @cached_property
     def _invoices(self) -> list[Invoice]:
@@ -166,6 +167,8 @@ class Targets:
             return None
         fitting = [old for old in self._returnable(row) if _may_return(row, old) and self._left(old) >= -row.amount]
         if not fitting:
+            if row.is_instalment:
+                self.stray_returns.append(row)
             return None
         original = max(fitting, key=lambda old: (_quotes(row, old), old.amount == -row.amount, old.paid_s))
         periods = {self._invoiced_period(at_s) for at_s in (row.paid_s, original.period_s or original.paid_s)}

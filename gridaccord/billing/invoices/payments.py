@@ -143,11 +143,15 @@ def _with_targets(
     others = _by_customer(unlisted)
     payments: list[Payment] = []
     unclear: list[tuple[Payment, str, str]] = []
+    doubts = []
     for customer, own in _by_customer(rows).items():
         targets = Targets(ledger, tariffs, customer, others[customer])
         payments += targets.resolve(own)
         unclear += targets.unclear
-    return {_key(payment): payment for payment in payments}, _unused_cells("for", unclear)
+        for row in targets.stray_returns:
+            problem = f"{_text(row)} fits no earlier instalment, so it counts for the period of its own date"
+            doubts.append(payment_doubt(codes.RETURN_WITHOUT_PAYMENT, customer, row.reference, problem))
+    return {_key(payment): payment for payment in payments}, [*_unused_cells("for", unclear), *doubts]
 
 
 def _by_customer(payments: Iterable[Payment]) -> defaultdict[str, list[Payment]]:

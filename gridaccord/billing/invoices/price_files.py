@@ -15,10 +15,11 @@ from coordinator.economy.supply.records import DAY_MINUTES, HOUR_S, PRICE_MAX, H
 from coordinator.economy.supply.tariffs import KWH_PER_MWH
 from coordinator.economy.terms import PPM, offset_at
 from coordinator.market.offers import MICRO
-from gridaccord.billing.invoices.components import CLOCK, PriceUnit, RateSettings
+from gridaccord.billing.invoices.components import CLOCK, RateSettings
+from gridaccord.billing.invoices.price_units import file_unit
 from gridaccord.inputs.series_files.column import open_download, read_column
 from gridaccord.inputs.series_files.keys import ColumnFormat
-from gridaccord.inputs.series_files.units import PER_MWH, currencies_of, likely_prices, price_unit_in
+from gridaccord.inputs.series_files.units import currencies_of, likely_prices, price_unit_in
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import suggestion
 from topology.arrays import IntArray
@@ -46,10 +47,10 @@ def read_prices(folder: Path, rate: RateSettings, zone: str) -> PriceFile:
 
 
 @lru_cache(16)
-def _parsed_prices(content: bytes, source: str, keys: str, unit: PriceUnit | None, zone: str) -> PriceFile:
+def _parsed_prices(content: bytes, source: str, keys: str, unit: str | None, zone: str) -> PriceFile:
     form = ColumnFormat.model_validate_json(keys)
     column = read_column(open_download(content, source, form, _HOW_TO_SET), form, likely_prices, zone)
-    prices = np.rint(column.values * PER_MWH[unit or price_unit_in(column.label) or "per_kwh"] * MICRO)
+    prices = np.rint(column.values * float(file_unit(unit or price_unit_in(column.label) or "per_kwh")) * MICRO)
     for row in np.flatnonzero(np.abs(prices) > PRICE_MAX * KWH_PER_MWH).tolist():
         raise column.table.error(row, f"{column.label} {column.values[row]:g} is too large", "correct it")
     rows = column.rows_in_order()

@@ -13,6 +13,7 @@ from decimal import Decimal
 from coordinator.economy.supply.records import PRICE_MAX
 from coordinator.economy.supply.tariffs import IMPORT_ITEMS, Component
 from coordinator.market.offers import MICRO
+from gridaccord.inputs.series_files.units import PER_MWH
 from gridaccord_base.quantities import MONEY, QuantityError, read_quantity
 
 PEAK_BASIS = "kW/month"
@@ -47,6 +48,16 @@ def converted(text: str, basis: str) -> StatedPrice | None:
         raise QuantityError(f"{text!r} has over six decimals in currency units per {basis}; {remedy}")
     price = StatedPrice(Decimal(round(price_micro)) / MICRO)
     price.currency = quantity.currency
+    return price
+
+
+def file_unit(unit: str) -> StatedPrice:
+    """Return the price per MWh for which a file has the number 1. Raises ValueError."""
+    price = StatedPrice(PER_MWH[unit]) if unit in PER_MWH else None
+    if re.search("/| per ", unit):
+        price = converted(f"1 {unit}", "MWh")
+    if price is None:
+        raise ValueError(f"unit: {unit!r:.40} is no unit of a price; write it like ct/kWh or EUR/MWh")
     return price
 
 

@@ -48,7 +48,11 @@ class Scope:
             case codes.HIGH_DAILY_PRICE.name | codes.NEGATIVE_FEED_IN_PRICE.name | codes.PRICE_ENDS_EARLY.name:
                 places = ((f"tariffs.{supply.tariff}", f"communities.{supply.community}") for supply in self._supplies)
                 return any(subject in pair for pair in places)
-            case codes.PAYMENT_UNLIKE_ORDER.name | codes.PAYMENT_OF_CANCELLED_ORDER.name:
+            case (
+                codes.PAYMENT_UNLIKE_ORDER.name
+                | codes.PAYMENT_OF_CANCELLED_ORDER.name
+                | codes.RETURN_WITHOUT_PAYMENT.name
+            ):
                 return self._has_payer(subject)
             case codes.PAYMENT_OF_OTHER_CUSTOMER.name:
                 return self._has_payer(subject) or self._has_named_invoice(subject)
