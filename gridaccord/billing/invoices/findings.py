@@ -5,14 +5,17 @@ The files concern all customers, so no page, e-mail or web route may have them.
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from coordinator.economy.supply.records import Month
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.billing import codes
-from gridaccord.billing.invoices.ledger import InvoiceError
+from gridaccord.billing.invoices.ledger import SUPPLIER, InvoiceError, Ledger
+from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord_base.diagnostics import Code, Diagnostic, records, restored
 from gridaccord_base.stamps import Format
 from gridaccord_base.verdicts import Strictness
@@ -42,6 +45,8 @@ class Findings:
         """Raises GridAccordError."""
         self._file = file
         stored = _FORMAT.read_json(file) if file.exists() else {"runs": [], "failed_try": []}
+        self.terms: str | None = stored.get("terms")
+        """The `terms_digest` of the last run that took the terms as new, not as a correction. 0.7.0 stored none."""
         try:
             self._reviews = [
                 Review(run["customers"], list(map(restored, run["diagnostics"])), run["accept"])
@@ -80,6 +85,10 @@ class Findings:
         self._failed_try = []
         self._save()
 
+    def set_terms(self, digest: str) -> None:
+        self.terms = digest
+        self._save()
+
     def add_failed_try(self, diagnostics: Sequence[Diagnostic]) -> None:
         if diagnostics or self._failed_try:
             self._failed_try = list(diagnostics)
@@ -102,7 +111,28 @@ class Findings:
         ]
         content = _FORMAT.stamped({"runs": runs, "failed_try": records(dict.fromkeys(self._failed_try))})
         self._file.parent.mkdir(0o700, exist_ok=True)
-        replace_file(self._file, json.dumps(content, indent=1).encode())
+        replace_file(self._file, json.dumps(content | {"terms": self.terms}, indent=1).encode())
+
+
+def terms_digest(folder: Path, tariffs: TariffFile, period: Month) -> str:
+    """Return a hash of today's prices, sender and hourly shares for a period."""
+    digest = hashlib.sha256(tariffs.price_list(period).encode())
+    for name, community in tariffs.communities.items():
+        digest.update(tariffs.community(name, SUPPLIER, period).encode())
+        if community.shares and (folder / community.shares).is_file():
+            digest.update((folder / community.shares).read_bytes())
+    return digest.hexdigest()
+
+
+def are_terms_for_later(folder: Path, ledger: Ledger, tariffs: TariffFile, period: Month) -> bool:
+    """Return whether `invoice` has seen today's terms, and kept those of this period or begun a later one with them."""
+    for other in map(tariffs.month, ledger.books.periods(ledger.supplier)):
+        if other.from_s >= period.from_s:
+            findings = Findings.of(folder, other.name)
+            is_assumed = findings.terms is None and (other != period or findings.latest(codes.PRICES_KEPT))
+            if is_assumed or findings.terms == terms_digest(folder, tariffs, other):
+                return True
+    return False
 
 
 def _with_codes(diagnostics: Iterable[Diagnostic], wanted: Sequence[Code]) -> list[Diagnostic]:

@@ -16,7 +16,7 @@ from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers, read_customers
-from gridaccord.billing.invoices.findings import Findings, Review
+from gridaccord.billing.invoices.findings import Findings, Review, terms_digest
 from gridaccord.billing.invoices.gaps import check_imports_are_priced, judge_gaps, local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.outdated import (
@@ -96,6 +96,7 @@ async def invoice_month(
     """
     me, books = ledger.supplier, ledger.books
     await ledger.until_idle()
+    is_first = month.name not in books.periods(me)
     customers = await _send_terms(folder, ledger, tariffs, month, wishes, warnings)
     scope = Scope(ledger, month, wishes.customers)
     warnings[:] = scope.relevant(warnings)
@@ -131,6 +132,10 @@ async def invoice_month(
         warnings.append(codes.NO_SENDER("the invoices name no sender", month.name, remedy))
     if not ledger.is_scratch:
         wishes.strictness.check(warnings)
+        if is_first or any(warning.code == codes.PRICES_KEPT.name for warning in warnings):
+            Findings.of(folder, month.name).set_terms(terms_digest(folder, tariffs, month))
+        elif wishes.reprice:
+            Findings.of(folder, month.name).set_terms("")
     if due and not ledger.is_scratch:
         # `send` must find the doubts even if this process is killed while the validators issue.
         Findings.of(folder, month.name).add(Review(wishes.customers, warnings, wishes.strictness.accept))

@@ -76,14 +76,15 @@ def price_changes(
     supplies: Mapping[str, Sequence[Supply]],
     month: Month,
     reprice: bool = False,
+    may_lack_files: bool = False,
 ) -> tuple[list[Request], list[Diagnostic]]:
     """Return the transactions that the chain lacks for a period, and warnings. Raises GridAccordError."""
     try:
         check_period(books, supplier, month.name)
     except Rejected as error:
         raise InvoiceError(error.detail) from None
-    is_invoiced = month.name in books.periods(supplier)
-    changes = _Changes(books, supplier, folder, tariffs, month, is_kept=is_invoiced and not reprice)
+    is_kept = month.name in books.periods(supplier) and not reprice
+    changes = _Changes(books, supplier, folder, tariffs, month, is_kept, may_lack_files or is_kept)
     changes.add_price_list()
     for name in tariffs.communities:
         if changes.add_community(name).key is SharingKey.BY_HOUR:
@@ -111,6 +112,8 @@ class _Changes:
     tariffs: TariffFile
     month: Month
     is_kept: bool
+    may_lack_files: bool
+    """Whether recorded prices and shares stand in for those that their files no longer have."""
     records: list[tuple[str, Record]] = field(default_factory=list)
     warnings: list[Diagnostic] = field(default_factory=list)
     used_series: set[str] = field(default_factory=set)
@@ -287,13 +290,13 @@ class _Changes:
             for month in self._months():
                 known = self.books.series(self.supplier, name, month.from_s)
                 prices = self._file_prices(rate, month)
-                if self.is_kept and known is not None and len(known.prices) == len(prices):
+                if self.may_lack_files and known is not None and len(known.prices) == len(prices):
                     prices = np.where(prices == NO_PRICE, known.prices, prices)
                 self._add(SET_SERIES, PriceSeries(name, month.from_s, tuple(prices.tolist())), known)
 
     def _file_prices(self, rate: RateSettings, month: Month) -> IntArray:
         edges_s = np.arange(month.from_s, month.until_s + 1, STEP_S)
-        if self.is_kept and not (self.folder / rate.file).exists():
+        if self.may_lack_files and not (self.folder / rate.file).exists():
             return np.full(len(edges_s) - 1, NO_PRICE)
         file = read_prices(self.folder, rate, self.tariffs.time_zone)
         self.warnings += file.warnings
@@ -349,7 +352,7 @@ class _Changes:
                 today = read_shares(self.folder / file, name, members, month, self.tariffs.time_zone)
             except GridError:
                 # The file may be that of a later month by now.
-                if not is_kept:
+                if not (self.may_lack_files and any(known.values())):
                     raise
                 self.files_differ = True
                 continue

@@ -3,6 +3,6 @@
 orders  decides how much to collect or to pay out
 bank    the SEPA files
 mail    a customer's e-mail
-edits   stops invoices that no longer follow from the files
+comparison  stops invoices that come out differently from today's files
 batch   all steps from the new invoices to a batch in the outbox
 """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import chain
 from pathlib import Path
@@ -15,11 +16,13 @@ from coordinator.economy.supply.open_items import BOOKING_DAYS, OpenItems, refer
 from coordinator.economy.supply.records import Invoice
 from gridaccord.billing import codes
 from gridaccord.billing.documents.accounting import payments_table
-from gridaccord.billing.documents.content import WE_COLLECT, is_collected
+from gridaccord.billing.documents.content import WE_COLLECT, Content, is_collected
 from gridaccord.billing.documents.language import Languages
+from gridaccord.billing.documents.links import Tokens
 from gridaccord.billing.documents.ordered import bank_orders
 from gridaccord.billing.documents.outbox import EXPECTED, JOURNAL, Batch, Order, Outbox
-from gridaccord.billing.documents.writing import file_safe, page_file, write_documents
+from gridaccord.billing.documents.page import invoice_page
+from gridaccord.billing.documents.writing import Pages, file_safe, page_file, write_documents
 from gridaccord.billing.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
 from gridaccord.billing.invoices.findings import Findings
 from gridaccord.billing.invoices.ledger import RESTORED, InvoiceError, Ledger
@@ -28,7 +31,7 @@ from gridaccord.billing.invoices.pages import checked_email, checked_mandate, ch
 from gridaccord.billing.invoices.payments import payment_doubt, unconfirmed
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.sending.bank import bank_file
-from gridaccord.billing.sending.edits import INVOICE_AGAIN, Edits
+from gridaccord.billing.sending.comparison import INVOICE_AGAIN, Comparison
 from gridaccord.billing.sending.mail import Letter
 from gridaccord.billing.sending.orders import (
     CENT,
@@ -69,6 +72,7 @@ class Sender:
         self._to_repeat = defaultdict[str, set[str]](set)
         self._today = datetime.now(ZoneInfo(settings.time_zone)).date()
         self._receivables = Receivables(ledger.books, ledger.supplier)
+        self._last_sent = max((batch.last_number for batch in self.outbox.batches), default=0)
         self._read_orders()
 
     def _read_orders(self) -> None:
@@ -180,8 +184,7 @@ class Sender:
         await self._check_up_to_date(invoices, orders, progress)
         self._check_doubts(invoices, orders)
         languages = Languages(self._folder, self._settings.pages, self._warnings)
-        for invoice in invoices:
-            self._drop_page_with_wrong_request(invoice, addresses[invoice.customer], languages)
+        await self._drop_outdated_pages(invoices, progress)
         pages = await write_documents(self._folder, self._ledger, invoices, self._warnings, progress)
         letters = {}
         for customer, address in addresses.items():
@@ -210,10 +213,10 @@ class Sender:
             for warning in customers.warnings
             if warning.code == codes.RIVAL_BANK_DETAILS.name and orders.keys() & warning.subjects
         ]
-        edits = Edits(self._folder, self._ledger, self._settings, customers, progress)
-        self._warnings += await edits.check(_customers_by_period(invoices, orders), self._strictness)
-        last_sent = max((batch.last_number for batch in self.outbox.batches), default=0)
-        await edits.check_kept_prices([invoice for invoice in invoices if invoice.number > last_sent])
+        chosen = _customers_by_period(invoices, orders)
+        await Comparison(
+            self._folder, self._ledger, self._settings, customers, chosen, self._strictness, self._warnings
+        ).check({invoice.month for invoice in invoices if invoice.number > self._last_sent}, progress)
 
     def _check_doubts(self, invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> None:
         """Add the stored doubts of the invoices, and check all. A doubt that `invoice` has accepted stays accepted."""
@@ -233,21 +236,29 @@ class Sender:
                 unaccepted.append(self._warnings[-1])
         self._strictness.check(dict.fromkeys(unaccepted))
 
-    def _drop_page_with_wrong_request(self, invoice: Invoice, address: Address, languages: Languages) -> None:
-        """Have a page written again if a mandate has come or gone. Its figures stay the same."""
-        page = page_file(self._folder, invoice)
-        if not page.exists():
-            return
-        words = max(SLOT.split(languages.of(address).words.get(WE_COLLECT, WE_COLLECT)), key=len)
-        announces_debit = words in html.unescape(
-            page.read_text("utf-8").partition('class="due"')[2].partition("</section")[0]
-        )
-        if announces_debit != is_collected(invoice, address):
+    async def _drop_outdated_pages(self, invoices: Sequence[Invoice], progress: Progress) -> None:
+        """Have pages written again that would read differently today. A sent page stays, unless its mandate changed."""
+        pages = Pages(self._folder, self._settings, self._warnings)
+        tokens = await Tokens(self._folder, self._ledger).current(invoice.customer for invoice in invoices)
+        for invoice in invoices:
+            page = page_file(self._folder, invoice)
+            if not page.exists():
+                continue
+            printed = page.read_text("utf-8")
+            content = pages.content(invoice, tokens.get(invoice.customer, ""))
+            words = max(SLOT.split(content.say.words.get(WE_COLLECT, WE_COLLECT)), key=len)
+            has_debit = words in html.unescape(printed.partition('class="due"')[2].partition("</section")[0])
+            if has_debit != is_collected(invoice, self._addresses.get(invoice.customer, Address("", ""))):
+                change, request = ("lost its", "asks for a transfer") if has_debit else ("a new", "announces a debit")
+                message = f"{invoice.customer} has {change} mandate, so invoice {invoice.number} now {request}"
+                self._warnings.append(codes.MANDATE_CHANGED(message, invoice.customer))
+            elif (
+                invoice.number <= self._last_sent or invoice.customer not in self._addresses or _shows(printed, content)
+            ):
+                continue
+            progress(f"printing {page.name} again, with today's names and texts")
             page.with_suffix(".pdf").unlink(missing_ok=True)
             page.unlink()
-            change, request = ("lost its", "asks for a transfer") if announces_debit else ("a new", "announces a debit")
-            message = f"{invoice.customer} has {change} mandate, so invoice {invoice.number} now {request}"
-            self._warnings.append(codes.MANDATE_CHANGED(message, invoice.customer))
 
     def _next_number(self, *, may_skip: bool) -> int:
         """Return the number of the next batch. Folders and payments may show batches that the journal has lost."""
@@ -428,6 +439,12 @@ class Sender:
             yield file, bank_file(name, supplier, orders, self._addresses, purposes)
         if batch.orders:
             yield EXPECTED, payments_table(batch.orders)
+
+
+def _shows(page: str, content: Content) -> bool:
+    """Return whether a page has this content. Of its footer, which has the proof, only the link can change."""
+    body = invoice_page(replace(content, link=None), None).partition("<main>")[2].partition("</main>")[0]
+    return f"{body}<footer>" in page and (content.link.address in page if content.link else 'id="link"' not in page)
 
 
 def _customers_by_period(invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> dict[str, set[str]]:

@@ -325,6 +325,7 @@ def test_send_stops_only_for_the_edits_that_change_its_invoices(folder):
         ("meters/MA.csv", "1400", "1300", "A -25.00"),
         ("customers.csv", "2025-03-01", "2025-01-11", "B -33.87"),  # 21 of 31 days
         ("tariffs.yaml", "0.25", "20 ct/kWh", "A -20.00"),
+        ("tariffs.yaml", "& Co", "& Partners", "A, B"),
     ):
         edit(folder / file, old, new)
         with pytest.raises(ga.GridAccordError, match=f"{change}.*--month 2025-01"):
@@ -338,7 +339,6 @@ def test_send_stops_only_for_the_edits_that_change_its_invoices(folder):
     edit(folder / "tariffs.yaml", "  home:", "  new: {per_kwh: 0.3}\n  home:")
     add(folder / "customers.csv", "C,Cem,MC,new,2025-02-01,,,,")
     edit(folder / "tariffs.yaml", "0.25", "[{price: 25 ct/kWh}, {from: 2025-02-01, price: 30 ct/kWh}]")
-    edit(folder / "tariffs.yaml", "& Co", "& Partners")
     edit(folder / "customers.csv", "Ann", "Anna")
     pay(folder, "B,2025-02-10,50,Invoice 2")
     assert ga.send(folder, strict=True)["diagnostics"] == []
@@ -354,7 +354,7 @@ def test_send_stops_only_for_faults_in_the_input_of_its_invoices(folder, accept)
     edits = (
         ("meters/MA.csv", "1400", "13OO", "MA.csv.*--accept invoices-unchecked"),
         ("meters/MA.csv", "1400", "1300", "A -25.00"),
-        ("customers.csv", "2025-03-01", "2025-01-11", "cannot be checked"),
+        ("customers.csv", "2025-03-01", "2025-01-11", "B -33.87"),
         ("tariffs.yaml", "0.25", "24.5", "price in cents"),
     )
     for file, old, new, message in () if accept else edits:
