@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from actors.fleet.plan import BATTERY, LOAD, drawn
@@ -50,7 +50,6 @@ from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, owner_of
 from gridaccord.scenario.stores import Store
-from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.grid import Case, Grid, load_name
@@ -238,17 +237,16 @@ def write_consortium(
     ratings_w: Mapping[str, int] | None = None,
     identities: Mapping[str, Identity] | None = None,
     case: Case | None = None,
-    warn: Callable[[Diagnostic], None] = lambda diagnostic: None,
 ) -> None:
     """Write the folders of the `consortium_of` a run to `output`, which must not exist yet. Raises ConfigurationError.
 
-    `case` is the scenario's case, if it has been read. `warn` gets the warnings about contracts.
+    `case` is the scenario's case, if it has been read.
     """
     case = case or scenario.read_case()
     consortium = consortium_of(
         scenario, case, region_of_bus, intervals, stores, meters, ports, groups, load_buses, ratings_w, identities
     )
-    create_consortium(consortium, output, runtime().utc_now(), case=case, warn=warn)
+    create_consortium(consortium, output, runtime().utc_now(), case=case)
 
 
 def consortium_of(

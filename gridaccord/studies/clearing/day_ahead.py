@@ -89,14 +89,13 @@ class DayAhead:
         self,
         case: Case,
         days: Iterator[PlannedDay] | DayPlans,
-        results: _Results | None = None,
         passed: Sequence[RealDay] | None = None,
     ) -> None:
-        """`results` are those that a simulation collects. Without them, call `record`. Two stages give `passed`."""
+        """A simulation gives the days that have `passed`. Without them, call `record`."""
         self._passed = passed
         self._plans = days if isinstance(days, DayPlans) else DayPlans(days)
         self._id_of = shown_names(case)
-        self._cleared = {} if results is None else results
+        self._cleared: _Results = {}
 
     def offers(self, interval: MarketInterval, usual: Sequence[Offer], asset: str) -> list[Offer]:
         """Return the usual offers with those of planned units replaced, and the offers of stores."""
