@@ -18,17 +18,14 @@ def money(records: Records, key: bytes) -> int:
     return 0 if data is None else int.from_bytes(data, "big", signed=True)
 
 
-def set_money(records: Records, key: bytes, amount: int) -> None:
-    """Write an int64 amount. Zero deletes the entry."""
+def set_money(records: Records, key: bytes, amount: int, size: int = 8) -> None:
+    """Write an amount in `size` bytes, by default as int64. Zero deletes the entry."""
     if amount:
-        records.put(key, amount.to_bytes(8, "big", signed=True))
+        records.put(key, amount.to_bytes(size, "big", signed=True))
     else:
         records.delete(key)
 
 
 def set_sum(records: Records, key: bytes, amount: int) -> None:
     """Write a sum of amounts, which may exceed int64. Zero deletes the entry."""
-    if amount:
-        records.put(key, amount.to_bytes(SUM_SIZE, "big", signed=True))
-    else:
-        records.delete(key)
+    set_money(records, key, amount, SUM_SIZE)
