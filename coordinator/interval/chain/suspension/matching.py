@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from coordinator.commitment.costs import shares_micro
+from coordinator.interval.statements.pools import signed_shares_micro
 from coordinator.ledger.formats.codec import Int128, Record
 
 
@@ -91,7 +91,9 @@ def matched_deviations(stakes: Stakes) -> Stakes:
         stake.shifted * flowed_wh // sides_wh[_sign(energy_wh)] if energy_wh else 0
         for stake, energy_wh in zip(stakes, energies_wh, strict=True)
     ]
-    rents = _shares(-sum(worths), [abs(energy_wh) * sides_wh[-_sign(energy_wh)] for energy_wh in energies_wh])
+    rents = signed_shares_micro(
+        -sum(worths), [abs(energy_wh) * sides_wh[-_sign(energy_wh)] for energy_wh in energies_wh]
+    )
     results = tuple(
         replace(stake, received=worth + max(rent, -abs(worth)))
         for stake, worth, rent in zip(stakes, worths, rents, strict=True)
@@ -120,7 +122,7 @@ def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:
     if shortfall:
         # A correction has withdrawn a sum that was matched with a forgotten interval. That payment is final.
         weights = [abs(stake.received) for stakes in spell for stake in stakes]
-        cuts = iter(_shares(shortfall, weights))
+        cuts = iter(signed_shares_micro(shortfall, weights))
         return [tuple(replace(stake, received=stake.received - next(cuts)) for stake in stakes) for stakes in results]
     return results
 
@@ -140,12 +142,12 @@ def beyond_limits(stakes: Stakes) -> list[int]:
     open_sums = left_open(stakes)
     unpaid = sum(open_sums)
     if any(borne):
-        return _shares(unpaid, borne)
+        return signed_shares_micro(unpaid, borne)
     # A price of 0 gives a limit of 0. The energy then shows the other side, and no region owes its own open sum.
     is_other_side = [liable and not open_sum for liable, open_sum in zip(is_liable, open_sums, strict=True)]
     pairs = zip(stakes, is_other_side, strict=True)
     energies_wh = [max(0, -_sign(unpaid) * stake.exported_wh) * is_other for stake, is_other in pairs]
-    return _shares(unpaid, energies_wh if any(energies_wh) else is_other_side)
+    return signed_shares_micro(unpaid, energies_wh if any(energies_wh) else is_other_side)
 
 
 def _with_claims(stakes: Stakes) -> Stakes:
@@ -161,11 +163,11 @@ def _with_claims(stakes: Stakes) -> Stakes:
 def _adjusted(stakes: Stakes, shortfall: int) -> Stakes:
     """Let owners bear a shortfall as far as they are liable, or give them a surplus (negative)."""
     if shortfall < 0 and any(stake.exported_wh > 0 for stake in stakes):
-        cuts = _shares(shortfall, _underpaid_exports(stakes, -shortfall))
+        cuts = signed_shares_micro(shortfall, _underpaid_exports(stakes, -shortfall))
     else:
         had_market = any(stake.was_coupled for stake in stakes)
         limits = [_adjustment_limit(stake, _sign(shortfall), had_market) for stake in stakes]
-        cuts = _shares(_sign(shortfall) * min(abs(shortfall), sum(limits)), limits)
+        cuts = signed_shares_micro(_sign(shortfall) * min(abs(shortfall), sum(limits)), limits)
     pairs = zip(stakes, cuts, strict=True)
     return tuple(replace(stake, received=stake.received - cut, adjustment=-cut) for stake, cut in pairs)
 
@@ -189,7 +191,7 @@ def _adjustment_limit(stake: Stake, sign: int, had_market: bool) -> int:
 
 def _left_open(stakes: Stakes, shortfall: int) -> Stakes:
     """Leave a part of the claims unpaid, or for a negative shortfall a part of the debts."""
-    cuts = _shares(shortfall, [max(0, _sign(shortfall) * stake.received) for stake in stakes])
+    cuts = signed_shares_micro(shortfall, [max(0, _sign(shortfall) * stake.received) for stake in stakes])
     return tuple(replace(stake, received=stake.received - cut) for stake, cut in zip(stakes, cuts, strict=True))
 
 
@@ -203,7 +205,3 @@ def _received(stakes: Stakes) -> int:
 
 def _sign(amount: int) -> int:
     return 1 if amount > 0 else -1
-
-
-def _shares(amount: int, weights: Sequence[int]) -> list[int]:
-    return [_sign(amount) * share for share in shares_micro(abs(amount), weights)]
