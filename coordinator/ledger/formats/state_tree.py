@@ -25,6 +25,7 @@ from __future__ import annotations
 
 import hashlib
 import marshal
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
@@ -54,6 +55,8 @@ _LOOKUPS_KEPT = 512
 Entry = tuple[bytes, bytes]
 LoadPage = Callable[[], "StateTree"]
 """Returns a tree with the entries of a page."""
+KnownPage = Callable[[Sequence[Entry]], tuple[bytes, LoadPage] | None]
+"""Saves the entries of a subtree as a page if it knows the hash of that subtree. Returns the hash and the page."""
 
 
 class _Leaf:
@@ -215,7 +218,7 @@ class StateTree:
         rest = parent.zero if _bit(key, parent.bit) else parent.one
         return StateTree(_rebuilt(path, key, rest), self.secret)
 
-    def extended(self, entries: Iterable[Entry]) -> StateTree:
+    def extended(self, entries: Iterable[Entry], known: KnownPage | None = None) -> StateTree:
         """Return the tree with more entries. Their keys must sort after all keys of this tree."""
         # In sorted order, each key joins the path from the root to the previous key. Only this path is copied, once.
         path: list[_Inner] = []
@@ -225,28 +228,27 @@ class StateTree:
             last = path[-1].one
         for parent, child in pairwise(path):
             parent.one = child
-        for key, value in sorted(dict(entries).items()):
-            assert len(key) <= KEY_MAX, f"a key of {len(key)} bytes; at most {KEY_MAX}"
-            assert len(value) <= VALUE_MAX, f"a value of {len(value)} bytes; at most {VALUE_MAX}"
-            leaf = _Leaf(key, value)
+        last_key = last.key if last else b""
+        for key, node in _joining(sorted(dict(entries).items()), known):
             if last is not None:
-                bit = _first_difference(last.key, key)
+                bit = _first_difference(last_key, key)
                 lower: _Node = last
                 while path and path[-1].bit > bit:
                     lower = path.pop()
-                fork = _Inner(bit, lower, leaf)
+                fork = _Inner(bit, lower, node)
                 if path:
                     path[-1].one = fork
                 path.append(fork)
-            last = leaf
+            last = node
+            last_key = key
         return StateTree(path[0] if path else last, self.secret)
 
-    def page_out(self, prefix: bytes, save: Callable[[Sequence[Entry]], LoadPage]) -> None:
-        """Give the entries under a prefix to `save`, page by page, and drop them from memory.
+    def page_out(self, prefix: bytes, save: Callable[[Sequence[Entry], bytes], LoadPage]) -> None:
+        """Give the entries under a prefix to `save`, page by page with its hash, and drop them from memory.
 
         All trees that share these nodes lose them, but no tree's content changes. Other threads may read meanwhile.
         """
-        self._shrink(prefix, _PAGE_MIN, _PAGE_MAX, lambda bit, hashed, entries: _Paged(bit, hashed, save(entries)))
+        self._shrink(prefix, _PAGE_MIN, _PAGE_MAX, lambda bit, hashed, page: _Paged(bit, hashed, save(page, hashed)))
 
     def pack(self, prefix: bytes) -> None:
         """Pack the entries under a prefix. As with `page_out`, no tree's content changes, and threads may read."""
@@ -369,6 +371,31 @@ def tree_of(entries: Iterable[tuple[bytes, bytes]], secret: bytes = b"") -> Stat
     Its root matches the chain's state root only if `secret` is the chain's secret.
     """
     return StateTree(secret=secret).extended(entries)
+
+
+def _joining(entries: Sequence[Entry], known: KnownPage | None) -> Iterator[tuple[bytes, _Node]]:
+    """Yield a leaf for each of these sorted entries, but one node for each known page. Each comes with a key in it."""
+    ranges = [(0, len(entries))]
+    while ranges:
+        start, stop = ranges.pop()
+        if known and stop - start >= _PAGE_MIN:
+            bit = _first_difference(entries[start][0], entries[stop - 1][0])
+            if stop - start > _PAGE_MAX:
+                middle = _first_with(bit, entries, start, stop)
+                ranges += ((middle, stop), (start, middle))
+                continue
+            # A subtree at either end may have further entries outside these.
+            if start > 0 and stop < len(entries) and (page := known(entries[start:stop])):
+                yield entries[start][0], _Paged(bit, *page)
+                continue
+        for key, value in entries[start:stop]:
+            assert len(key) <= KEY_MAX, f"a key of {len(key)} bytes; at most {KEY_MAX}"
+            assert len(value) <= VALUE_MAX, f"a value of {len(value)} bytes; at most {VALUE_MAX}"
+            yield key, _Leaf(key, value)
+
+
+def _first_with(bit: int, entries: Sequence[Entry], start: int, stop: int) -> int:
+    return bisect_left(entries, True, start, stop, key=lambda entry: _bit(entry[0], bit))
 
 
 _PLACES = tuple((bit // _BITS, 1 << 8 - bit % _BITS) for bit in range(DEPTH_MAX))

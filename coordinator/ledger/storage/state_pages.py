@@ -2,7 +2,7 @@
 
 The ledger's table has only the last state, while other threads still read earlier ones. Pages therefore have a scratch
 file of their own. A page never changes, and its room is used again when no state refers to it. The file has no name, so
-it disappears with the process. The next start builds it again from the ledger.
+it disappears with the process. The next start builds it again from the ledger, with the help of `page_hashes`.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from pathlib import Path
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.state_tree import Entry, LoadPage, StateTree, tree_of
 from coordinator.ledger.machine.meter_log import OF_DEVICES
+from coordinator.ledger.storage.page_hashes import PageHashes, page_digest
 
 WRITES_PER_SWEEP = 1_024
 """Entries leave memory whenever this many have been written."""
@@ -52,14 +53,30 @@ class StatePages:
         self._free: defaultdict[int, list[int]] = defaultdict(list)
         """The offsets of unused rooms, by their size. Each size is a power of two."""
         self._cached = lru_cache(_CACHED_PAGES)(self._load)
+        self._hashes = PageHashes(folder)
         self.file_bytes = 0
 
     def read_tree(self, entries: Iterator[Entry], secret: bytes) -> StateTree:
         """Return the tree of these sorted entries, without ever holding all of them. Raises StoreError."""
         tree = StateTree(secret=secret)
+        hashes = self._hashes.read() if self._prefixes else {}
+        in_memory = 0
+
+        def known(page: Sequence[Entry]) -> tuple[bytes, LoadPage] | None:
+            nonlocal in_memory
+            encoded = _encoded(page)
+            if (hashed := hashes.get(page_digest(secret, encoded))) is None:
+                return None
+            in_memory -= len(page)
+            return hashed, self._save(secret, encoded, hashed)
+
         while more := list(islice(entries, _READ_AT_ONCE)):
-            tree = tree.extended(more)
-            self._sweep(tree)
+            tree = tree.extended(more, known if hashes else None)
+            in_memory += len(more)
+            if in_memory >= _READ_AT_ONCE:
+                in_memory = 0
+                self._sweep(tree)
+        self._sweep(tree)
         return tree
 
     def written(self, tree: StateTree, keys: Collection[bytes]) -> None:
@@ -73,11 +90,8 @@ class StatePages:
         self._cached.cache_clear()  # Corrections and deletions load pages that nobody reads again.
         for prefix in OF_DEVICES:
             tree.pack(prefix)
-        try:
-            for prefix in self._prefixes:
-                tree.page_out(prefix, self._save)
-        except OSError as error:
-            raise StoreError(f"{self._folder}: cannot write a scratch file: {error.strerror}; make room") from None
+        for prefix in self._prefixes:
+            tree.page_out(prefix, lambda page, hashed: self._save(tree.secret, _encoded(page), hashed))
 
     @cached_property
     def _descriptor(self) -> int:
@@ -86,16 +100,20 @@ class StatePages:
         weakref.finalize(self, os.close, descriptor)
         return descriptor
 
-    def _save(self, entries: Sequence[Entry]) -> LoadPage:
-        data = zlib.compress(marshal.dumps(list(entries)), 1)
+    def _save(self, secret: bytes, encoded: bytes, hashed: bytes) -> LoadPage:
+        data = zlib.compress(encoded, 1)
         size = 1 << len(data).bit_length()
         free = self._free[size]
         if not free:
             free.append(self.file_bytes)
             self.file_bytes += size
         room, done = _Room(free.pop(), len(data), free), 0
-        while done < len(data):
-            done += os.pwrite(self._descriptor, data[done:], room.offset + done)
+        try:
+            while done < len(data):
+                done += os.pwrite(self._descriptor, data[done:], room.offset + done)
+        except OSError as error:
+            raise StoreError(f"{self._folder}: cannot write a scratch file: {error.strerror}; make room") from None
+        self._hashes.write(room.offset, page_digest(secret, encoded), hashed)
         return partial(self._cached, room)
 
     def _load(self, room: _Room) -> StateTree:
@@ -103,3 +121,8 @@ class StatePages:
             return tree_of(marshal.loads(zlib.decompress(os.pread(self._descriptor, room.size, room.offset))))
         except (OSError, zlib.error) as error:
             raise StoreError(f"{self._folder}: a scratch file is damaged ({error}); check the disk") from None
+
+
+def _encoded(page: Sequence[Entry]) -> bytes:
+    # From version 3 on, the bytes would depend on which objects are shared.
+    return marshal.dumps(list(page), 2)

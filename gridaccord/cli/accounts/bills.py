@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Annotated
@@ -26,7 +27,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import read_ledger, region_ledgers, scores_of
+from gridaccord.ledgers.run_ledgers import open_view, region_ledgers, scores_of
 from gridaccord.terminal import echo, table_console
 
 _W_PER_MW = 1_000_000
@@ -77,28 +78,31 @@ def bills(
 ) -> None:
     """Show the schedules, prices and bills of an organization's resources. This also works while the node runs."""
     scores: dict[str, int] = {}
-    if remote := remote_region(home, chain, address):
-        own = read_excerpt(remote, last)
-        if owner not in ("", own.party):
-            raise RunError(f"--owner {owner}: without a seat, you can read only your own bills; leave out --owner")
-        owner, rows = own.party, _rows(own.view, own.whole.chain.name, own.party, last, is_excerpt=True)
-        views = {own.whole.chain.name: own.view}
-    else:
-        opened = Home(home)
-        owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
-        files = [file for file in region_ledgers(opened) if chain in ("", file.parent.name)]
-        views = {file.parent.name: read_ledger(file) for file in files}
-        rows = [row for region, view in views.items() for row in _rows(view, region, owner, last)]
-        scores = scores_of(opened, owner)
-    if not rows:
-        problem = f"no region of this node has a schedule for {owner}"
-        raise RunError(f"{home}: {problem}; check --owner, or wait for the first interval")
+    with ExitStack() as ledgers:
+        if remote := remote_region(home, chain, address):
+            own = read_excerpt(remote, last)
+            if owner not in ("", own.party):
+                raise RunError(f"--owner {owner}: without a seat, you can read only your own bills; leave out --owner")
+            owner, rows = own.party, _rows(own.view, own.whole.chain.name, own.party, last, is_excerpt=True)
+            views = {own.whole.chain.name: own.view}
+        else:
+            opened = Home(home)
+            owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
+            files = [file for file in region_ledgers(opened) if chain in ("", file.parent.name)]
+            views = {file.parent.name: ledgers.enter_context(open_view(file)) for file in files}
+            rows = [row for region, view in views.items() for row in _rows(view, region, owner, last)]
+            scores = scores_of(opened, owner)
+        if not rows:
+            problem = f"no region of this node has a schedule for {owner}"
+            raise RunError(f"{home}: {problem}; check --owner, or wait for the first interval")
+        is_small = any(_has_small_resource(view, region, rows) for region, view in views.items())
+        owed = {region: RegionIntervals.of(view).owed(owner) for region, view in views.items()}
     if as_json:
         echo(json.dumps([asdict(row) for row in rows if with_contracts or row.kind != _CONTRACT], indent=2))
     else:
-        _show(rows, is_small=any(_has_small_resource(view, region, rows) for region, view in views.items()))
-        for region, view in views.items():
-            if amount := RegionIntervals.of(view).owed(owner):
+        _show(rows, is_small=is_small)
+        for region, amount in owed.items():
+            if amount:
                 debt = f"{owner} owes region {region}" if amount < 0 else f"region {region} owes {owner}"
                 echo(f"{debt} {abs(amount) / MICRO:,.2f} in all; this is paid as soon as it has money")
         for region, score in scores.items():

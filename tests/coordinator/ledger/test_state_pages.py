@@ -12,10 +12,12 @@ from dataclasses import replace
 import pytest
 
 from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats import state_tree
 from coordinator.ledger.formats.state_tree import StateTree, tree_of, verify_state
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.storage import state_pages
+from coordinator.ledger.storage.page_hashes import PAGE_HASHES
 from coordinator.ledger.storage.state_pages import StatePages
 from coordinator.ledger.storage.store import Store
 from tests.coordinator.ledger.support import Chain
@@ -98,7 +100,8 @@ def test_the_file_stops_growing_when_old_entries_are_deleted(tmp_path):
         pages.written(tree, [key_of(number)])
         sizes.append(pages.file_bytes)
     assert 0 < sizes[-1] <= 1.2 * sizes[4000]
-    assert not os.listdir(tmp_path)
+    assert os.listdir(tmp_path) == [PAGE_HASHES]
+    assert (tmp_path / PAGE_HASHES).stat().st_size < sizes[-1]
 
 
 def test_a_damaged_page_is_not_read(tmp_path):
@@ -127,3 +130,46 @@ def test_a_ledger_holds_few_of_its_dated_entries_in_memory(tmp_path):
     with Store.open(path, dated=chain.machine.dated) as restarted, Store.open(path) as whole:
         assert list(restarted.state.tree.items()) == list(whole.state.tree.items())
         assert max(while_running, objects_in(restarted.state.tree)) < objects_in(whole.state.tree) / 20
+
+
+def restarted(folder, entries, secret=SECRET):
+    return StatePages(folder, [b"bill/"]).read_tree(iter(sorted(entries.items())), secret)
+
+
+def test_a_restart_hashes_few_of_the_entries_that_a_running_node_has_paged_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(state_pages, "_READ_AT_ONCE", 2000)
+    monkeypatch.setattr(state_pages, "WRITES_PER_SWEEP", 1000)
+    pages = StatePages(tmp_path, [b"bill/"])
+    tree = StateTree(secret=SECRET)
+    for number in range(4000):
+        tree = tree.set(key_of(number), b"bill")
+        pages.written(tree, [key_of(number)])
+    root = tree.root
+    hashed = []
+    salt_of = state_tree.salt_of
+    monkeypatch.setattr(state_tree, "salt_of", lambda secret, key: hashed.append(key) or salt_of(secret, key))
+    assert restarted(tmp_path, dict(tree.items())).root == root
+    assert len(hashed) < 4000 / 5
+
+
+@pytest.mark.parametrize("change", ["value", "more keys", "fewer keys", "secret", "damaged hashes", "torn hashes"])
+def test_remembered_hashes_never_hide_a_change(tmp_path, change):
+    entries = {key_of(number): b"bill" for number in range(1500)}
+    restarted(tmp_path, entries)
+    secret = b"other" if change == "secret" else SECRET
+    records = bytearray((tmp_path / PAGE_HASHES).read_bytes())
+    if change == "value":
+        entries[key_of(300)] = b"bell"
+    elif change == "more keys":
+        entries |= {key_of(number) + b"x": b"new" for number in range(0, 1500, 333)}
+    elif change == "fewer keys":
+        del entries[key_of(300)]
+    elif change == "damaged hashes":
+        records[40::68] = bytes(len(records[40::68]))
+    elif change == "torn hashes":
+        del records[-100:]
+    (tmp_path / PAGE_HASHES).write_bytes(records)
+    tree = restarted(tmp_path, entries, secret)
+    assert tree.root == tree_of(entries.items(), secret).root
+    assert dict(tree.items()) == entries
+    verify_state(tree.root, key_of(1000), b"bill", tree.prove(key_of(1000)))

@@ -28,6 +28,7 @@ owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes)
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.books import RegionLedger
@@ -344,10 +345,16 @@ class RegionIntervals:
         return next(map(Interval.of_key, keys), None)
 
     def scheduled(self, after: Interval | None = None) -> list[Interval]:
-        """Return the intervals that have schedules, in chronological order. This reads all of their schedules."""
+        """Return the intervals that have schedules, in chronological order."""
         last = None if after is None else SCHEDULE_KEY + after.encode() + b"\xff"
-        keys = (key[len(SCHEDULE_KEY) :][:INTERVAL_BYTES] for key, _ in self.records.items(SCHEDULE_KEY, last))
-        return [Interval.decode(key) for key in dict.fromkeys(keys)]
+        return list(self.intervals_under(SCHEDULE_KEY, last))
+
+    def intervals_under(self, prefix: bytes, after: bytes | None) -> Iterator[Interval]:
+        """Yield the intervals that follow a prefix in the keys `after` one. This reads one entry of each interval."""
+        while found := next(self.records.items(prefix, after), None):
+            encoded = found[0][len(prefix) :][:INTERVAL_BYTES]
+            yield Interval.decode(encoded)
+            after = prefix + encoded + b"\xff"
 
     def owed(self, owner: str) -> int:
         """Return how much the region still owes an owner, in micro-units. It is negative if the owner is in debt."""

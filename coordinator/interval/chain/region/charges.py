@@ -24,7 +24,7 @@ from coordinator.interval.chain.region.demand import is_demand
 from coordinator.interval.chain.region.sites import has_carriers, region_carriers, site_of_resource
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.sites import Site
-from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Int128, Record
 from coordinator.ledger.machine import accounts
@@ -118,11 +118,7 @@ def charges(
 
 def charged_intervals(books: RegionIntervals, reason: Reason, first: Interval | None = None) -> Iterator[Interval]:
     """Yield the intervals that have lines, from `first` on."""
-    after = None if first is None else charge_key(reason, first)
-    while found := next(books.records.items(reason.prefix, after), None):
-        encoded = found[0][len(reason.prefix) :][:INTERVAL_BYTES]
-        yield Interval.decode(encoded)
-        after = reason.prefix + encoded + b"\xff"
+    return books.intervals_under(reason.prefix, None if first is None else charge_key(reason, first))
 
 
 def note(
@@ -169,10 +165,10 @@ def share(
 def withdrawals_wh(
     books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str = ELECTRICITY
 ) -> Counter[str]:
-    """Return the sum of `demands_wh` for each owner."""
+    """Return the sum of `demands_wh` for each payer."""
     by_owner = Counter[str]()
     for name, energy_wh in demands_wh(books, interval, positions, carrier).items():
-        by_owner[positions[name].owner] += energy_wh
+        by_owner[positions[name].payer] += energy_wh
     return by_owner
 
 
