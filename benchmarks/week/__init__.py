@@ -1,7 +1,7 @@
 """Does a consortium run a bad week unattended, with fair bills? Does a year of upkeep leave its market alone?
 
     python -m benchmarks.week [--seed 3] [--days 7] [--interval-h 6] [--keep DIR]
-    python -m benchmarks.week --days 400
+    python -m benchmarks.week --days 400 [--retain-days 92]
 
 The nodes and gateways of the example `unattended` run in one process, in the layout of the founding guide. Seed 0 is
 a calm week; others draw deviations and mishaps. More than seven days have the calendar of upkeep instead.
@@ -22,5 +22,6 @@ operators      lets commands work on the running consortium
 node_upkeep    the tasks for nodes, certificates, keys and seats
 market_upkeep  the tasks for money, meters, forecasts and the grid
 upkeep         the calendar of these tasks
+retention      measures and searches the disks of nodes with `retain_days`
 year           runs and judges a year
 """

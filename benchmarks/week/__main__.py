@@ -22,6 +22,7 @@ from benchmarks.week.oracle import (
     named_eur,
     rest_eur,
 )
+from benchmarks.week.retention import Retention
 from benchmarks.week.upkeep import FEWEST_DAYS, YEAR_DAYS
 from benchmarks.week.year import YEAR_CHECKS, run_year
 from coordinator.interval.chain.region.charges import Reason
@@ -55,19 +56,39 @@ def _passes(place: str, claim: str, faults: list[str]) -> bool:
     return not faults
 
 
-def _keep_up(days: int, folder: Path) -> None:
+def _judge_retention(retention: Retention) -> list[Criterion]:
+    rows: list[Row] = [
+        {"day": day, "disk MB": measured.disk_bytes / 1e6, "join CPU s": measured.join_cpu_s}
+        for day, measured in retention.measured.items()
+    ]
+    columns = [Column(key, key, ",.0f" if key == "day" else ",.2f") for key in rows[0]]
+    print_table(f"retain_days: {retention.days}", columns, rows)
+    early, late = retention.measured.values()
+    growth = {"disk": late.disk_bytes / early.disk_bytes, "time to join": late.join_cpu_s / early.join_cpu_s}
+    claim = "no file has a value from before the limit"
+    is_clean = _passes("search", claim, retention.leaks) and retention.searched > 0
+    return [
+        Criterion(claim, is_clean, f"{retention.searched} values"),
+        *(
+            Criterion(f"{name} grows by at most a fifth", ratio <= 1.2, f"{ratio:.2f}")
+            for name, ratio in growth.items()
+        ),
+    ]
+
+
+def _keep_up(days: int, folder: Path, retention: Retention | None) -> None:
     years = []
     rows: list[Row] = []
     for name, has_upkeep in (("upkeep", True), ("untouched", False)):
         progress(name)
         started_s = time.process_time()
-        year = run_year(days, folder / name, has_upkeep=has_upkeep)
+        year = run_year(days, folder / name, has_upkeep=has_upkeep, retention=retention if has_upkeep else None)
         years.append(year)
         counts = {"tasks": len(year.performed), "set points": len(year.set_points_w)}
         rows.append({**counts, **year.incomes_eur, "CPU s": time.process_time() - started_s})
     columns = [Column(key, key, ",.2f" if key in year.incomes_eur else ",.0f") for key in rows[0]]
     print_table(f"{days} days with and without upkeep; incomes in EUR", columns, rows)
-    criteria = []
+    criteria = _judge_retention(retention) if retention else []
     for claim, check in YEAR_CHECKS.items():
         faults = list(check(*years))
         criteria.append(Criterion(claim, _passes(f"{days} days", claim, faults), f"{len(faults)} faults"))
@@ -81,10 +102,13 @@ def main(
     version: Annotated[int, typer.Option(min=3, max=NEWEST_VERSION, help="The protocol version.")] = NEWEST_VERSION,
     report: Annotated[bool, typer.Option(help="The report and its audits take a fifth of the time.")] = True,
     keep: Annotated[Path | None, typer.Option(help="A new folder for the ledgers and the log of each seed.")] = None,
+    retain_days: Annotated[int | None, typer.Option(min=6, help="For the nodes of the market with upkeep.")] = None,
 ) -> None:
     """Run the weeks, and check their bills and alerts."""
     if 24 % interval_h:
         raise typer.BadParameter("a day must have whole intervals", param_hint="--interval-h")
+    if retain_days and days < 3 * retain_days:
+        raise typer.BadParameter("--days must be at least three times as many", param_hint="--retain-days")
     checks = {claim: check for claim, check in CHECKS.items() if report or check is not failures_of_report}
     gc.freeze()
     gc.set_threshold(_YOUNG_OBJECTS)
@@ -92,7 +116,7 @@ def main(
         if seeds or interval_h != _INTERVAL_H or version != NEWEST_VERSION:
             raise typer.BadParameter("upkeep takes no --seed, --interval-h or --version", param_hint="--days")
         with tempfile.TemporaryDirectory() as temporary:
-            _keep_up(days, keep or Path(temporary))
+            _keep_up(days, keep or Path(temporary), Retention(retain_days) if retain_days else None)
         return
     rows: list[Row] = []
     tried = Counter[str]()

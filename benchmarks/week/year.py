@@ -24,12 +24,13 @@ from benchmarks.week.market_upkeep import FORECAST_DAYS
 from benchmarks.week.mishaps import GATE_CLOSURE_S, OPENS_S, Week
 from benchmarks.week.noon_grid import NOON_S, NoonGrid
 from benchmarks.week.operators import Operators
+from benchmarks.week.retention import Retention
 from benchmarks.week.upkeep import CALENDAR, Task, busy_days
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.setup import certificates
-from examples.unattended.files import REGIONS, iso_time, write_forecasts
+from examples.unattended.files import ORGANIZATIONS, REGIONS, iso_time, write_forecasts
 from examples.unattended.physics import DAY_S, ENGINE, HOUR_S, RATED_W
 
 _OPENS_S = OPENS_S + NOON_S
@@ -38,6 +39,8 @@ _SHORTEST_EPOCH = 10
 _ROUNDING_W = 10
 _ALERTS_OF_GAPS = (Kind.METER, Kind.ADJUSTED)
 _CENT_EUR = 0.01
+_USUAL_RETENTION_DAYS = 92
+"""A shorter retention needs a shorter window for corrections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,17 +110,24 @@ def _keep_up(operators: Operators, tasks: dict[str, Task]) -> None:
     operators.watch()
 
 
-def run_year(days: int, folder: Path, *, has_upkeep: bool) -> Year:
-    """Run a market in a new folder."""
+def run_year(days: int, folder: Path, *, has_upkeep: bool, retention: Retention | None = None) -> Year:
+    """Run a market in a new folder. A `retention` is measured at twice its length, and at the end."""
     starts_s = range(_OPENS_S, _OPENS_S + days * DAY_S, DAY_S)
     clock = Clock(_OPENS_S - HOUR_S)
     grid = NoonGrid(clock.now_s())
     performed: list[str] = []
     _write_files(folder, starts_s)
+    if retention and retention.days < _USUAL_RETENTION_DAYS:
+        with edited(folder / TERMS) as terms:
+            for chain in terms["chains"]:
+                chain["parameters"] = {"late_limit_s": str((retention.days - 2) * DAY_S // 2)}
     with simulated_consortium(folder, grid, clock, seed=0) as (consortium, loop):
         (_found_for_upkeep if has_upkeep else _found_to_last)(folder, days)
         operators = Operators(consortium, loop, clock, grid)
         operators.today_s = _OPENS_S
+        if retention:
+            for organization in ORGANIZATIONS:
+                retention.configure(consortium.home(organization))
         operators.run(consortium.start_all())
         operators.watch()
         with operators.at_terminals():
@@ -127,7 +137,13 @@ def run_year(days: int, folder: Path, *, has_upkeep: bool) -> Year:
                 if tasks or operators.tomorrow:
                     _keep_up(operators, tasks)
                     performed += tasks
+                if retention:
+                    retention.remember(operators)
+                    if day >= 2 * retention.days and not (retention.measured or tasks):
+                        retention.measure(operators, day)
             _begin_day(operators, starts_s.stop)
+            if retention:
+                retention.measure(operators, days)
     incomes_eur = {
         f"{region}:{owner}": income_eur - operators.credited_micro[f"{region}:{owner}"] / MICRO
         for region in REGIONS

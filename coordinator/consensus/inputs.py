@@ -115,6 +115,13 @@ class PeerConnected:
     peer: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class OldestBlocks:
+    """The height of each peer's oldest block, as that peer states it. This only decides whom the core asks."""
+
+    heights: dict[bytes, int]
+
+
 Input = (
     Recovered
     | Start
@@ -128,4 +135,5 @@ Input = (
     | Idle
     | EpochKnown
     | PeerConnected
+    | OldestBlocks
 )

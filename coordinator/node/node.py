@@ -1,6 +1,7 @@
 """The node process of an organization: its chains, streams to peers, the public API, health checks and metrics.
 
-`gridaccord serve` calls `serve_folder`, which runs a `Node` until its chains or keys change, or its clock falls.
+`gridaccord serve` calls `serve_folder`, which runs a `Node` until its chains or keys change, its clock falls, or it has
+fetched a snapshot.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import Flaw, GenesisError, KeyFileError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_ring
+from coordinator.ledger.storage.tokens import TokenAway
 from coordinator.node.api.alerts import (
     Alert,
     AlertReporter,
@@ -52,17 +54,21 @@ from coordinator.node.api.member_alerts import (
     uncoupled_alerts,
 )
 from coordinator.node.api.money import money_of
+from coordinator.node.api.own_gateway import gateway_handler
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
+from coordinator.node.api.standby import RETRY_S, wait_for_token
 from coordinator.node.api.stuck_alerts import stuck_alerts
 from coordinator.node.api.upkeep_metrics import show_upkeep
+from coordinator.node.between.catching_up import CatchUp
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
 from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
 from coordinator.node.between.peer_keys import UnderRecentKeys, note_rotations
+from coordinator.node.between.retention import check_retention, retain
 from coordinator.node.between.seats import Seats, check_can_open
 from coordinator.node.chain.clock_check import CLOCK_CHANNEL, ClockCheck
 from coordinator.node.chain.host import ChainHost
@@ -132,8 +138,16 @@ async def serve_folder(path: Path, log: Log, force_rejoin: bool = False) -> None
     stopping = _stop_signal()
     while not stopping.is_set():
         with logged_failure(log):
+            await wait_for_token(Home(path), log, _SERVER_OPTIONS, stopping)
+            if stopping.is_set():
+                return
             node = Node(Home(path), log, ends_with_its_chains=True, checks_clock=True)
-        await node.run(force_rejoin, stopping)
+        try:
+            await node.run(force_rejoin, stopping)
+        except* TokenAway:
+            if not node.is_serving:  # Its files are half open, and a rejoin may not be on the disk yet.
+                raise
+            await asyncio.sleep(RETRY_S)
         force_rejoin = False
 
 
@@ -331,6 +345,7 @@ class Node:
                 await host.close()
             for chain in self._followed.values():
                 await chain.close()
+        await asyncio.to_thread(self._catch_up.install)
 
     def _close_page(self) -> None:
         if self._page is not None:
@@ -344,6 +359,10 @@ class Node:
             await asyncio.wrap_future(reader.submit(reader.open))
         for chain in self._followed.values():
             await chain.open()
+        check_retention(self._settings.retain_days, self.own_copies)
+        self._catch_up = CatchUp(
+            self.own_copies, self._settings.retain_days, self._is_restoring, self._trust, self._log
+        )
         await self._interregional.open()
         server = sockets().server(_SERVER_OPTIONS, self._gate)
         ledger = LedgerService(
@@ -370,6 +389,7 @@ class Node:
         on_hubs = {hub.genesis.chain_id: OwnTransactions(hub, self._signer, me) for hub in hubs}
         own_nodes = OwnNodeService(self._signer.public_key, on_hubs, self._gate.authenticate)
         server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler(), own_nodes.handler()))
+        server.add_generic_rpc_handlers((gateway_handler(self._home, self._gate),))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
@@ -404,6 +424,10 @@ class Node:
         tasks += [loop.create_task(report_forks(self._watched(), self._peers, self._trust, self._log))]
         if self._seats is not None:
             tasks += [loop.create_task(self._seats.run(self._hosts.values(), self._followed.values()))]
+            tasks += [loop.create_task(self._catch_up.run(self._peers))]
+        if days := self._settings.retain_days:
+            chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+            tasks += [loop.create_task(retain(chain, chains, days, self._is_restoring, self._log)) for chain in chains]
         tasks += [loop.create_task(_until(self._must_reopen))]
         done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
@@ -411,6 +435,9 @@ class Node:
         await asyncio.gather(*pending, return_exceptions=True)
         for task in done:
             task.result()
+
+    def _is_restoring(self) -> bool:
+        return any(map(self._interregional.is_restoring, self._hosts))
 
     def _peers(self) -> Sequence[PeerSettings]:
         return self._home.settings.peers

@@ -7,8 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.registration import is_hub
-from coordinator.interval.chain import hub_books
 from coordinator.ledger.storage.files import sync_file, sync_folder
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_ring
@@ -18,30 +16,24 @@ from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.backup.folder import GUARD, JOURNAL, LEDGER, BackupError, copy_private
-from gridaccord.ledgers.run_ledgers import ChainFile, chain_file, open_view
+from gridaccord.ledgers.run_ledgers import chain_file, open_view
 
 SNAPSHOT = "snapshot.sqlite"
 
 
 def add_snapshots(home: Home, first_files: Path) -> Iterator[str]:
     """Add a snapshot of each chain in a new member's folder, and yield a line about it. Raises StoreError."""
+    from coordinator.node.between.retention import hub_heights  # It loads the whole node.
+
     for folder in sorted((first_files / "chains").iterdir()):
         chain = chain_file(home.chain_folder(folder.name) / LEDGER)
         if chain.height:
-            write_snapshot(chain.path, folder / SNAPSHOT, _needed_height(chain))
+            with open_view(chain.path) as view:
+                needed_height = min([chain.height, *hub_heights(chain.genesis, view)])
+            write_snapshot(chain.path, folder / SNAPSHOT, needed_height)
             yield f"{folder.name}: snapshot at height {chain_file(folder / SNAPSHOT).height}"
         else:
             yield f"{folder.name}: no snapshot, because the chain has no blocks yet"
-
-
-def _needed_height(chain: ChainFile) -> int | None:
-    """Return the first block of a hub that a node reads to take part in the current interval and in settlements."""
-    if not is_hub(chain.genesis):
-        return None
-    with open_view(chain.path) as view:
-        books = hub_books.HubIntervals.of(view)
-        running = [books.recall_height] if chain.genesis.has_module(hub_books.NAME) else []
-        return min([chain.height, *running, *(sid.height for sid in books.escrow.unclosed())])
 
 
 def install_snapshots(home: Home, folders: Sequence[Path], progress: Callable[[AuditReport], None]) -> Iterator[str]:

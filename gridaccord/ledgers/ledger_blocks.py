@@ -62,6 +62,7 @@ class _Format2Block(LedgerBlock):
 
 def read_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
     """Yield all blocks after genesis, unverified. To verify them, use `coordinator.ledger.verification.audit`."""
+    chain.check_whole()
     with chain.reading() as connection:
         yield from blocks_of(connection)
 

@@ -23,7 +23,7 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.state_tree import StateTree, tree_of
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
+from coordinator.ledger.storage.database import is_format_2, missing_history, open_database, snapshot, translate_errors
 from coordinator.ledger.storage.store import read_genesis
 from coordinator.node.between.paying import hub_of
 from coordinator.node.setup.home import GRID, LATER_TERMS, Home
@@ -73,6 +73,12 @@ class ChainFile:
         with suppress(DecodeError):  # The audit reports a damaged header.
             return decode_header(row[0]).state_root
         return b""
+
+    def check_whole(self) -> None:
+        """Raise RunError if the ledger lacks old blocks. A sum over its blocks would be partial."""
+        with self.reading() as connection:
+            if missing := missing_history(connection):
+                raise RunError(f"{self.path}: this command needs all blocks, but {missing}")
 
     def view(self) -> View:
         """Return the state after the last block, without verification."""

@@ -31,6 +31,7 @@ from coordinator.consensus.inputs import (
     EpochKnown,
     Idle,
     Input,
+    OldestBlocks,
     PayloadStored,
     PeerConnected,
     Received,
@@ -171,6 +172,8 @@ class Core:
             view_entry.on_idle(state, event.is_idle)
         elif isinstance(event, EpochKnown):
             boundary.on_epoch_known(state, event.config)
+        elif isinstance(event, OldestBlocks):
+            state.oldest_heights = event.heights
         else:
             assert isinstance(event, PeerConnected)
             repair.greet(state, event.peer)

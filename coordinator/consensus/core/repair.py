@@ -57,12 +57,16 @@ def ask(
 
 
 def _next_peer(state: State, candidates: Sequence[bytes], attempts: int) -> bytes | None:
+    # A peer that has dropped the next block would stay silent. By lying about this, a peer only excludes itself.
+    lacking = {peer for peer, height in state.oldest_heights.items() if height > state.delivered.height + 1}
+    candidates = [peer for peer in candidates if peer not in lacking]
+    others = [peer for peer in state.others if peer not in lacking] or state.others
     if attempts < len(candidates):
         return candidates[(state.rotation + attempts) % len(candidates)]
-    if not state.others:
+    if not others:
         return None
     state.rotation += 1
-    return state.others[(state.rotation + (state.me or 0)) % len(state.others)]
+    return others[(state.rotation + (state.me or 0)) % len(others)]
 
 
 def wake(state: State, at_ns: int) -> None:

@@ -117,6 +117,7 @@ class State:
         self.answers: dict[bytes, tuple[int, int]] = {}
         self.stale_answers: dict[bytes, int] = {}
         self.rotation = 0
+        self.oldest_heights: dict[bytes, int] = {}
         self.open_epoch(anchor.header.height // config.epoch_length)
         self._take_finalization(anchor)
 

@@ -11,8 +11,10 @@ import os
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
+from datetime import UTC, datetime
 from pathlib import Path
 
+from coordinator.consensus.header import decode_header
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull, UnsupportedSystem
 from coordinator.runtime import runtime
 
@@ -176,6 +178,24 @@ def first_height(connection: sqlite3.Connection) -> int:
     return int(connection.execute("SELECT min(height) FROM blocks WHERE height > 0").fetchone()[0] or 1)
 
 
+def missing_history(connection: sqlite3.Connection) -> str:
+    """Return the answer to a question about blocks that a ledger lacks, or an empty text if it has all."""
+    row = connection.execute("SELECT height, header FROM blocks WHERE height > 0 ORDER BY height LIMIT 1").fetchone()
+    if row is None or row[0] == 1:
+        return ""
+    day = datetime.fromtimestamp(decode_header(row[1]).time_ms // 1000, UTC).date()
+    cause = "it has retain_days or joined from a snapshot"
+    return f"this node's oldest day is {day} (block {row[0]}), because {cause}; ask a node that keeps older blocks"
+
+
+def empty_log(path: Path) -> bool:
+    """Empty the write-ahead log of any SQLite file, which has copies of deleted rows. Return False if it is in use."""
+    with translate_errors(path), closing(_connect(path, "rw")) as connection:
+        # Writers wait meanwhile, so the wait for readers must be short.
+        connection.execute("PRAGMA busy_timeout = 50")
+        return not connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+
+
 def _connect(path: Path, mode: str) -> sqlite3.Connection:
     with translate_errors(path):
         connection = _reader(path) if mode == "ro" else open_sqlite(path, f"mode={mode}")
@@ -193,6 +213,7 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
 
 def make_durable(connection: sqlite3.Connection, path: Path) -> None:
     """Let each commit wait for the disk, if the runtime syncs files. Raises StoreError, sqlite3.Error."""
+    _demand(connection, path, "secure_delete", "ON", 1)  # Deleted readings and bills must not stay in free pages.
     if runtime().syncs_files:
         _demand(connection, path, "synchronous", "FULL", 2)
         _demand(connection, path, "fullfsync", "ON", 1)  # See `files.sync_file`.

@@ -12,9 +12,12 @@ from coordinator.runtime import runtime
 from gridaccord_base.stamps import Format
 
 
-def open_index(path: Path, stamp: Format, table: str) -> sqlite3.Connection:
-    """Open an index with the table of this definition. Its table `done` has the height of the last indexed block."""
-    if path.exists() and _is_damaged(path):
+def open_index(path: Path, stamp: Format, table: str, *, is_checked: bool = False) -> sqlite3.Connection:
+    """Open an index with the table of this definition. Its table `done` has the height of the last indexed block.
+
+    With `is_checked`, another connection has the file open, and has searched it for damage.
+    """
+    if not is_checked and path.exists() and _is_damaged(path):
         for ending in ("-wal", "-shm", ""):
             Path(f"{path}{ending}").unlink(missing_ok=True)
     connection = open_sqlite(path)

@@ -108,6 +108,10 @@ class JournalFile(ClosableFile):
         """True if the journal has become so long that the node should rewrite it."""
         return self._records > self._long_records or self._size > self._long_bytes
 
+    def demand_rewrite(self) -> None:
+        """Set `needs_rewrite`, so that dropped payloads leave the file. Any thread may call this."""
+        self._long_bytes = 0
+
     def append(self, records: Sequence[bytes], payloads: Mapping[bytes, bytes] = MappingProxyType({})) -> None:
         """Write consensus records and payloads (keyed by digest) atomically. They are durable when this returns.
 

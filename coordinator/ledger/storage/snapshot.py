@@ -3,6 +3,7 @@
 A snapshot is a ledger file without its old blocks. It keeps the genesis block, the last header of each epoch, and the
 recent blocks whose readings can still change a bill. The table `snapshot_state` has the state at the snapshot's height.
 A node continues the file like any other ledger, and an audit executes only the blocks after that height.
+A node with `retain_days` turns its own ledger into a snapshot every day.
 """
 
 from __future__ import annotations
@@ -13,18 +14,25 @@ from bisect import bisect_left
 from contextlib import closing
 from pathlib import Path
 
+from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.history import peak_places
 from coordinator.ledger.formats.records import DEVICE
+from coordinator.ledger.machine.boundary import decode_boundary
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.database import (
     SNAPSHOT_TABLE,
     copy_database,
+    has_sheets,
     open_database,
     transaction,
     translate_errors,
 )
+from coordinator.ledger.storage.files import sync_file, sync_folder
 from coordinator.ledger.storage.store import Store
+
+SCRATCH = "ledger.sqlite.snapshot-"
+"""Begins the names of the folders with snapshots on their way between nodes. A node removes them when it starts."""
 
 
 def window_start_ms(state: LedgerState) -> int:
@@ -48,12 +56,69 @@ def write_snapshot(ledger: Path, target: Path, needed_height: int | None = None)
         copy_database(whole, target)
 
 
-def _first_kept(store: Store, needed_height: int | None) -> int:
+def drop_blocks(store: Store, needed_height: int) -> bool:
+    """Overwrite the blocks that a snapshot would leave out, all or none. Return whether there were any.
+
+    Call this in the thread that writes the ledger. The write-ahead log keeps copies. Raises StoreError.
+    """
+    first = _first_kept(store, needed_height)
+    if first == store.first_height:
+        return False
+    with closing(open_database(store.path)) as connection, translate_errors(store.path), transaction(connection):
+        execute = connection.execute
+        # SQLite overwrites deleted rows, but not the copies that stay behind when it moves rows between pages.
+        # Deleting moves rows, so they become zeros first. Tables that are not in the order of time get new pages.
+        for table, column in (("blocks", "payload"), ("receipts", "receipt")):
+            execute(f"UPDATE {table} SET {column} = zeroblob(length({column})) WHERE height < ?", (first,))
+        for table in ("state", "reading_rows" if has_sheets(connection) else "readings"):
+            execute("DROP TABLE IF EXISTS snapshot_state")
+            execute(f"CREATE TABLE snapshot_state AS SELECT * FROM {table}")
+            execute(f"DELETE FROM {table}")
+            execute(f"INSERT INTO {table} SELECT * FROM snapshot_state")
+        _cut(connection, first, store.state.header.height)
+    return True
+
+
+def check_continuation(snapshot: Path, ledger: Path) -> None:
+    """Raise StoreError unless an audited snapshot can replace a ledger. It must have the ledger's last whole epoch."""
+    with closing(open_database(snapshot)) as new, closing(open_database(ledger, read_only=True)) as old:
+        if new.execute("PRAGMA page_size").fetchall() != old.execute("PRAGMA page_size").fetchall():
+            raise StoreError("its pages have another size than those of this node's ledger")
+        for epoch, own in old.execute("SELECT epoch, boundary FROM boundaries ORDER BY epoch DESC LIMIT 1"):
+            row = new.execute("SELECT boundary FROM boundaries WHERE epoch = ?", (epoch,)).fetchone()
+            if row is None or decode_boundary(row[0]).header != decode_boundary(own).header:
+                raise StoreError(f"it does not continue epoch {epoch} of this node's ledger")
+
+
+def continue_from(snapshot: Path, ledger: Path, *, keeps_old: bool) -> bool:
+    """Write a checked snapshot over a closed ledger, in one transaction. Return False if the ledger is as far already.
+
+    With `keeps_old`, the ledger's blocks stay in a file beside it. Raises StoreError.
+    """
+    with closing(open_database(snapshot)) as new, closing(open_database(ledger)) as old, translate_errors(ledger):
+        new_height, old_height = (file.execute("SELECT max(height) FROM blocks").fetchone()[0] for file in (new, old))
+        if new_height <= old_height:
+            return False
+        if keeps_old and old_height:
+            copy = snapshot.with_name("old")
+            copy_database(ledger, copy)
+            with copy.open("rb") as stream:
+                sync_file(stream.fileno())
+            sync_folder(copy.replace(f"{ledger}.until-{old_height}"))
+        new.backup(old)
+    return True
+
+
+def first_height_from(store: Store, time_ms: int) -> int:
+    """Return the height of the first stored block at or after a time. If there is none, it is the next height."""
     heights = range(store.first_height, store.state.header.height + 1)
-    older = bisect_left(heights, window_start_ms(store.state), key=lambda height: store.headers(height, 1)[0].time_ms)
+    return heights.start + bisect_left(heights, time_ms, key=lambda height: store.headers(height, 1)[0].time_ms)
+
+
+def _first_kept(store: Store, needed_height: int | None) -> int:
     # One block from before the window proves that no block of the window is missing.
-    wanted = (heights.start + older - 1, store.oldest_readings_height, needed_height)
-    return max(heights.start, min(height for height in wanted if height is not None))
+    wanted = (first_height_from(store, window_start_ms(store.state)) - 1, store.oldest_readings_height, needed_height)
+    return max(store.first_height, min(height for height in wanted if height is not None))
 
 
 def _cut(connection: sqlite3.Connection, first: int, height: int) -> None:

@@ -32,6 +32,7 @@ from coordinator.ledger.storage.database import (
     create_database,
     first_height,
     is_format_2,
+    missing_history,
     open_database,
     snapshot_height,
     transaction,
@@ -42,6 +43,8 @@ from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.ledger.storage.state_pages import StatePages
 
 _HEADERS_MAX = 1024
+TOO_OLD = "or it is too old"
+"""Marks the answer of a ledger that lacks old blocks. Clients look for these words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +189,16 @@ class Store(ClosableFile):
         """The height of the oldest block after genesis. A snapshot lacks the blocks before it."""
         with translate_errors(self.path):
             return first_height(self._connection)
+
+    @property
+    def missing_history(self) -> str:
+        """The answer to a question about blocks before `first_height`. It is empty if the ledger has all blocks."""
+        with translate_errors(self.path):
+            return missing_history(self._connection)
+
+    def explain_absence(self, problem: str) -> str:
+        """Return the message for something that was not found. It may be in a block that this ledger lacks."""
+        return f"{problem}; {TOO_OLD}: {missing}" if (missing := self.missing_history) else problem
 
     @property
     def oldest_readings_height(self) -> int | None:

@@ -408,7 +408,8 @@ def recertified(store: Store, proof: ProofFile) -> ProofFile:
     """Return the same proof with a certificate of the validators in office. Raises InvalidProof, DecodeError."""
     header = store.header_by_digest(decode_header(proof.finality.header).digest)
     if header is None:
-        raise InvalidProof("the proof's block is not in this ledger; the proof is forged, or the node is behind")
+        problem = "the proof's block is not in this ledger; the proof is forged, or the node is behind"
+        raise InvalidProof(store.explain_absence(problem))
     return replace(proof, finality=proven_finality(store, header))
 
 

@@ -88,6 +88,8 @@ class TrustedCheckpoint:
             if store.state.header.validators_root != self.validators_root:
                 raise InvalidProof("the ledger ends before the checkpoint, and with other validators; get a newer copy")
         elif self.size < store.first_height:
-            raise InvalidProof("the checkpoint is older than the snapshot that began this ledger; get a newer one")
+            raise InvalidProof(
+                f"the checkpoint is older than the snapshot, so get a newer one; {store.missing_history}"
+            )
         elif replace(store.history, size=self.size).root != self.root:
             raise InvalidProof(f"the ledger's first {self.size:,} blocks are not those of the checkpoint")

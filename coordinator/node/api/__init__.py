@@ -13,8 +13,11 @@ recent_results   the results of the latest blocks, for followers
 queries          answers queries about a chain
 quorum_guard     refuses a change of seats or keys that would stop the chain
 submitting       queues the transactions of a call, and waits for their outcomes
+snapshots        sends a snapshot to a peer
 server           the methods of the API
 own_nodes        submits transactions for the organization's other nodes
+own_gateway      signs offers and plans for the organization's gateway
+standby          stands in for a node whose PKCS#11 token is away
 upkeep_metrics   the release, the last backup, the ends of certificates, and the sizes of ledgers
 proving          lets a client verify a node's replies against a genesis document that it trusts
 """

@@ -31,7 +31,7 @@ class Queries(StoreThread[TransactionIndex]):
     """Answers queries from the durable ledger. All methods except `submit` and `close` run in the query thread."""
 
     def __init__(self, writer: Writer, name: str, signer: Signer) -> None:
-        super().__init__(writer, "read", lambda store: TransactionIndex(store.path.with_name("index.sqlite")))
+        super().__init__(writer, "read", lambda _: TransactionIndex(writer.folder / "index.sqlite", is_checked=True))
         self._name = name
         self._signer = signer
 
@@ -41,7 +41,7 @@ class Queries(StoreThread[TransactionIndex]):
         if digest:
             header = store.header_by_digest(digest)
             if header is None:
-                raise NotFound(f"no final block {digest.hex()}")
+                raise NotFound(store.explain_absence(f"no final block {digest.hex()}"))
             height = header.height
         block = store.block(height) if height <= store.state.header.height else None
         if block is None:
@@ -53,8 +53,8 @@ class Queries(StoreThread[TransactionIndex]):
     def transaction(self, digest: bytes) -> pb.ReceiptProof:
         """Return the receipt of a final transaction with its proof. Raises NotFound."""
         store, found = self._now(), self._index.find(digest)
-        if found is None or found[0] > store.state.header.height:
-            raise NotFound(f"transaction {digest.hex()} is not final")
+        if found is None or not store.first_height <= found[0] <= store.state.header.height:
+            raise NotFound(store.explain_absence(f"transaction {digest.hex()} is not final"))
         height, place = found
         receipts = [receipt.encode() for receipt in store.receipts(height)]
         block = store.block(height)
@@ -68,13 +68,26 @@ class Queries(StoreThread[TransactionIndex]):
 
     def participant(self, name: str) -> pb.ParticipantReply:
         """Return a participant's key and next sequence number. Raises NotFound."""
-        state = self._now().state
-        found = participant_of(state.view, name)
+        store = self._now()
+        found = participant_of(store.state.view, name)
         if found is None:
             raise NotFound(f"{name!r} is not registered")
         return pb.ParticipantReply(
-            public_key=found.public_key, next_sequence=found.next_sequence, height=state.header.height
+            public_key=found.public_key,
+            next_sequence=found.next_sequence,
+            height=store.state.header.height,
+            first_height=store.first_height,
+            missing_history=store.missing_history,
         )
+
+    def extent(self) -> pb.ChainStatus:
+        """Return the part of the status that describes the ledger's file."""
+        store = self._now()
+        status = pb.ChainStatus(first_height=store.first_height)
+        status.first_time_ms = next((header.time_ms for header in store.headers(status.first_height, 1)), 0)
+        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+        (status.ledger_bytes,) = self._connection.execute(query).fetchone()
+        return status
 
     def account(self, owner: str, asset: str) -> pb.StateEntryProof:
         """Return an account in the latest final state with its proof, or a proof that it does not exist."""
@@ -135,6 +148,6 @@ class Queries(StoreThread[TransactionIndex]):
 
 
 def _check_kept(store: Store, height: int) -> None:
-    """Raise NotFound if a block is older than those that came with this node's snapshot."""
+    """Raise NotFound if a block is older than this node's oldest."""
     if (first := store.first_height) > 1 and 0 <= height < first:
-        raise NotFound(f"this node joined from a snapshot and has the blocks from height {first} on; ask another node")
+        raise NotFound(store.missing_history)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Any
 
 import grpc
@@ -13,14 +13,16 @@ from cachetools import FIFOCache
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.registration import is_hub, region_section
-from coordinator.ledger.errors import InvalidReadings, InvalidTransaction
-from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of
-from coordinator.ledger.storage.store import Finalized
+from coordinator.ledger.errors import InvalidReadings, InvalidTransaction, StoreError
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of, protocol
+from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries
 from coordinator.node.api.recent_results import RecentResults
+from coordinator.node.api.snapshots import may_have_snapshot, snapshot_parts
 from coordinator.node.api.submitting import TRANSACTIONS_PER_CALL, reply_of, submit_all
+from coordinator.node.between.catching_up import is_old
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
@@ -37,8 +39,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER_SERVICE, LEDGER_SERVICE = "gridaccord.v1.Peer", "gridaccord.v1.Ledger"
 _DELAYED_BLOCKS_MAX = 256
-_CLOCKS_S = 10
-"""Validators accept a block whose time is this far from their own."""
+_PART_S = 60.0
 
 
 class LedgerService:
@@ -72,6 +73,7 @@ class LedgerService:
         self._identify = identify
         self._is_restoring = is_restoring
         self._uncleared = uncleared
+        self._getting_snapshots: set[str] = set()
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
         self._recent = {chain_id: RecentResults() for chain_id, host in hosts.items() if is_hub(host.genesis)}
         self._final_s = FIFOCache[tuple[bytes, int], float](_DELAYED_BLOCKS_MAX)
@@ -183,7 +185,7 @@ class LedgerService:
             organization=self._settings.organization,
             public_key=self._key,
             chains=[
-                await self._with_money(found, context)
+                await self._with_details(found, context)
                 for found in (*map(chain_status, self._hosts.values()), *map(followed_status, self._followed.values()))
             ],
             peers=peers,
@@ -191,7 +193,9 @@ class LedgerService:
             uncleared=self._uncleared(),
         )
 
-    async def _with_money(self, found: pb.ChainStatus, context: Any) -> pb.ChainStatus:
+    async def _with_details(self, found: pb.ChainStatus, context: Any) -> pb.ChainStatus:
+        if not found.followed:
+            found.MergeFrom(await self._read(found.chain_id, context, "extent"))
         reader = self._escrow_readers.get(found.chain_id)
         if reader is not None:
             found.catching_up |= self._is_restoring(found.chain_id)
@@ -212,7 +216,10 @@ class LedgerService:
         reader = self._escrow_readers[request.chain_id]
         reply = await asyncio.wrap_future(reader.submit(reader.settlement, request.height, request.index))
         if reply is None:
-            await context.abort(grpc.StatusCode.NOT_FOUND, f"there is no settlement {request.height}/{request.index}")
+            reason = await reader.read(
+                Store.explain_absence, f"there is no settlement {request.height}/{request.index}"
+            )
+            await context.abort(grpc.StatusCode.NOT_FOUND, reason)
         return reply
 
     async def block(self, request: pb.BlockRequest, context: Any) -> Any:
@@ -272,6 +279,28 @@ class LedgerService:
                 height += 1
             await coming.wait()
 
+    async def snapshot(self, request: pb.SnapshotRequest, context: Any) -> None:
+        """Send a snapshot of a chain to a peer. Each peer gets one at a time."""
+        host = await self._host(request.chain_id, context)
+        await self._private(request.chain_id, context)
+        peer = self._follower(context)
+        if peer is None or not may_have_snapshot(host, peer.consensus_keys[0]):
+            reason = f"only the nodes of chain {host.genesis.name} get its snapshots; wait until your seat begins"
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, reason)
+        assert peer is not None
+        if peer.name in self._getting_snapshots:
+            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "your earlier snapshot is still on its way")
+        self._getting_snapshots.add(peer.name)
+        parts = snapshot_parts(host, [*self._hosts.values(), *self._followed.values()], request.from_ms)
+        try:
+            async with aclosing(parts):
+                async for part in parts:
+                    await asyncio.wait_for(context.write(part), _PART_S)
+        except (StoreError, OSError) as error:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, f"this node cannot send a snapshot: {error}")
+        finally:
+            self._getting_snapshots.remove(peer.name)
+
     def _follower(self, context: Any) -> PeerSettings | None:
         """Return the peer that makes a call, or None for any other caller."""
         link = self._transport.links.get(self._identify(context.auth_context()).keys[0])
@@ -314,11 +343,12 @@ def chain_status(host: ChainHost) -> pb.ChainStatus:
         time_ms=header.time_ms,
         tip=header.digest,
         epoch=status.epoch,
+        protocol_version=protocol(host.durable_state.view).version,
         view=status.view,
         final_view=status.final_view,
         may_vote=host.may_vote,
         healthy=host.is_healthy,
-        catching_up=_is_old(host) or host.core.state.final_digest != host.core.state.delivered.digest,
+        catching_up=is_old(host) or host.core.state.final_digest != host.core.state.delivered.digest,
         waiting_transactions=len(host.mempool),
         finality_p50_us=round(percentile(finality, 0.5) * 1e6),
         finality_p99_us=round(percentile(finality, 0.99) * 1e6),
@@ -340,19 +370,14 @@ def followed_status(chain: FollowedChain) -> pb.ChainStatus:
         time_ms=header.time_ms,
         tip=header.digest,
         epoch=header.epoch,
+        protocol_version=protocol(chain.durable_state.view).version,
         healthy=chain.is_healthy,
-        catching_up=_is_old(chain),
+        catching_up=is_old(chain),
         transactions=chain.metrics.transactions,
         followed=True,
         sources=chain.sources,
         fault=chain.fault,
     )
-
-
-def _is_old(chain: ChainHost | FollowedChain) -> bool:
-    """Return whether a running chain would have made a later block by now."""
-    age_s = runtime().time_s() - chain.durable_state.header.time_ms / 1000
-    return age_s > chain.idleness.rest_s + chain.pace.stalled_after_s + _CLOCKS_S
 
 
 def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.GenericRpcHandler]:
@@ -374,6 +399,9 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
     methods["Submit" + IN_PARTS] = methods["Submit"]
     methods["StreamBlocks"] = grpc.unary_stream_rpc_method_handler(
         ledger.stream, pb.StreamRequest.FromString, pb.BlockReply.SerializeToString
+    )
+    methods["StreamSnapshot"] = grpc.unary_stream_rpc_method_handler(
+        ledger.snapshot, pb.SnapshotRequest.FromString, pb.SnapshotPart.SerializeToString
     )
     methods["SubmitReadings"] = grpc.stream_unary_rpc_method_handler(
         ledger.submit_readings, pb.ReadingsPart.FromString, pb.SubmitReply.SerializeToString

@@ -26,4 +26,6 @@ interregional       starts these services for the node's chains
 seats               notes in `node.yaml` that the node has gained or lost a seat
 peer_keys           follows the peers that rotate their consensus keys
 forks               reports to the hub that a region has two histories
+retention           drops the blocks that are older than `retain_days`
+catching_up         fetches and checks a snapshot if the peers lack old blocks
 """

@@ -82,11 +82,11 @@ class EscrowHistory:
     def unapplied(self, settlements: Iterable[Settled]) -> list[Settled]:
         """Return the settlements that the region has neither applied, nor awaits in escrow.
 
-        A ledger that begins with a snapshot cannot tell this for earlier ones, and leaves them out.
+        A ledger cannot tell this for those before its oldest block, and leaves them out.
         """
         books = region_books(self.store.state)
-        snapshot_height = self.store.snapshot_height
-        from_ms = self._time_ms(snapshot_height) + CLOCKS_MS if snapshot_height else 0
+        first_height = self.store.first_height
+        from_ms = self._time_ms(first_height) + CLOCKS_MS if first_height > 1 else 0
         return [
             settled
             for settled in settlements

@@ -47,11 +47,15 @@ class EscrowIndex:
         self._connection = open_index(path, _FORMAT, _TABLE)
         row = self._connection.execute("SELECT height FROM done").fetchone()
         self._done = 0 if row is None else row[0]
+        self._first_height = 1
 
     def catch_up(self, store: Store) -> None:
-        """Add the final blocks that are not in the index yet."""
+        """Add the final blocks that are not in the index yet, and forget those that the ledger has dropped."""
         tip = store.state.header.height
-        self._done = self._done or store.first_height - 1
+        if self._first_height < store.first_height:
+            self._first_height = store.first_height
+            self._connection.execute("DELETE FROM events WHERE height < ?", (self._first_height,))
+        self._done = max(self._done, self._first_height - 1)
         while self._done < tip:
             last = min(tip, self._done + _BLOCKS_PER_STEP)
             heights = range(self._done + 1, last + 1)

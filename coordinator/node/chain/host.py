@@ -64,6 +64,7 @@ from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.chain.accusations import Accusations
 from coordinator.node.chain.alarms import Alarms
@@ -102,6 +103,17 @@ _FORGET_BLOCKS, _SIGNATURE_BLOCKS = 256, 16
 
 Post = Callable[[bytes, bytes], None]
 """Sends bytes to the peer with the given public key."""
+
+
+def readings_kept_s(genesis: Genesis, view: View) -> int:
+    """Return the time for which a node keeps the readings of a block."""
+    rules = reading_rules(view)
+    # A reading's timestamp can be up to `early_limit_s` ahead of its block, so keep readings that much longer.
+    late_limit_s = rules.late_limit_s + rules.early_limit_s
+    if genesis.has_module(INTERVALS) and Rule.BILLS_COVER_GAPS.applies(view):
+        # The oldest bill that can be corrected may lie in a gap, and needs the reading at which the gap began.
+        late_limit_s += rules.late_limit_s + _LONGEST_INTERVAL_S
+    return late_limit_s
 
 
 class ChainHost:
@@ -590,12 +602,7 @@ class ChainHost:
 
     async def _prune_readings(self) -> None:
         """Drop readings that can no longer be corrected, and old batches that no block has included."""
-        rules = reading_rules(self.execution.delivered.view)
-        # A reading's timestamp can be up to `early_limit_s` ahead of its block, so keep readings that much longer.
-        late_limit_s = rules.late_limit_s + rules.early_limit_s
-        if self.genesis.has_module(INTERVALS) and Rule.BILLS_COVER_GAPS.applies(self.execution.delivered.view):
-            # The oldest bill that can be corrected may lie in a gap, and needs the reading at which the gap began.
-            late_limit_s += rules.late_limit_s + _LONGEST_INTERVAL_S
+        late_limit_s = readings_kept_s(self.genesis, self.execution.delivered.view)
         dropped = await asyncio.wrap_future(self.writer.submit(self.writer.store.prune_readings, late_limit_s))
         await self.batches.forget(self.execution.delivered.header.height)
         if dropped:

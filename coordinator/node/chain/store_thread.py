@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import nullcontext
 from typing import Generic, Protocol, TypeVar
 
-from coordinator.ledger.storage.database import open_database
+from coordinator.ledger.storage.database import open_database, snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.node.chain.final_chain import Ledger
 from coordinator.runtime import runtime
@@ -37,7 +38,12 @@ class StoreThread(Generic[_Index]):
 
     def submit(self, call: Callable[..., _T], *arguments: object) -> Future[_T]:
         """Run a method in the thread."""
-        return self._thread.submit(call, *arguments)
+        return self._thread.submit(self._call, call, *arguments)
+
+    def _call(self, call: Callable[..., _T], *arguments: object) -> _T:
+        # The writer may drop old blocks between two queries of the call.
+        with snapshot(self._connection) if hasattr(self, "_store") else nullcontext():
+            return call(*arguments)
 
     async def read(self, call: Callable[..., _T], *arguments: object) -> _T:
         """Call a function in the thread, with the ledger as its first argument."""
@@ -46,7 +52,8 @@ class StoreThread(Generic[_Index]):
     def open(self) -> None:
         """Open the ledger and its index. Raises StoreError."""
         kept = self._ledger.store
-        self._store = Store(kept.path, open_database(kept.path, read_only=True), kept.genesis, kept.state)
+        self._connection = open_database(kept.path, read_only=True)
+        self._store = Store(kept.path, self._connection, kept.genesis, kept.state)
         self._index = self._make_index(self._store)
 
     def close(self) -> None:

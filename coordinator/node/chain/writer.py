@@ -111,6 +111,8 @@ class Writer:
         self._public_key = public_key
         self._disk = runtime().new_thread(f"disk-{genesis.name}")
         self._journaling = runtime().new_thread(f"journal-{genesis.name}")
+        self.copying = runtime().new_thread(f"copy-{genesis.name}")
+        """Makes snapshots for peers. It opens the ledger by itself."""
 
     store: Store
     guard: SignGuard
@@ -150,6 +152,7 @@ class Writer:
         self._journaling.submit(self._close).result()
         self._journaling.shutdown()
         self._disk.shutdown()
+        self.copying.shutdown()
 
     # In the journal thread.
 

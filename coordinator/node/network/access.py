@@ -44,6 +44,7 @@ _ALL = tuple(Role)
 _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     (CONNECT, (Role.VALIDATOR,)),
     (SUBMIT_READINGS, (Role.GATEWAY,)),
+    (LEDGER + "StreamSnapshot", (Role.VALIDATOR,)),
     (LEDGER + "SubmitForNode", (Role.VALIDATOR,)),
     (SUBMIT, (Role.VALIDATOR, Role.COORDINATOR, Role.GATEWAY)),
     (LEDGER, _ALL),

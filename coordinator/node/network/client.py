@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 from coordinator.ledger.errors import Refusal
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.storage.store import TOO_OLD
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES, REPLY_BYTES, TRANSACTIONS_BYTES, chunks_of
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
@@ -114,13 +115,16 @@ class Client:
         with self._reporting_failures():
             return await send(chunks_of(request.SerializeToString()), timeout=deadline_s)
 
-    async def outcome(self, chain_id: bytes, digest: bytes) -> pb.SubmitReply | None:
-        """Return the outcome of a transaction, or None if it is not final. Raises CallFailed if the node cannot say."""
+    async def outcome(self, chain_id: bytes, digest: bytes, *, may_be_old: bool = False) -> pb.SubmitReply | None:
+        """Return the outcome of a transaction, or None if it is not final. Raises CallFailed if the node cannot say.
+
+        A node without old blocks cannot rule out a transaction that `may_be_old`.
+        """
         try:
             request = pb.TransactionRequest(chain_id=chain_id, digest=digest)
             proof: pb.ReceiptProof = await self.call("GetTransaction", request)
         except CallFailed as error:
-            if error.is_missing:
+            if error.is_missing and not (may_be_old and TOO_OLD in str(error)):
                 return None
             raise
         receipt = Receipt.decode(proof.receipt)
@@ -170,6 +174,18 @@ class Client:
                     raise
             finally:
                 call.cancel()
+
+    async def snapshot(self, request: pb.SnapshotRequest) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of an unverified snapshot. Raises CallFailed."""
+        path = access.LEDGER + "StreamSnapshot"
+        ask = self._channel.unary_stream(path, pb.SnapshotRequest.SerializeToString, pb.SnapshotPart.FromString)
+        call = ask(request)
+        try:
+            with self._reporting_failures():
+                async for part in call:
+                    yield part.data
+        finally:
+            call.cancel()
 
     @contextmanager
     def _reporting_failures(self) -> Iterator[None]:

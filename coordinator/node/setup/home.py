@@ -51,7 +51,7 @@ Key = Annotated[str, Field(pattern=KEY_FORM)]
 """An Ed25519 public key."""
 NODE = "node"
 _CHAIN_NAME_MAX = 41
-_LATER_KEYS = ("executes_followed", "follows_own_node")
+_LATER_KEYS = ("executes_followed", "follows_own_node", "retain_days")
 
 
 def is_address(text: str) -> bool:
@@ -125,6 +125,8 @@ class NodeSettings(Strict):
     follows_own_node: str = ""
     """HOST:PORT of a node with the same consensus key that validates the followed chains, or empty for none. This node
     then reads those chains only from there, and lets that node sign its transactions for them. A run sets this key."""
+    retain_days: Annotated[int, Field(ge=0, strict=True)] | None = None
+    """Erase the blocks that are older than this many whole UTC days. Without this key, the node keeps all blocks."""
 
     @model_serializer(mode="wrap")
     def _without_unused_keys(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:

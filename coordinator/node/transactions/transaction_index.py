@@ -20,13 +20,13 @@ class TransactionIndex:
     Commits do not wait for the disk, because the ledger can restore any rows that a crash loses.
     """
 
-    def __init__(self, path: Path) -> None:
-        self._connection = open_index(path, _FORMAT, _TABLE)
+    def __init__(self, path: Path, *, is_checked: bool = False) -> None:
+        self._connection = open_index(path, _FORMAT, _TABLE, is_checked=is_checked)
 
     def catch_up(self, store: Store) -> None:
         """Index all blocks that are missing here."""
         row = self._connection.execute("SELECT height FROM done").fetchone()
-        first = store.first_height - 1 if row is None else row[0]
+        first = max(store.first_height - 1, 0 if row is None else row[0])
         tip = store.state.header.height
         for height in range(first + 1, tip + 1):
             self.add(height, store.receipts(height))
@@ -42,6 +42,10 @@ class TransactionIndex:
         self._connection.executemany("INSERT OR REPLACE INTO places VALUES (?, ?, ?)", rows)
         execute("INSERT OR REPLACE INTO done VALUES (1, ?)", (height,))
         execute("COMMIT")
+
+    def drop_before(self, height: int) -> None:
+        """Forget the transactions of blocks that the ledger has dropped."""
+        self._connection.execute("DELETE FROM places WHERE height < ?", (height,))
 
     def find(self, digest: bytes) -> tuple[int, int] | None:
         """Return the height of a final transaction and its place in the block, or None."""

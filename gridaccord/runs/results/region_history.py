@@ -51,7 +51,7 @@ from coordinator.ledger.machine.meter_log import logs
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.database import snapshot_height
+from coordinator.ledger.storage.database import first_height, snapshot_height
 from coordinator.node.setup.modules import MODULES
 from coordinator.treasury.surplus import SURPLUS_EVENT, PaidOut
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, blocks_of
@@ -406,7 +406,7 @@ def read_region_history(chain: ChainFile) -> RegionHistory:
             # The state has every schedule of the correction window.
             for prefix in machine_of(chain.genesis, MODULES, Ed25519Scheme()).dated:
                 record.view.tree.pack(prefix)
-        if height := snapshot_height(connection):
+        if height := snapshot_height(connection) if first_height(connection) > 1 else 0:
             record.resume(height, View(tree_of(connection.execute("SELECT key, value FROM snapshot_state"))))
         elif chain.genesis.has_module(predecessor.NAME):
             record.take_over(start(chain.genesis, machine_of(chain.genesis, MODULES, Ed25519Scheme())))

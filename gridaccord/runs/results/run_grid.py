@@ -117,6 +117,8 @@ class RunLedgers:
 def open_run(run: Path) -> RunLedgers:
     """Return the ledgers and the grid of a run. Raises RunError if a chain is missing, and FileChanged."""
     found = complete_chains(run)
+    for chain in (found.hub, *found.groups, *found.regions):
+        chain.check_whole()
     view, files = found.hub.view(), PublicFiles()
     parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(found.hub.path.parent, view)
     for group in found.groups:

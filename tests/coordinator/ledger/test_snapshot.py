@@ -9,10 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.ledger.errors import InvalidProof
+from coordinator.ledger.errors import InvalidProof, StoreError
 from coordinator.ledger.formats.history import verify_consistency, verify_inclusion
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.storage import snapshot
+from coordinator.ledger.storage.database import empty_log
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
@@ -139,3 +140,29 @@ def test_a_checkpoint_must_not_be_older_than_the_snapshot(good):
         TrustedCheckpoint.of(store).check_ledger(store)
         with pytest.raises(InvalidProof, match="older than the snapshot"):
             replace(TrustedCheckpoint.of(store), size=3).check_ledger(store)
+
+
+def test_dropped_blocks_leave_no_bytes_in_the_files(tmp_path):
+    chain = chain_in(tmp_path)
+    blocks = []
+    with chain.store:
+        for quarters in (9, 1, 30, 2, 17, 1, 1, 40):
+            blocks += grow(chain, quarters)
+            assert snapshot.drop_blocks(chain.store, len(blocks))
+            assert empty_log(chain.path)
+            content = b"".join(file.read_bytes() for file in tmp_path.glob("ledger.*"))
+            kept = [final.block.header.height for final in blocks if final.block.payload[-40:] in content]
+            assert kept == list(range(len(blocks) - 10, len(blocks) + 1))
+        assert audited(chain, chain.path).finding is None
+
+
+def test_a_snapshot_must_continue_the_own_ledger(good, tmp_path):
+    whole, path = good
+    path = shutil.copy(path, tmp_path / "fetched.sqlite")
+    snapshot.check_continuation(path, whole.path)
+    assert not snapshot.continue_from(path, whole.path, keeps_old=False)
+    other = chain_in(tmp_path)
+    with other.store:
+        other.store.commit([other.make(other.pay("alice", "bob", 2)) for _ in range(4)])
+    with pytest.raises(StoreError, match="does not continue epoch 0"):
+        snapshot.check_continuation(path, other.path)
