@@ -51,7 +51,7 @@ def block_at(folder: Folder, chain_id: str, height: int) -> Json:
         if height > ledger.state.header.height:
             raise HTTPException(404, f"the last final block of this chain has the height {ledger.state.header.height}")
         if (first := ledger.first_height) > 1 and height < first:
-            raise HTTPException(404, f"this node joined from a snapshot and has the blocks from height {first} on")
+            raise HTTPException(404, ledger.missing_history)
         return _block(chain, ledger, ledger.headers(height, 1)[0])
 
 

@@ -82,7 +82,7 @@ def alerts(status: pb.StatusReply) -> Iterator[Json]:
             yield _alert(problem, "Check that the hub has new blocks, and that this node reads them.")
     for peer in status.peers:
         # After a while, the node has an alert of its own.
-        if not peer.connected and not any(text.startswith(absence(peer.name)) for text in status.alerts):
+        if not peer.connected and not any(absence(peer.name) in text for text in status.alerts):
             remedy = "Check its address in `node.yaml` and the firewall, or ask its operator to start it."
             yield _alert(f"There is no connection to {peer.name}: {peer.reason}", remedy)
 

@@ -129,7 +129,7 @@ async def _find(client: Client, home: Home, chain: str, digest: bytes) -> tuple[
     names, failures = [chain_of(home, chain)] if chain else known, []
     for genesis in map(home.genesis, names):
         try:
-            if reply := await client.outcome(genesis.chain_id, digest):
+            if reply := await client.outcome(genesis.chain_id, digest, may_be_old=True):
                 return genesis, reply
         except CallFailed as error:
             failures.append(f"no answer for chain {genesis.name}: {error}")

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 from coordinator.consensus.header import decode_header
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.storage.database import missing_history
 from coordinator.market.offers import CENT_MICRO
 from coordinator.treasury.balances import (
     CLOSING_EVENT,
@@ -166,8 +167,10 @@ class _Ledger:
             event for (row,) in self._connection.execute(query, (height,)) for event in Receipt.decode(row).events
         ]
         parts = [Closing.decode(event.payload) for event in events if event.kind == CLOSING_EVENT]
-        if not parts or height == self._first:
-            reason = "they begin with protocol version 4, and with the node's first block"
+        # The oldest block may begin a later day than the wanted one.
+        if not parts or (height == self._first and self._time_ms(height) >= midnight_ms + 86_400_000):
+            is_dropped = height == self._first
+            reason = missing_history(self._connection) if is_dropped else "they begin with protocol version 4"
             raise RunError(f"chain {self._chain.name} has no balances for {day}: {reason}; give a later day, or none")
         balances = {(party, asset): amount for part in parts for party, asset, amount in part.rows}
         direct = Counter({row[:3]: row[3] for part in parts for row in part.direct_debts})
