@@ -109,6 +109,8 @@ def measure(folder: Path, houses: int, release: Path | None = None) -> tuple[flo
     if release is not None:
         progress("invoicing them with the other release")
         street.write(folder / "release")
+        if any((release / "gridaccord").rglob("pdf.py")):
+            (folder / "release/tariffs.yaml").write_text(_WITHOUT_PDF, encoding="utf-8")
         other_s = _invoice(folder / "release", _MONTH, release.resolve()).cpu_s
         compared.append(
             _ratio(f"{houses:,} houses take {{}} as in the other release", cpu_s, other_s, _MOST_OF_RELEASE)
