@@ -133,11 +133,12 @@ TEMPLATES: Mapping[str, Template] = {
         "A neighbour buys the surplus of a prosumer, up to the neighbour's own consumption in the same interval.",
         "the buyer",
         "the seller",
-        "(injected_wh < group_withdrawn_wh ? injected_wh : group_withdrawn_wh) * (strike - bus_price) / 1000000",
+        "(injected_wh < group_withdrawn_wh - withdrawn_wh ? injected_wh : group_withdrawn_wh - withdrawn_wh)"
+        " * (strike - bus_price) / 1000000",
         {"strike": 70_000_000},
         covers_ppm=1_000_000,
         keys={"resources": "[roof-7, load-101]  # the meters of the seller and of the buyer"},
-        pays="min(injected_wh, group_withdrawn_wh) * (strike - bus_price)",
+        pays="min(injected_wh, group_withdrawn_wh - withdrawn_wh) * (strike - bus_price)",
         quantities={"strike": "70 EUR/MWh"},
     ),
     "transmission_right": Template(

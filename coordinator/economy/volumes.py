@@ -47,8 +47,7 @@ def count(
     """
     month, now = month_of(terms.offsets, interval.start_s).to_bytes(_MONTH_BYTES, "big"), interval.encode()
     prefix, again, own = VOLUME + month + contract, AGAIN + month + contract, _reversed(now)
-    _, earlier = next(records.items(prefix, prefix + own), (b"", b""))
-    before = Volume.decode(earlier) if earlier else Volume()
+    before = volume_before(records, contract, terms, interval)
     later, stored = _next(records, prefix, interval), records.get(prefix + own)
     injected_wh, withdrawn_wh = before.injected_wh + max(0, energy_wh), before.withdrawn_wh + max(0, -energy_wh)
     after = Volume(energy_wh, injected_wh + both_ways_wh, withdrawn_wh + both_ways_wh).encode()
@@ -59,6 +58,12 @@ def count(
     elif waiting == now:
         records.delete(again)
     return before.injected_wh, before.withdrawn_wh
+
+
+def volume_before(records: Records, contract: bytes, terms: Terms, interval: Interval) -> Volume:
+    prefix = VOLUME + month_of(terms.offsets, interval.start_s).to_bytes(_MONTH_BYTES, "big") + contract
+    _, earlier = next(records.items(prefix, prefix + _reversed(interval.encode())), (b"", b""))
+    return Volume.decode(earlier) if earlier else Volume()
 
 
 def _next(records: Records, prefix: bytes, interval: Interval) -> bytes:

@@ -123,7 +123,7 @@ def expected_spending_micro(view: View) -> dict[str, int]:
     spent = Counter[str]()
     for positions in bills.values():
         for position in positions:
-            spent[present_name(view, position.owner)] -= position.credited
+            spent[present_name(view, position.payer)] -= position.credited
     billed_s = sum(interval.duration_s for interval in bills)
     return {owner: amount * NOTICE_DAYS * _DAY_S // billed_s for owner, amount in (+spent).items()}
 

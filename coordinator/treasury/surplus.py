@@ -90,7 +90,7 @@ def pay_out(context: Context, content: bytes) -> None:
     energies_wh = Counter[str]()
     for positions in bills.values():
         for position in positions:
-            energies_wh[position.owner] += abs(position.metered_wh)
+            energies_wh[position.payer] += abs(position.metered_wh)
     owners = sorted(+energies_wh)
     if not owners:
         raise Rejected("no_energy", "no recent bill has energy by which to share the surplus; wait for the next one")

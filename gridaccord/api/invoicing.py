@@ -14,7 +14,7 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.module import SKIPPED_MAX
-from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month, meter_of_part
+from coordinator.economy.supply.records import DAY_ITEMS, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
 from gridaccord.billing import codes
@@ -246,7 +246,7 @@ def _fields(invoice: Invoice, files: Mapping[int, Path]) -> dict[str, Any]:
         "estimated": invoice.is_estimated,
         "cancels": invoice.cancels or None,
         "replaces": invoice.replaces or None,
-        **{f"{item.name.lower()}_kwh": invoice.energy_wh(item) / 1000 for item in ENERGIES},
+        **{f"{item.name.lower()}_kwh": invoice.energy_wh(item) / 1000 for item in DAY_ITEMS},
         "lines": [_line_fields(invoice, line) for line in invoice.lines],
         "file": str(files[invoice.number]) if invoice.number in files else None,
     }
@@ -260,6 +260,7 @@ def _line_fields(invoice: Invoice, line: Line) -> dict[str, Any]:
         Item.MONTHS: {"months": line.quantity / PPM},
         Item.PEAK: {"kw": line.quantity / 1000, "months": line.month_ppm / PPM},
         Item.ROUNDING: {},
+        Item.SETTLED: {},
     }
     zone = ZoneInfo(invoice.time_zone)
     return {

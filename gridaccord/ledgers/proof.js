@@ -44,13 +44,13 @@ const Proof = (() => {
     CUSTOMER_ACCOUNT: "invoiced:i16 paid:i16",
     HOLDER: "supplier:t customer:t permission:u4",
     INTERVAL: "start:u8 duration:u4 run:u4",
-    INVOICE: "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 readings_height:u8 cancels:u4 replaces:u4 sender:t currency:t zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+ou4,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1] taxes:+[u4,i8,i8] registers:+[t,i8,i8,i8,i8] paid:+i8",
+    INVOICE: "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 readings_height:u8 cancels:u4 replaces:u4 sender:t currency:t zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+ou4,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1,+i8,+i8] taxes:+[u4,i8,i8] registers:+[t,i8,i8,i8,i8] paid:+i8",
     LOST: "ppm:i8 day:u8",
     MATCHED: "used:i16 claimed:i16",
     PARAMETERS: "asset:t topology:32 stepper:t operator:t opens_s:u8 duration:u4 gate_closure_s:u4 billing_delay_s:u4 horizon:u4 imbalance_spread:i8",
     PAYMENT: "customer:t reference:t at:u8 amount:i8 is_instalment:+u1 id:+t target:+t period_s:+u8 returns:+t",
     PERMISSION: "_:1 reader:32 meter:t from:u8 until:u8 expires:u8 note:32 granted:u8 revoked:u8 reads:u4",
-    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8",
+    POSITION: "power:i8 price:i8 owner:t available_w:i8 version:u4 energy:i8 estimated:u1 credited:i8 estimated_wh:i8 distrust_per_mille:u4 spread:i8 supplier:+t",
     RANGE: "leaves:[y] edges:[y,y]",
     READ: "at:u8 from:u8 until:u8",
     RECEIPT: "chain:32 height:u8 place:u4 transaction:32 code:t events:[t,y]",
@@ -312,9 +312,10 @@ const Proof = (() => {
   const ITEMS = {
     1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid",
     6: "Monthly charge", 7: "Peak power", 8: "Electricity used", 9: "Rounding",
+    10: "Bought by contract", 11: "Sold by contract", 12: "Settled on your market account",
   };
-  const ENERGIES = [1n, 2n, 4n, 5n];
-  const CHARGES = [1n, 2n, 3n, 6n, 7n, 8n];
+  const PLACES_IN_DAY = [[1, 0], [2, 1], [4, 2], [5, 3], [10, 5], [11, 6]];
+  const CHARGES = [1n, 2n, 3n, 6n, 7n, 8n, 10n];
   const MONTHS = "January February March April May June July August September October November December".split(" ");
   const added = (lines, field) => lines.reduce((before, line) => before + line[field], 0n);
   function kwh(wh, places = 3) {
@@ -381,7 +382,7 @@ const Proof = (() => {
     one.lines.forEach(([item, meter, terms, when, quantity, estimated, price, amount, name, vatPpm, from, until, isMean, monthPpm], place) => {
       const hasTimes = one.lines.some((other) => other[0] === item && other[1] === meter && other[2] === terms && other[8] === name && other[3]);
       const about = [
-        `${say(item === 2n || item === 4n ? "Community" : "Tariff")} ${terms}`, say.names(when) || (hasTimes && say("other times")),
+        `${say(item === 2n || item === 4n ? "Community" : item > 9n ? "Contract" : "Tariff")} ${terms}`, say.names(when) || (hasTimes && say("other times")),
         isMean && say("mean price"), item === 7n && say.months(monthPpm), meter !== found.meters && `${say("meter")} ${meter}`,
       ];
       const [counted, unit] = {
@@ -394,8 +395,9 @@ const Proof = (() => {
         estimated: estimated ? `${say.kwh(estimated)} ${say("estimated")}` : "",
         vat: hasTaxes ? say.percent(vatPpm ?? (CHARGES.includes(item) ? one.vatPpm : 0n)) : "",
       };
-      if (item === 9n) for (const detail in details) details[detail] = "";
-      add(place, { item: name || say(ITEMS[item]), amount: cash(amount), dates: until ? days(from, until) : "", ...details });
+      const isFee = (item === 10n || item === 11n) && !quantity;
+      if (isFee || item === 9n || item === 12n) for (const detail in details) details[detail] = "";
+      add(place, { item: isFee ? `${say("Contract")} ${terms}` : name || say(ITEMS[item]), amount: cash(amount), dates: until ? days(from, until) : "", ...details });
     });
     if (one.cancels) return found;
     one.registers.forEach(([device, firstAt, firstWh, lastAt, lastWh], place) => {
@@ -403,12 +405,12 @@ const Proof = (() => {
       const name = `${meter}, ${say(["withdrawn", "in:"].includes(direction) ? "import" : "export")} ${say.names(part)}`.trim();
       add(`register.${place}`, { name, first_day: dayOf(firstAt), first: say.kwh(firstWh), last_day: dayOf(lastAt), last: say.kwh(lastWh) });
     });
-    const sums = ENERGIES.map((_, at) => added(one.days, at));
-    const [bought, shared] = sums;
-    sums.forEach((wh, at) => { if (wh) found[`energy.${ENERGIES[at]}`] = say.kwh(wh, 1); });
+    const sums = new Map(PLACES_IN_DAY.map(([item, at]) => [item, added(one.days, at)]));
+    const bought = sums.get(1) + sums.get(10), shared = sums.get(2);
+    sums.forEach((wh, item) => { if (wh) found[`energy.${item}`] = say.kwh(wh, 1); });
     if (shared > 0n && bought >= 0n) found.share = `${((200n * shared) / (bought + shared) + 1n) / 2n} %`;
     one.days.forEach((day, place) => {
-      const parts = ENERGIES.flatMap((item, at) => (day[at] ? `${say.kwh(day[at])} ${say(ITEMS[item].toLowerCase())}` : []));
+      const parts = PLACES_IN_DAY.flatMap(([item, at]) => (day[at] ? `${say.kwh(day[at])} ${say(ITEMS[item].toLowerCase())}` : []));
       found[`day.${place + 1}`] = `${say("Day")} ${place + 1}: ${parts.join(", ") || say("no energy")}${day[4] ? ` (${say("estimated")})` : ""}`;
     });
     return found;
@@ -468,7 +470,8 @@ const Proof = (() => {
         const { owner } = isOld ? get([REGION, "resource/", resource], "_:t owner:t") : one;
         const paid = `${one.credited > 0n ? "paid" : "billed"} ${money(abs(one.credited), asset)}`;
         const estimated = one.estimated ? " (estimated, because readings are missing or suspected)" : "";
-        return `${resource} of ${owner} was ${paid} for ${one.energy < 0n ? "withdrawing" : "injecting"} ${decimal(one.energy)} MWh${estimated} ${period}`;
+        const supplied = one.supplier ? `, on the account of ${one.supplier},` : "";
+        return `${resource} of ${owner}${supplied} was ${paid} for ${one.energy < 0n ? "withdrawing" : "injecting"} ${decimal(one.energy)} MWh${estimated} ${period}`;
       },
       async transaction(number) {
         const one = receipt(), signed = hex(await digest("gridaccord/sign1", one.chain, uint(1, 4), one.content));

@@ -39,18 +39,20 @@ HEADER = "version:H chain:32s epoch:Q height:Q time_ms:Q _:64s state:32s receipt
 HEADER += " next_validators:32s _:32s"
 RECEIPT = "chain:32s height:Q _:I transaction:32s code:t events:[t,y]"
 PARAMETERS = "asset:t _:32s _:t _:t _:Q duration:I _:20s"
-POSITION = "_:16s owner:t _:q version:I energy:q estimated:? credited:q _:20s"
+POSITION = "_:16s owner:t _:q version:I energy:q estimated:? credited:q _:20s supplier:+t"
 CONTRACT = "name:t payer:t payee:t resources:[t] start:Q until:Q formula:t values:[t,q] covers:I _:[16s]"
 CONTRACT += " payer_deposit:q payee_deposit:q notice:I baseline:I noticed:Q bus:t from_bus:t payer_region:t"
 CONTRACT += " payee_region:t currency:t _:+t _:+[t,t] _:+t ended:Q _:32s _:t"
 READING = "_:16s meter:t start:q duration:I version:I _:q register:q"
 INVOICE = "number:I supplier:t customer:t month:t start:Q until:Q issued:Q _:Q cancels:I replaces:I sender:t currency:t"
-INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q,+t,+oI,+Q,+Q,+?,+I] days:[q,q,q,q,?]"
+INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q,+t,+oI,+Q,+Q,+?,+I] days:[q,q,q,q,?,+q,+q]"
 INVOICE += " taxes:+[I,q,q] registers:+[t,q,q,q,q] paid:+q"
 REGION = b"interval_region/"
 ITEMS = {1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid"}
 ITEMS |= {6: "Monthly charge", 7: "Peak power", 8: "Electricity used", 9: "Rounding"}
-CHARGES = (1, 2, 3, 6, 7, 8)
+ITEMS |= {10: "Bought by contract", 11: "Sold by contract", 12: "Settled on your market account"}
+CHARGES = (1, 2, 3, 6, 7, 8, 10)
+PLACES_IN_DAY = {1: 0, 2: 1, 4: 2, 5: 3, 10: 5, 11: 6}
 MONTHS = "January February March April May June July August September October November December".split()  # noqa: SIM905
 WORD = r"[^ \t\r\n]+"
 SLOT = re.compile(r"\{([a-z_]+)\}")
@@ -380,7 +382,7 @@ def line_figures(one: Any, line: list[Any], meters: str, say: Wording) -> dict[s
     item, meter, terms, when, quantity, estimated, price, amount, name, vat_ppm, _, _, is_mean, month_ppm = line
     has_times = any(other[:3] == line[:3] and other[8] == name and other[3] for other in one.lines)
     about = (
-        f"{say('Community' if item in (2, 4) else 'Tariff')} {terms}",
+        f"{say('Community' if item in (2, 4) else 'Contract' if item > 9 else 'Tariff')} {terms}",
         say.names(when) or say("other times") * has_times,
         say("mean price") * is_mean,
         say.months(month_ppm) * (item == 7),
@@ -398,8 +400,9 @@ def line_figures(one: Any, line: list[Any], meters: str, say: Wording) -> dict[s
         "price": f"{say.money(price, one.currency)}/{unit}",
         "vat": say.percent(one.vat_ppm * (item in CHARGES) if vat_ppm is None else vat_ppm) if one.taxes else "",
     }
-    shown = {"item": name or say(ITEMS[item]), "amount": say.money(amount, one.currency)}
-    return shown | (dict.fromkeys(details, "") if item == 9 else details)
+    is_fee = item in (10, 11) and not quantity
+    shown = {"item": about[0] if is_fee else name or say(ITEMS[item]), "amount": say.money(amount, one.currency)}
+    return shown | (dict.fromkeys(details, "") if is_fee or item in (9, 12) else details)
 
 
 def invoice_fact(one: Any) -> str:
@@ -451,19 +454,19 @@ def page_figures(one: Any, say: Wording = ENGLISH) -> dict[str, str]:
                 f"register.{place}.last_day": day_of(last_s),
                 f"register.{place}.last": say.kwh(last_wh),
             }
-        sums_wh = {item: sum(day[place] for day in one.days) for place, item in enumerate((1, 2, 4, 5))}
-        for item in (1, 2, 4, 5):
+        sums_wh = {item: sum(day[place] for day in one.days) for item, place in PLACES_IN_DAY.items()}
+        for item in PLACES_IN_DAY:
             if sums_wh[item]:
                 found[f"energy.{item}"] = say.kwh(sums_wh[item], 1)
-        if sums_wh[2] > 0 and sums_wh[1] >= 0:
-            found["share"] = f"{(200 * sums_wh[2] // (sums_wh[1] + sums_wh[2]) + 1) // 2} %"
-        for day, (*energies, is_estimated) in enumerate(one.days, 1):
+        if sums_wh[2] > 0 and sums_wh[1] + sums_wh[10] >= 0:
+            found["share"] = f"{(200 * sums_wh[2] // (sums_wh[1] + sums_wh[2] + sums_wh[10]) + 1) // 2} %"
+        for day, energies in enumerate(one.days, 1):
             parts = [
                 f"{say.kwh(wh)} {say(ITEMS[item].lower())}"
-                for item, wh in zip((1, 2, 4, 5), energies, strict=True)
-                if wh
+                for item, place in PLACES_IN_DAY.items()
+                if (wh := energies[place])
             ]
-            mark = f" ({say('estimated')})" * is_estimated
+            mark = f" ({say('estimated')})" * energies[4]
             found[f"day.{day}"] = f"{say('Day')} {day}: {', '.join(parts) or say('no energy')}{mark}"
     return found
 
@@ -504,7 +507,8 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
             paid = f"{'paid' if one.credited > 0 else 'billed'} {money(abs(one.credited), asset)}"
             energy = f"{'withdrawing' if one.energy < 0 else 'injecting'} {decimal(one.energy)} MWh"
             estimated = " (estimated, because readings are missing or suspected)" * one.estimated
-            return f"{resource} of {owner} was {paid} for {energy}{estimated} {period}"
+            supplied = "" if is_old else one.supplier and f", on the account of {one.supplier},"
+            return f"{resource} of {owner}{supplied} was {paid} for {energy}{estimated} {period}"
         case "score" | "resource_score", holder:
             lost = get(REGION + (b"lost/" if kind == "score" else b"lost/resource/") + name, "ppm:q day:Q")
             for _ in range(min(get(REGION + b"gate", "start:Q _:8s").start // 86_400 - lost.day, 1000)):

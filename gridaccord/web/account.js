@@ -46,12 +46,25 @@ function showMoney(shown, { invoices, payments, owed, pending, instalments }) {
   const apart = (name, micro, text) => (micro > 0n ? tile(name, Proof.money(micro, "").split(" ")[0], currency, text) : []);
   put("tiles", tile(owed > 0n ? "You owe" : owed ? "Your supplier owes you" : "Nothing to pay", amount, currency, pending ? "after the payments below and those under way" : "after the payments below", owed > 0n),
     apart("Direct debit under way", pending, "please do not transfer it"), apart("Transfer under way", -pending, "to your bank account"), apart("Instalments", instalments, "for your next invoice"),
-    energy("From the community", 2, `${last?.figures.share} of your use `), energy("From the grid", 1), energy("To the community", 4), energy("To the grid", 5));
+    energy("From the community", 2, `${last?.figures.share} of your use `), energy("From the grid", 1), energy("To the community", 4), energy("To the grid", 5),
+    energy("Bought by contract", 10), energy("Sold by contract", 11));
   put("invoices", invoices.length ? invoices.map((one) => item([
     [one.figures.month, " ", el("small", {}, [one.figures.title, one.lines.some((line) => line[5]) ? " · with estimates" : ""])], statusOf(one), el("b", {}, one.figures.total),
   ], () => invoiceDetails(shown, one))) : note("You have no invoices yet."));
   put("payments", payments.length ? grid(["Date", "", "Amount"], payments.map((one) => (
     [dateText(one.at), one.amount < 0n ? "to you" : "from you", Proof.money(abs(one.amount), currency)])), "stn") : note("Your supplier has recorded no payment yet."));
+}
+
+// The lines of invoices name a contract by the first digits of its id.
+function showContracts(shown, { invoices }) {
+  const contracts = under(shown, "contracts/contract/").map(({ rest, value }) => ({ ...record(value, layouts.CONTRACT), id: hex(rest) }));
+  byId("contracts").parentElement.hidden = !contracts.length;
+  put("contracts", contracts.map((one) => {
+    const title = `${one.name} #${one.id.slice(0, 8)}`, currency = invoices[0]?.currency ?? one.currency, cash = (micro) => Proof.money(micro, currency);
+    const invoiced = total(invoices.flatMap(({ lines }) => lines).filter((line) => line[0] > 9n && line[2].endsWith(title.slice(-9))), 7);
+    return item([title, el("small", {}, "invoiced, without VAT"), el("b", {}, cash(invoiced))], () => (
+      [contractFacts(one, currency, 1e3, dateText, cash), el("div", { class: "row" }, saveProof(shown, "contract", [one.id]))]));
+  }));
 }
 
 function showTariffs() {
@@ -95,7 +108,9 @@ function showMeters() {
 
 const load = () => showProven(({ shown, holder, own, permissions }) => {
   if (holder.permission) return location.replace(`shared${location.hash}`);
-  showMoney(shown, ledgerOf(own));
+  const ledger = ledgerOf(own);
+  showMoney(shown, ledger);
+  showContracts(shown, ledger);
   showTariffs();
   showPermissions(permissions);
   showMeters();

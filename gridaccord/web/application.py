@@ -45,7 +45,7 @@ _PAGES = {
     "market": (),
     "block": (),
     "customer": ("own", "templates", "words"),
-    "account": ("own", "link"),
+    "account": ("own", "link", "templates", "words"),
     "shared": ("own", "link"),
     "operator": (),
     "verify": (),

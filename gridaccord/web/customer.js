@@ -82,32 +82,15 @@ function billDetails(bill) {
 function showBills(count) {
   const bills = [...own.bills, ...own.charges].sort((one, other) => other.start - one.start);
   put("bills", bills.slice(0, count).map((bill) => item([
-    [when(bill.start), " ", el("small", {}, [bill.reason ?? bill.resource, bill.estimated ? " · estimated" : ""])],
+    [when(bill.start), " ", el("small", {}, [bill.reason ?? bill.resource, bill.estimated ? " · estimated" : "", bill.supplier ? ` · on the account of ${bill.supplier}` : ""])],
     bill.version ? withUnit(-bill.energy) : "", bill.version || bill.reason ? el("b", {}, inAsset(-bill.credited)) : pill("", "scheduled"),
   ], () => billDetails(bill))), bills.length ? [] : note("You have no bills in this period."),
   bills.length > count ? el("div", { class: "row" }, button(`Show more (${number(bills.length - count)} left)`, () => showBills(count * 4))) : []);
 }
 
 function contractDetails(one) {
-  const words = inWords(one, own.asset, scale.wh);
-  const reasons = { formula: "its formula failed", price: "a bus had no price", unpaid: "a debt was not paid", owner: "its meter changed owner" };
   return [
-    facts([
-      ["Sides", `${one.payer} pays ${one.payee}`], ["Period", `${dayAndYear(one.start)} to ${dayAndYear(one.ended)}`],
-      one.problem && ["Ended because", reasons[one.problem] ?? one.problem], ["Applies to", `${one.covers ? `${Number(one.covers) / 1e4} % of ` : ""}${one.resources[0]}`],
-      one.resources.length > 1 && ["Shared with", plural(one.resources.length - 1, "other resource")],
-      words && ["Terms", el("ul", { class: "terms" }, words.map((text) => el("li", {}, text)))],
-      // The chain stores the typed terms without checking them, so the formula that it runs stays on the page.
-      !words && one.pays && ["As proposed", [
-        el("code", {}, [one.pays, ...one.quantities.map(([name, value]) => `${name} = ${value}`), `zone ${one.zone}`].join("; ")),
-        note('Only the formula below binds. This page does not compare the two, but "gridaccord contract show" does.'),
-      ]],
-      !words && ["Own formula", [el("code", {}, one.formula), note(`It gives the payment for each interval. Money is in millionths of ${own.asset}, prices are per MWh, and "billed" is the market's bill.`)]],
-      !words && one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
-      (one.payerDeposit || one.payeeDeposit) && ["Deposits", `${one.payer}: ${inAsset(one.payerDeposit)}; ${one.payee}: ${inAsset(one.payeeDeposit)}`],
-      ["Notice", `${number(Number(one.notice) / 86400, Number(one.notice) % 86400 ? 2 : 0)} days`],
-      one.owed && ["Debt", `${one.owed > 0n ? one.payer : one.payee} owes ${inAsset(abs(one.owed))}`],
-    ]),
+    contractFacts(one, own.asset, scale.wh, dayAndYear, inAsset),
     el("details", {}, [el("summary", {}, "Your cost in each interval"), el("div", { class: "rows" }, grid(["Interval", own.asset, ""], one.paid.toReversed().map((paid) => (
       [when(paid.start), cash(paid.cost), saveProof(own.shown, "payment", [one.id, Proof.time(paid.start)])])), "snn"))]),
     el("div", { class: "row" }, saveProof(own.shown, "contract", [one.id])),
@@ -138,6 +121,7 @@ function showSummary() {
   const taken = billed.filter((bill) => bill.energy < 0n), given = billed.filter((bill) => bill.energy > 0n);
   const ofMarket = [...billed, ...own.charges], marketCost = -total(ofMarket, "credited"), contractCost = total(paid, "cost"), cost = marketCost + contractCost;
   const used = total(own.matched, "used"), share = used ? Number(total(own.matched.map(covered), "covered")) / Number(used) : null;
+  const isSupplied = billed.some((bill) => bill.supplier && bill.supplier !== own.name);
   const flow = (micro) => `${cash(abs(micro), 2)} ${micro < 0n ? "earned" : "charged"}`;
   const debts = [own.unpaid, ...own.contracts.map((one) => (one.isPayee ? -one.owed : one.owed))];
   const debt = (name, sign) => {
@@ -145,7 +129,7 @@ function showSummary() {
     return micro ? tile(name, cash(micro, 2), own.asset, "the account could not cover this yet", sign > 0n) : [];
   };
   put("tiles",
-    tile(cost < 0n ? "You earned" : "Your cost", cash(abs(cost), 2), own.asset, paid.length ? `${flow(marketCost)} in the market, ${flow(contractCost)} under contracts` : "at the prices of the market"),
+    tile(isSupplied ? "Market cost, before your supplier's tariff" : cost < 0n ? "You earned" : "Your cost", cash(isSupplied ? cost : abs(cost), 2), own.asset, paid.length ? `${flow(marketCost)} in the market, ${flow(contractCost)} under contracts` : "at the prices of the market"),
     debt("You owe", 1n), debt("You are owed", -1n),
     tile("Taken from the grid", energy(-total(taken, "energy"), 1), scale.unit, known(share) ? `${percent(share)} covered by certificates` : ""),
     tile("Fed into the grid", energy(total(given, "energy"), 1), scale.unit, ""),

@@ -33,3 +33,24 @@ function inWords(contract, asset, unitWh) {
   if (!sentences || ![...values.keys()].every((name) => sentences.join().includes(`{${name}:`))) return null;
   return sentences.map((text) => text.replace(/\{(\w+):?(\w*)\}/g, (_, name, unit) => (unit ? units[unit](Number(values.get(name))) : contract[name])));
 }
+
+function contractFacts(one, asset, unitWh, dayText, moneyText) {
+  const words = inWords(one, asset, unitWh);
+  const reasons = { formula: "its formula failed", price: "a bus had no price", unpaid: "a debt was not paid", owner: "its meter changed owner" };
+  return facts([
+    ["Sides", `${one.payer} pays ${one.payee}`], ["Period", `${dayText(one.start)} to ${dayText(one.ended)}`],
+    one.problem && ["Ended because", reasons[one.problem] ?? one.problem], ["Applies to", `${one.covers ? `${Number(one.covers) / 1e4} % of ` : ""}${one.resources[0]}`],
+    one.resources.length > 1 && ["Shared with", plural(one.resources.length - 1, "other resource")],
+    words && ["Terms", el("ul", { class: "terms" }, words.map((text) => el("li", {}, text)))],
+    // The chain stores the typed terms without checking them, so the formula that it runs stays on the page.
+    !words && one.pays && ["As proposed", [
+      el("code", {}, [one.pays, ...one.quantities.map(([name, value]) => `${name} = ${value}`), `zone ${one.zone}`].join("; ")),
+      note('Only the formula below binds. This page does not compare the two, but "gridaccord contract show" does.'),
+    ]],
+    !words && ["Own formula", [el("code", {}, one.formula), note(`It gives the payment for each interval. Money is in millionths of ${asset}, prices are per MWh, and "billed" is the market's bill.`)]],
+    !words && one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
+    (one.payerDeposit || one.payeeDeposit) && ["Deposits", `${one.payer}: ${moneyText(one.payerDeposit)}; ${one.payee}: ${moneyText(one.payeeDeposit)}`],
+    ["Notice", `${number(Number(one.notice) / 86400, Number(one.notice) % 86400 ? 2 : 0)} days`],
+    one.owed && ["Debt", `${one.owed > 0n ? one.payer : one.payee} owes ${moneyText(abs(one.owed))}`],
+  ]);
+}

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pandas as pd
 import pytest
 
-from tests.examples.support import EXAMPLES, proves
+from tests.examples.support import EXAMPLES, proves, text_of
 
 pytestmark = pytest.mark.slow
 
@@ -45,3 +46,16 @@ def test_each_invoice_has_the_total_that_follows_by_hand(walked: Path) -> None:
         # Each line and the VAT are rounded to cents.
         assert row.total == pytest.approx(expected_eur, abs=0.03), row
     assert list(documents.query("customer == 'C2'").last_day) == ["2025-06-15", "2025-06-15", "2025-06-19"]
+
+
+@proves("street/neighbours")
+def test_the_guide_shows_the_totals_of_the_neighbours_that_follow_by_hand() -> None:
+    """`tests/docs/test_walks.py` compares the same lines with the output of live nodes."""
+    seller, buyer = (hourly_kwh(meter).loc["2025-06"] for meter in ("M4", "M5"))
+    traded_kwh = min(seller.given["2025-06-23 15:00"], buyer.taken["2025-06-23 15:00"])
+    expected_eur = {
+        "C4": 1.2 * 0.30 * seller.taken.sum() - 0.06 * (seller.given.sum() - traded_kwh) - 0.15 * traded_kwh,
+        "C5": 1.2 * (0.30 * (buyer.taken.sum() - traded_kwh) + (0.15 + 0.08) * traded_kwh),
+    }
+    shown = re.findall(r" (C[45])(?: [\d.]+){3} ([\d.]+)", text_of("guides/contracts"))
+    assert {customer: float(total) for customer, total in shown} == pytest.approx(expected_eur, abs=0.01)

@@ -22,6 +22,7 @@ from coordinator.economy.terms import DAY_FACTS, PPM, RENT, Contracts, Terms
 from coordinator.interval.chain.region import (
     RegionIntervals,
 )
+from coordinator.interval.chain.region.suppliers import suppliers_of
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import has_additions
@@ -104,15 +105,26 @@ def _check_place(context: Context, books: RegionIntervals, terms: Terms) -> None
         raise Rejected("too_many", f"{terms.name}: {problem}; wait until one has ended and its payments are final")
 
 
-def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> None:
-    """Check that both sides have agreed. Resource owners must agree too, because the contract reveals their energy."""
+def needed_parties(books: RegionIntervals, terms: Terms) -> dict[str, str]:
+    """Return who must agree to a contract, each with its part.
+
+    The contract reveals the energy of the resources' owners, and pays from the accounts of the sides' suppliers.
+    """
     needed = {terms.payer: "its payer", terms.payee: "its payee"}
     for name in terms.resources:
-        resource = books.resource(name)
-        if resource is None:
+        if resource := books.resource(name):
+            needed.setdefault(resource.owner, f"the owner of {name}")
+        for side in (terms.payer, terms.payee):
+            for supplier in suppliers_of(books, name, side, terms.from_s, terms.until_s):
+                needed.setdefault(supplier, f"the supplier of {name}")
+    return needed
+
+
+def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> None:
+    for name in terms.resources:
+        if books.resource(name) is None:
             raise Rejected("no_resource", f"{terms.name}: there is no resource {name[:60]!r} in this region")
-        needed.setdefault(resource.owner, f"the owner of {name}")
-    for party, part in needed.items():
+    for party, part in needed_parties(books, terms).items():
         signer = signer_for(books, party)
         if signer not in context.parties or participant_of(context.view, signer) is None:
             raise Rejected("not_party", f"{terms.name}: {signer[:60]!r}, {part}, must be a party to the agreement")

@@ -5,6 +5,7 @@ rules                     Rules
 contract/<id>             Contract
 of/<resource> 0x00 <id>   Cover: an index of the contracts by their first resource
 paid/<interval><id>       what the contract has paid for the interval, in 8 bytes; absent if nothing
+passed/<interval><id><side>  what a side's supplier has paid of this, in 16 bytes; negative if it has received
 due/<late><interval>      Due: progress in paying an interval. `late` is 1 for corrections, so they are paid last
 closing/<time_s><id>      an index of the contracts by `Contract.closes_s`, the time when their payments become final
 prices/<interval>         Prices
@@ -23,8 +24,10 @@ volume/, again/, turn     see `volumes`
 from __future__ import annotations
 
 import hashlib
+from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, replace
+from itertools import product
 
 from coordinator.economy import baseline, volumes
 from coordinator.economy.positions import Sales, decoded_sales
@@ -48,6 +51,7 @@ RULES, CONTRACT, _OF, PAID, DUE, CLOSING = b"rules", b"contract/", b"of/", b"pai
 PRICES, MARK, BUS, RIGHT = b"prices/", b"mark", b"bus/", b"right/"
 FIRST_OF_VERSION_2, BY_FLOWS = b"version_2", b"flows/"
 SALES = b"sales/"
+PASSED = b"passed/"
 ID_BYTES = 32
 
 
@@ -155,6 +159,14 @@ class RegionContracts:
     def find(self, contract: bytes) -> Contract | None:
         """Return a contract, or None."""
         return self.records.find(CONTRACT + contract, Contract)
+
+    def by_side(self) -> defaultdict[tuple[str, str], dict[bytes, Contract]]:
+        """Return all contracts by id, under each pair of one of their sides and one of their resources."""
+        grouped = defaultdict[tuple[str, str], dict[bytes, Contract]](dict)
+        for number, contract in self.all().items():
+            for pair in product((contract.terms.payer, contract.terms.payee), contract.terms.resources):
+                grouped[pair][number] = contract
+        return grouped
 
     def has_flows(self, contract: bytes) -> bool:
         """Return whether a contract sees import and export apart, in the interval in which they flowed."""

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 
 from coordinator.economy import remittances
 from coordinator.economy.contracts.books import (
+    PASSED,
     Contract,
     Debt,
     collateral_id,
@@ -17,11 +18,14 @@ from coordinator.economy.contracts.books import (
 )
 from coordinator.economy.pseudonyms import DEFAULTS
 from coordinator.economy.terms import RENT
+from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region import (
     Paid,
     RegionIntervals,
 )
 from coordinator.interval.chain.region.recovery import RENT_EVENT
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine import accounts
@@ -73,6 +77,31 @@ def move(context: Context, contract: bytes, found: Contract, amount: int) -> Con
     remittances.count(context.records, terms.payee_region, terms.payee, payee_gain)
     is_older = owed * found.owed > 0
     return replace(found, owed=owed, since_s=found.since_s if is_older else gate_s(context) if owed else 0)
+
+
+def move_with_suppliers(
+    context: Context, contract: bytes, found: Contract, amount: int, at: Interval, positions: Mapping[str, Position]
+) -> Contract:
+    """Like `move`, but the debtor's supplier advances the money, and the creditor's supplier takes what arrives.
+
+    Debts stay between the two sides. Their invoices deduct all that has not passed through a supplier.
+    """
+    terms = found.terms
+
+    def pass_on(side: str, cost: int) -> None:
+        supplier = next((position.supplier for position in positions.values() if position.owner == side), "")
+        if supplier and not (terms.payer_region if side == terms.payer else terms.payee_region):
+            giver, taker = (supplier, side) if cost > 0 else (side, supplier)
+            missing = _transfer(context.view, RegionIntervals(context).parameters.asset, giver, taker, abs(cost), b"")
+            key = PASSED + at.encode() + contract + side.encode()
+            set_sum(context.records, key, money(context.records, key) + cost - (missing if cost > 0 else -missing))
+
+    debtor, creditor = (terms.payer, terms.payee) if amount > 0 else (terms.payee, terms.payer)
+    pass_on(debtor, abs(amount))
+    moved = move(context, contract, found, amount)
+    unpaid = max(0, moved.owed - found.owed if amount > 0 else found.owed - moved.owed)
+    pass_on(creditor, min(0, unpaid - abs(amount)))
+    return moved
 
 
 def _transfer(view: View, asset: str, debtor: str, creditor: str, amount: int, collateral: bytes) -> int:

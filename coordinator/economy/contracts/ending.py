@@ -13,6 +13,7 @@ from coordinator.economy.contracts.books import (
     CLOSING,
     CONTRACT,
     PAID,
+    PASSED,
     PRICES,
     SALES,
     Contract,
@@ -63,7 +64,7 @@ def close(context: Context, most: int) -> None:
     now_s, late_limit_s = gate_s(context), reading_rules(context.view).late_limit_s
 
     def is_final(key: bytes) -> bool:
-        if key.startswith((PAID, PRICES, SALES)):
+        if key.startswith((PAID, PASSED, PRICES, SALES)):
             return Interval.of_key(key.partition(b"/")[2]).end_s + late_limit_s < now_s
         if key.startswith(baseline.SAMPLE):
             return baseline.is_final(key, now_s, late_limit_s)
@@ -71,7 +72,7 @@ def close(context: Context, most: int) -> None:
             return volumes.is_final(key, now_s, late_limit_s)
         return int.from_bytes(key[len(CLOSING) :][:8], "big") < now_s
 
-    prefixes = (PAID, PRICES, SALES, baseline.SAMPLE, volumes.AGAIN, volumes.VOLUME, CLOSING)
+    prefixes = (PAID, PASSED, PRICES, SALES, baseline.SAMPLE, volumes.AGAIN, volumes.VOLUME, CLOSING)
     found = [takewhile(is_final, (key for key, _ in context.records.items(prefix))) for prefix in prefixes]
     for key in islice(chain(*found), most):
         if key.startswith(CLOSING):

@@ -19,6 +19,7 @@ from coordinator.economy.contracts.books import (
     ID_BYTES,
     NAME,
     PAID,
+    PASSED,
     PAY_DEBT,
     PRICES,
     RULES,
@@ -137,6 +138,6 @@ CONTRACTS = Module(
     end_of_block=_end_of_block,
     genesis=_genesis,
     check=_check,
-    dated=(PAID, PRICES, SALES),
+    dated=(PAID, PASSED, PRICES, SALES),
 )
 """The ledger module. It needs the module `interval_region`."""

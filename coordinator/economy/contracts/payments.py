@@ -29,7 +29,7 @@ from coordinator.economy.contracts.books import (
     gate_s,
     put_contract,
 )
-from coordinator.economy.contracts.debts import defaulted, move
+from coordinator.economy.contracts.debts import defaulted, move_with_suppliers
 from coordinator.economy.flows import Piece, bridges_gaps, pieces
 from coordinator.economy.formula import FormulaError
 from coordinator.economy.positions import covers_positions, for_positions_micro
@@ -133,18 +133,25 @@ def _times_in_force(context: Context, interval: Interval, contract: bytes, found
     return list(filter(found.is_in_force, (*(RegionIntervals(context).gaps(interval) if has_gaps else ()), interval)))
 
 
+def billed_parts(
+    books: RegionIntervals, interval: Interval, contract: bytes, found: Contract
+) -> tuple[dict[str, Position], list[Piece]]:
+    """Return the positions of a contract's resources in the order of its terms, and the parts of their bills."""
+    positions = {name: row for name in found.terms.resources if (row := books.position(interval, name))}
+    if not RegionContracts.of(books.context.view).has_flows(contract):
+        return positions, [Piece(interval, positions, {name: gross_of(row) for name, row in positions.items()})]
+    parts = pieces(books, found.terms, interval, positions)
+    return positions, [part for part in parts if found.is_in_force(part.interval)]
+
+
 def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
     """Pay a contract for an interval. Return the amount. If the interval was paid before, return only the change.
 
     If the formula fails, the contract pays nothing for this interval and ends.
     """
     books, known = RegionIntervals(context), RegionContracts(context.records)
-    rows = {name: books.position(interval, name) for name in found.terms.resources}
-    positions: dict[str, Position] = {name: row for name, row in rows.items() if row is not None}
+    positions, parts = billed_parts(books, interval, contract, found)
     baseline_wh = _baseline_wh(context, interval, contract, found.terms)
-    parts = [Piece(interval, positions, {name: gross_of(row) for name, row in positions.items()})]
-    if known.has_flows(contract):
-        parts = [one for one in pieces(books, found.terms, interval, positions) if found.is_in_force(one.interval)]
     # A contract may have ended in the time without a schedule. Its last interval then keeps the payment.
     paid_at = parts[-1].interval if parts else interval
     paid_key = PAID + paid_at.encode() + contract
@@ -168,7 +175,7 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
         amount, changed = 0, ended(context, found, books.first_open_s, problem)
     difference = amount - known.payment(paid_at, contract)
     if difference or found.owed:
-        changed = move(context, contract, changed, difference)
+        changed = move_with_suppliers(context, contract, changed, difference, paid_at, positions)
         if changed.owed and gate_s(context) - changed.since_s > rules.grace_s:
             changed = defaulted(context, ended(context, changed, books.first_open_s, changed.problem))
     if changed != found:

@@ -17,6 +17,7 @@ rates       chooses the rate of each quarter-hour, by the clock or by register
 series      prices from a supplier's files, and from the chain's market
 pricing     turns a customer's quantities into an invoice
 quantities  the energy, time or peak to which each price applies
+trades      the lines for a customer's contracts and bills on the chain's market
 usage       the quantities of a supplier's customers in a period
 module      the transactions, and the invariants
 """

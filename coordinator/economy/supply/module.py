@@ -12,7 +12,7 @@ Transactions  price_list     a supplier's tariffs (`PriceList`)
               correct_payments  replaces recorded `Payments`. An amount of 0 removes one
               amendments     amends the courses of the signer's meters (`Amendments`)
               skip_numbers   leaves out numbers that a lost ledger has used (`UsedNumbers`)
-Agreement     connections    the same, where a meter operator or the manager of a community must agree
+Agreement     connections    the same, where a meter operator, a community's manager or a market party must agree
 Change        invoices       the validators confirm the usage of some customers (`Confirmed`)
 """
 
@@ -21,9 +21,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.economy.contracts.books import PAID_EVENT, RegionContracts
 from coordinator.economy.supply.books import (
     ACCOUNT,
     AMENDMENT,
@@ -70,9 +71,12 @@ from coordinator.economy.supply.records import (
 )
 from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries, Tariff
 from coordinator.economy.terms import PPM
+from coordinator.interval.chain.region import BILLED_EVENT, RegionIntervals
+from coordinator.interval.chain.region.suppliers import SUPPLIER_KEY, Suppliers
 from coordinator.interval.conduct.meter_names import operator_key
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import BooksBroken, Rejected
-from coordinator.ledger.formats.codec import Height, Record, Size, has_additions
+from coordinator.ledger.formats.codec import Hash, Height, Record, Size, has_additions
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import device_of, is_pseudonym
@@ -107,8 +111,11 @@ class Shares(Record):
 class Connections(Record):
     """All contracts of `supplier` for some connections. Those of other suppliers stay."""
 
+    ADDED: ClassVar[int] = 1
     supplier: str
     connections: Annotated[tuple[Connection, ...], Size(1, AT_ONCE)]
+    contracts: tuple[Hash, ...] = ()
+    """The `market_contracts` that the supplier agrees to pay. A customer cannot slip in another before it accepts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,10 +165,10 @@ def _idle_books(context: Context) -> SupplyBooks:
     return books
 
 
-def _refuse_before_components(view: View, is_new: bool) -> None:
+def _refuse_early(view: View, is_new: bool, rule: Rule = Rule.TARIFF_COMPONENTS) -> None:
     """Raise DecodeError for a record that earlier releases cannot decode, while they may be among the validators."""
-    if is_new and not Rule.TARIFF_COMPONENTS.applies(view):
-        raise DecodeError(f"this needs protocol version {Rule.TARIFF_COMPONENTS.since}; raise the chain's version")
+    if is_new and not rule.applies(view):
+        raise DecodeError(f"this needs protocol version {rule.since}; raise the chain's version")
 
 
 def _refuse_early_scale(view: View, terms: Sequence[Tariff | Community]) -> None:
@@ -177,7 +184,7 @@ def _check_supplier(name: str) -> None:
 
 def _set_prices(context: Context, content: bytes) -> None:
     prices = PriceList.decode(content)
-    _refuse_before_components(context.view, has_additions(prices))
+    _refuse_early(context.view, has_additions(prices))
     _refuse_early_scale(context.view, prices.tariffs)
     books = _idle_books(context)
     _check_supplier(context.signer)
@@ -200,7 +207,7 @@ def _set_series(context: Context, content: bytes) -> None:
 
 def _set_community(context: Context, content: bytes) -> None:
     community = Community.decode(content)
-    _refuse_before_components(context.view, has_additions(community))
+    _refuse_early(context.view, has_additions(community))
     _refuse_early_scale(context.view, [community])
     for one in (community, _idle_books(context).community(community.name) or community):
         if one.manager != context.signer:
@@ -224,9 +231,14 @@ def _manager_of(books: SupplyBooks, name: str) -> str:
 
 
 def _set_connections(context: Context, content: bytes) -> None:
-    given, books, parties = Connections.decode(content), _idle_books(context), context.parties or (context.signer,)
+    given = Connections.decode(content)
+    _refuse_early(context.view, has_additions(given), Rule.SUPPLIED_RESOURCES)
+    books, parties = _idle_books(context), context.parties or (context.signer,)
+    market = RegionIntervals(context)
     if given.supplier not in parties:
         raise Rejected("not_party", f"the supplier {given.supplier[:60]!r} must agree")
+    if not {*given.contracts}.issuperset(market_contracts(context.view, given.connections)):
+        raise Rejected("new_contract", f"a customer has a new contract; {given.supplier} must propose the supply again")
     for connection in given.connections:
         meter, known = checked_name(connection.meter), books.connection(connection.meter).supplies
         for supply in connection.supplies:
@@ -234,7 +246,11 @@ def _set_connections(context: Context, content: bytes) -> None:
                 raise Rejected("not_party", f"{meter}: {given.supplier} can set only its own contracts")
             if missing := [name for name in needed_consent(books, supply, known) if name not in parties]:
                 raise Rejected("not_party", f"{meter}: {missing[0][:60]!r} must agree; propose this as an agreement")
+            if supply.party and market.resource(meter) is None:
+                raise Rejected("no_resource", f"{meter} is no resource of this chain; connect it, or remove its party")
             context.view.put(operator_key(meter, supply.operator), b"\x01")
+        if missing := sorted(affected_parties(books, given.supplier, connection).difference(parties)):
+            raise Rejected("not_party", f"{meter}: {missing[0][:60]!r} must agree; propose this as an agreement")
         others = [one for one in known if one.supplier != given.supplier]
         for other in others:
             if any(other.overlaps(one.from_s, one.until_s) for one in connection.supplies):
@@ -243,6 +259,29 @@ def _set_connections(context: Context, content: bytes) -> None:
                 )
         supplies = tuple(sorted((*others, *connection.supplies), key=lambda one: one.from_s))
         context.records.put(key_of(CONNECTION, meter), Connection(meter, supplies).encode())
+        if any(supply.party for supply in (*known, *supplies)):
+            periods = tuple((one.from_s, one.until_s, one.party, one.supplier) for one in supplies if one.party)
+            market.records.put(SUPPLIER_KEY + meter.encode(), Suppliers(periods).encode())
+
+
+def market_contracts(view: View, connections: Sequence[Connection]) -> tuple[bytes, ...]:
+    """Return the ids of the contracts that the parties of these connections have for their meters."""
+    pairs = {(supply.party, one.meter) for one in connections for supply in one.supplies if supply.party}
+    by_side = RegionContracts.of(view).by_side() if pairs else {}
+    return tuple(sorted({number for pair in pairs for number in by_side[pair]}))
+
+
+def affected_parties(books: SupplyBooks, supplier: str, wanted: Connection) -> set[str]:
+    """Return the parties who hand over more bills, or lose the invoice for a time whose revenue the supplier has."""
+    before = [one for one in books.connection(wanted.meter).supplies if one.party and one.supplier == supplier]
+    after = [one for one in wanted.supplies if one.party]
+    gate = RegionIntervals.of(books.records.view).gate if before else None
+    affected = set[tuple[str, str]]()
+    for at_s in {at_s for supply in (*before, *after) for at_s in (supply.from_s, supply.until_s)}:
+        old = {(one.party, one.customer) for one in before if one.from_s <= at_s < one.until_s}
+        new = {(one.party, one.customer) for one in after if one.from_s <= at_s < one.until_s}
+        affected |= new ^ old if gate and at_s <= gate.start_s else new - old
+    return {party for party, _ in affected}
 
 
 def needed_consent(books: SupplyBooks, supply: Supply, known: tuple[Supply, ...]) -> list[str]:
@@ -305,7 +344,7 @@ def _invoice_customers(context: Context, content: bytes) -> None:
 def _begin_run(context: Context, month: Month, customers: tuple[str, ...] = ()) -> None:
     block = context.block
     run = new_run(context.view, context.signer, month, block.height, block.time_ms + _RUN_MS, customers)
-    _refuse_before_components(context.view, not MONTH.fullmatch(run.month.name))
+    _refuse_early(context.view, not MONTH.fullmatch(run.month.name))
     check_month(_idle_books(context).records.view, run, block.time_ms // 1000)
     context.records.put(RUN, run.encode())
     books = SupplyBooks(context.records)
@@ -317,7 +356,8 @@ def _begin_run(context: Context, month: Month, customers: tuple[str, ...] = ()) 
 
 def _issue(context: Context, content: bytes) -> None:
     part, books, now_ms = Confirmed.decode(content), SupplyBooks(context.records), context.block.time_ms
-    _refuse_before_components(context.view, any(map(_is_beyond_version_3, part.usages)))
+    _refuse_early(context.view, any(map(_is_beyond_version_3, part.usages)))
+    _refuse_early(context.view, any(map(_has_trades, part.usages)), Rule.SUPPLIED_RESOURCES)
     run = books.open_run(now_ms)
     if run is None or (run.supplier, run.month.name, run.height) != (part.supplier, part.month, part.height):
         raise Rejected("no_run", "these invoices are not asked for any more")
@@ -332,6 +372,20 @@ def _issue(context: Context, content: bytes) -> None:
         context.records.delete(RUN)
     else:
         context.records.put(RUN, replace(run, until_ms=now_ms + _RUN_MS).encode())
+
+
+def _on_market_change(context: Context, payload: bytes) -> None:
+    """Begin a run anew if a bill or a payment of its time changes, because all validators must see the same ones."""
+    books = SupplyBooks(context.records)
+    run = books.open_run(context.block.time_ms)
+    is_earlier = run and Interval.of_key(payload).start_s < end_of(books, run)
+    if run and is_earlier and any(supply.party for _, supply in books.supplies_in(run)):
+        context.records.put(RUN, replace(run, height=context.block.height).encode())
+
+
+def _has_trades(usage: Usage) -> bool:
+    has_lines = any(quantity.item > Item.ROUNDING for quantity in usage.quantities)
+    return has_lines or any(day.from_contract_wh or day.to_contract_wh for day in usage.days)
 
 
 def _is_beyond_version_3(usage: Usage) -> bool:
@@ -365,7 +419,7 @@ def _decoded_payments(view: View, content: bytes) -> tuple[Payment, ...]:
 
 def _add_payments(context: Context, content: bytes) -> None:
     payments = _decoded_payments(context.view, content)
-    _refuse_before_components(context.view, has_additions(payments))
+    _refuse_early(context.view, has_additions(payments))
     books = SupplyBooks(context.records)
     run = books.open_run(context.block.time_ms)
     if run is not None and run.has_components and run.supplier == context.signer:
@@ -458,6 +512,7 @@ SUPPLY = Module(
     | {SET_SERIES: _set_series, SET_ORDERS: _set_orders, INVOICE_CUSTOMERS: _invoice_customers},
     agreements={SET_CONNECTIONS: _set_connections},
     changes={INVOICES: _issue},
+    listeners={BILLED_EVENT: _on_market_change, PAID_EVENT: _on_market_change},
     check=_check,
     since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since)
     | dict.fromkeys(_CORRECTIONS, Rule.AMENDMENTS.since)

@@ -53,7 +53,7 @@ _UNITS_PER_PRICE = {Item.DAYS: 1, Item.MONTHS: PPM}
 
 
 class Basis(NamedTuple):
-    """An item in a tariff or community. `tariff` is given only if it puts VAT on what is sold to the community."""
+    """An item in a tariff or community. `tariff` is given only if it may put VAT on what is sold to others."""
 
     item: Item
     terms: str
@@ -84,7 +84,7 @@ class Quantity(Record):
     quantity: Int64
     estimated_wh: Int64
     worth: Int128 = 0
-    """The sum over all steps of the Wh times the price of the series."""
+    """The sum over all steps of the Wh times the price of the series, or of the contract."""
     month_ppm: Uint32 = 0
     tariff: str = ""
 
@@ -158,6 +158,8 @@ class Pricing:
 
     def _components(self, basis: Basis) -> list[Component]:
         """Return the components of an item. Whoever supplies power from the grid also states unpaid feed-in."""
+        if basis.item > Item.ROUNDING:
+            return [constant(basis.item, 0)]  # The whole amount is in `Quantity.worth`.
         terms = self.community(basis.terms) if basis.item in COMMUNITY_ITEMS else self.tariff(basis.terms)
         components = [component for component in terms.components if component.item is basis.item]
         if not components and basis.item is Item.TO_GRID and self.tariff(basis.terms).supplies_grid_power:
@@ -291,7 +293,7 @@ class Pricing:
         worth = sign * (measured.quantity * charge.rate.price * KWH_PER_MWH + measured.worth)
         divisor = _UNITS_PER_PRICE.get(item, _KILO) * KWH_PER_MWH * PPM
         amount = _rounded(worth * (measured.month_ppm if item is Item.PEAK else PPM), divisor, self.prices.rounding)
-        is_mean = bool(charge.rate.series) and measured.quantity > 0
+        is_mean = bool(charge.rate.series or item > Item.ROUNDING) and measured.quantity > 0
         price = _rounded(worth, measured.quantity * KWH_PER_MWH, 1) if is_mean else sign * charge.rate.price
         is_part = self._run.has_components and (charge.from_s > usage.from_s or charge.until_s < usage.until_s)
         return Line(

@@ -80,6 +80,7 @@ class HourlyShares(Record):
 class Supply(Record):
     """The contract of a connection for a period. `operator` is the participant who delivers its readings."""
 
+    ADDED: ClassVar[int] = 1
     from_s: Height
     until_s: Height
     customer: Id
@@ -88,6 +89,8 @@ class Supply(Record):
     tariff: Id
     community: Annotated[str, Size(0, ID_BYTES)] = ""
     share_ppm: Uint32 = 0
+    party: str = ""
+    """The customer as a participant. While it owns the resource with the meter's name, the supplier gets the bills."""
 
     def overlaps(self, from_s: int, until_s: int) -> bool:
         return self.from_s < until_s and from_s < self.until_s
@@ -133,25 +136,31 @@ class Item(IntEnum):
     """All imported energy, from the grid and from the community."""
     ROUNDING = 9
     """Rounds the total. It has only an amount."""
+    FROM_CONTRACT = 10
+    TO_CONTRACT = 11
+    SETTLED = 12
+    """Takes back what the customer's own account on the chain has paid or received. It has only an amount."""
 
     @property
     def is_charge(self) -> bool:
         """True if the customer buys this item."""
-        return self not in (Item.TO_COMMUNITY, Item.TO_GRID, Item.ROUNDING)
+        return self not in (Item.TO_COMMUNITY, Item.TO_GRID, Item.ROUNDING, Item.TO_CONTRACT, Item.SETTLED)
 
     @property
     def is_energy(self) -> bool:
-        return self in ENERGIES or self is Item.USED
+        return self in DAY_ITEMS or self is Item.USED
 
 
 ENERGIES = (Item.FROM_GRID, Item.FROM_COMMUNITY, Item.TO_COMMUNITY, Item.TO_GRID)
+DAY_ITEMS = (*ENERGIES, Item.FROM_CONTRACT, Item.TO_CONTRACT)
 
 
 @dataclass(frozen=True, slots=True)
 class Line(Record):
     """A line of an invoice, before VAT. `price` and `amount` are negative for energy that the customer sells.
 
-    `terms` is the name of the tariff or community, and `when` is `Rate.when`. `estimated_wh` is a part of `quantity`.
+    `terms` is the name of the tariff, community or contract, and `when` is `Rate.when`.
+    `estimated_wh` is a part of `quantity`.
     """
 
     ADDED: ClassVar[int] = 6
@@ -200,11 +209,14 @@ class Register(Record):
 class Day(Record):
     """A customer's energy on one local day."""
 
+    ADDED: ClassVar[int] = 2
     from_grid_wh: Int64 = 0
     from_community_wh: Int64 = 0
     to_community_wh: Int64 = 0
     to_grid_wh: Int64 = 0
     is_estimated: bool = False
+    from_contract_wh: Int64 = 0
+    to_contract_wh: Int64 = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,7 +269,7 @@ class Invoice(Record):
         return self.vat_ppm * line.item.is_charge if line.vat_ppm is None else line.vat_ppm
 
     def energy_wh(self, item: Item) -> int:
-        """Return one of the `ENERGIES`. It is no sum of lines, because any number of them may price the same energy."""
+        """Return one of the `DAY_ITEMS`. It is no sum of lines, because several lines may price the same energy."""
         field = f"{item.name.lower()}_wh"
         total_wh: int = sum(getattr(day, field) for day in self.days)
         return -total_wh if self.cancels else total_wh

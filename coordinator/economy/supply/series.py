@@ -49,17 +49,30 @@ def step_means(spans: IntArray, edges_s: IntArray) -> IntArray:
     return np.where(sums(np.ones_like(prices)) == STEP_S, means, NO_PRICE)
 
 
-def _market_prices(market: RegionIntervals, resource: str, currency: str, calendar: Calendar) -> IntArray:
+def check_market(market: RegionIntervals, currency: str, remedy: str) -> None:
     if market.records.get(PARAMETERS_KEY) is None:
-        raise Rejected("no_market", "this chain has no market; give a file of prices, or use a region's node (--node)")
+        raise Rejected("no_market", f"this chain has no market; {remedy}, or use a region's node (--node)")
     if (asset := market.parameters.asset).upper() != currency:
-        raise Rejected("no_market", f"the market's prices are in {asset}, not {currency}; give a file of prices")
+        raise Rejected("no_market", f"the market's prices are in {asset}, not {currency}; {remedy}")
+
+
+def _market_prices(market: RegionIntervals, resource: str, currency: str, calendar: Calendar) -> IntArray:
+    check_market(market, currency, "give a file of prices")
     spans = list(_priced_spans(market, resource, int(calendar.edges_s[0]), int(calendar.edges_s[-1])))
     return step_means(np.array(spans, np.int64).reshape(-1, 3), calendar.edges_s)
 
 
 def _priced_spans(market: RegionIntervals, resource: str, begin_s: int, end_s: int) -> Iterator[tuple[int, int, int]]:
     """Yield the start, the end and the price of the times that the market's bills cover."""
+    for from_s, interval in billed_spans(market, begin_s, end_s):
+        if not resource:
+            yield from_s, interval.end_s, mean_price(market.positions(interval).values())
+        elif position := market.position(interval, resource):
+            yield from_s, interval.end_s, position.price >> PRICE_BITS
+
+
+def billed_spans(market: RegionIntervals, begin_s: int, end_s: int) -> Iterator[tuple[int, Interval]]:
+    """Yield the scheduled intervals of a period and of the day before, each after the time at which its bill begins."""
     after = SCHEDULE_KEY + max(0, begin_s - DAY_S).to_bytes(8)
     while entry := next(market.records.items(SCHEDULE_KEY, after), None):
         interval = Interval.of_key(entry[0][len(SCHEDULE_KEY) :])
@@ -67,8 +80,5 @@ def _priced_spans(market: RegionIntervals, resource: str, begin_s: int, end_s: i
         from_s = interval.start_s if period is None else period.from_s
         if from_s >= end_s:
             return
-        if not resource:
-            yield from_s, interval.end_s, mean_price(market.positions(interval).values())
-        elif position := market.position(interval, resource):
-            yield from_s, interval.end_s, position.price >> PRICE_BITS
+        yield from_s, interval
         after = SCHEDULE_KEY + interval.encode() + b"\xff"

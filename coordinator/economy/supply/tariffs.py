@@ -156,7 +156,7 @@ class Component(Record):
         check_ids(self.name)
         _check_vat(self.vat)
         follows_meter = any(rate.series or rate.registers for rate in self.rates)
-        if self.item is Item.ROUNDING or (follows_meter and not self.item.is_energy):
+        if self.item >= Item.ROUNDING or (follows_meter and not self.item.is_energy):
             raise DecodeError("a component needs a basis, and only energy can have a series of prices or registers")
 
 
@@ -214,6 +214,10 @@ class Tariff(Record):
     @property
     def supplies_grid_power(self) -> bool:
         return any(component.item in IMPORT_ITEMS for component in self.components)
+
+    @property
+    def trades_with_grid(self) -> bool:
+        return any(component.item.is_energy for component in self.components)
 
     def check(self) -> None:
         check_ids(self.name)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field, replace
 from enum import Enum, auto
 
@@ -17,7 +17,7 @@ from coordinator.economy.supply.pricing import Basis, Pricing, Quantity, Usage
 from coordinator.economy.supply.profiles import Calendar, Profile, register_profile, total_profile
 from coordinator.economy.supply.quantities import Measuring, Metered
 from coordinator.economy.supply.records import (
-    ENERGIES,
+    DAY_ITEMS,
     HOUR_S,
     PARTS,
     SHARED,
@@ -32,6 +32,7 @@ from coordinator.economy.supply.records import (
 from coordinator.economy.supply.registers import first_and_last, parts_by_owner, within
 from coordinator.economy.supply.sharing import share
 from coordinator.economy.supply.tariffs import SharingKey
+from coordinator.economy.supply.trades import Trades
 from coordinator.interval.metering.energy import meters_by_owner
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import View
@@ -81,6 +82,12 @@ class _Flows:
     """The warnings about totals that leap between rare readings."""
     bought_wh: IntArray | int = 0
     sold_wh: IntArray | int = 0
+    covered_wh: IntArray | tuple[int, int] = (0, 0)
+    """The import and the export under contracts on the market. Communities and tariffs get the rest."""
+    traded: Sequence[Quantity] = ()
+
+    def left_wh(self, *, is_export: bool) -> IntArray:
+        return (self.exports if is_export else self.imports).energy_wh - self.covered_wh[int(is_export)]
 
     def metered(self, *, is_export: bool) -> Metered:
         total = self.exports if is_export else self.imports
@@ -110,9 +117,16 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     by_customer: dict[str, list[_Flows]] = {
         name: [] for name in books.valid_numbers(run.supplier, month.name) if run.covers(name)
     }
+    trades = Trades(view, month, pricing, measuring)
     for one in flows:
         members[one.supply.community].append(one)
-        if one.supply.supplier == run.supplier and run.covers(one.supply.customer):
+        is_own = one.supply.supplier == run.supplier and run.covers(one.supply.customer)
+        totals_wh = one.imports.energy_wh, one.exports.energy_wh
+        left_wh = np.array(totals_wh)
+        one.traded = _summed(trades.quantities(one.meter, one.supply, left_wh, is_own=is_own))
+        if one.supply.party:
+            one.covered_wh = np.array(totals_wh) - left_wh
+        if is_own:
             by_customer.setdefault(one.supply.customer, []).append(one)
             _check_leaps(one, calendar, measuring)
             _check_shared_parts(books, one, month.from_s, measuring)
@@ -244,7 +258,7 @@ def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: C
             problem = "the energy between readings is shared evenly, also at night"
             measuring.warn(one.meter, codes.ENERGY_SHARED_EVENLY(problem, remedy="give hourly values"))
         own = one.steps, places[one.meter]
-        imports_wh[own], exports_wh[own] = one.imports.energy_wh, one.exports.energy_wh
+        imports_wh[own], exports_wh[own] = one.left_wh(is_export=False), one.left_wh(is_export=True)
         if shares_ppm is not None and community.key is SharingKey.FIXED:
             shares_ppm[own] = one.supply.share_ppm
         elif shares_ppm is not None:
@@ -273,7 +287,7 @@ def _assigned(member: _Flows, measuring: Measuring, *, is_export: bool) -> tuple
     if shared is None:
         problem = f"the key by_operator needs the shared part of the {direction} of {member.meter}"
         raise Rejected("unshared", f"{problem}; add a column `{direction} shared kWh` to its files, which may be 0")
-    shared_wh = within(shared.energy_wh, total.energy_wh)
+    shared_wh = within(shared.energy_wh, member.left_wh(is_export=is_export))
     if shared_wh.sum() < shared.energy_wh.sum() * 99 // 100:
         problem = f"the shared energy exceeds the {direction}, and is cut to it"
         measuring.warn(member.meter, codes.SHARED_ENERGY_TOO_HIGH(problem, remedy="check the files"))
@@ -289,33 +303,43 @@ def _items(flows: _Flows) -> dict[Item, Metered]:
         (imports, flows.bought_wh, Item.FROM_GRID, Item.FROM_COMMUNITY),
         (exports, flows.sold_wh, Item.TO_GRID, Item.TO_COMMUNITY),
     ):
-        items[of_grid] = replace(whole, energy_wh=whole.energy_wh - shared_wh)
+        items[of_grid] = replace(whole, energy_wh=flows.left_wh(is_export=whole is exports) - shared_wh)
         if flows.supply.community:
             items[of_community] = replace(whole, energy_wh=np.broadcast_to(shared_wh, len(whole.energy_wh)))
     return items
+
+
+def _summed(parts: Iterable[Quantity]) -> tuple[Quantity, ...]:
+    lines: dict[tuple[str, Basis, int], Quantity] = {}
+    for line in parts:
+        key = line.meter, line.basis, line.rate
+        lines[key] = lines[key].plus(line) if key in lines else line
+    return tuple(line for _, line in sorted(lines.items()) if line.quantity or line.worth)
 
 
 def _usage(customer: str, contracts: Sequence[_Flows], measuring: Measuring, calendar: Calendar) -> Usage:
     """Add up a customer's contracts."""
     if not contracts:
         return Usage(customer)
-    lines: dict[tuple[str, Basis, int], Quantity] = {}
-    daily = np.zeros((len(ENERGIES) + 1, calendar.days[-1] + 1), np.int64)
+    lines: list[Quantity] = []
+    daily = np.zeros((len(DAY_ITEMS) + 1, calendar.days[-1] + 1), np.int64)
     for contract in contracts:
         measuring.check_supplied(contract.supply, contract.steps)
         days = calendar.days[contract.steps]
         is_estimated = np.zeros(len(days), np.bool_)
         for item, metered in _items(contract).items():
-            if item in ENERGIES:
-                np.add.at(daily[ENERGIES.index(item)], days, metered.energy_wh)
-            for line in measuring.quantities(item, metered, is_estimated):
-                key = line.meter, line.basis, line.rate
-                lines[key] = lines[key].plus(line) if key in lines else line
+            if item in DAY_ITEMS:
+                np.add.at(daily[DAY_ITEMS.index(item)], days, metered.energy_wh)
+            lines += measuring.quantities(item, metered, is_estimated)
+        if contract.traded:
+            np.add.at(daily[DAY_ITEMS.index(Item.FROM_CONTRACT) : -1].T, days, np.transpose(contract.covered_wh))
+            lines += contract.traded
         daily[-1, days[is_estimated]] = 1
     first, last = min(one.steps.start for one in contracts), max(one.steps.stop for one in contracts)
     chart = tuple(
-        Day(taken, bought, sold, given, bool(marked)) for taken, bought, sold, given, marked in daily.T.tolist()
+        Day(taken, bought, sold, given, bool(marked), *covered)
+        for taken, bought, sold, given, *covered, marked in daily.T.tolist()
     )
-    quantities = tuple(line for _, line in sorted(lines.items()) if line.quantity)
+    quantities = _summed(lines)
     registers = sorted({register for contract in contracts for register in contract.registers}, key=astuple)
     return Usage(customer, int(calendar.edges_s[first]), int(calendar.edges_s[last]), quantities, chart, (*registers,))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import ClassVar
 
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, scheduled_wh
 from coordinator.ledger.errors import GenesisError, Rejected
@@ -130,13 +131,14 @@ def read_resources(section: Mapping[str, object], module: str) -> list[tuple[str
 class Position(Record):
     """A resource's schedule in an interval, and its latest bill.
 
-    Bills go to `owner`, who owned the resource when the offer was made. `available_w` is the highest injection that was
+    `owner` owned the resource when the offer was made. `available_w` is the highest injection that was
     offered. `version` is 0 until the first bill, and rises with each correction. `credited` is the net amount credited
-    to the owner so far, in micro-units. `distrust_per_mille` is the penalty for a low score, that is, for unreliable
+    to `payer` so far, in micro-units. `distrust_per_mille` is the penalty for a low score, that is, for unreliable
     delivery in the past. The penalty applies only if readings are missing (see `substitute_w`). This penalty and
     `imbalance_spread` do not change once the schedule is made.
     """
 
+    ADDED: ClassVar[int] = 1
     power_w: Int64
     price: Int64
     owner: str
@@ -148,6 +150,12 @@ class Position(Record):
     estimated_wh: Int64 = 0
     distrust_per_mille: Uint32 = 0
     imbalance_spread: Int64 = 0
+    supplier: str = ""
+
+    @property
+    def payer(self) -> str:
+        """Who gets the bill, its corrections, and the shares of all that is shared by billed energy."""
+        return self.supplier or self.owner
 
     @property
     def substitute_w(self) -> int:

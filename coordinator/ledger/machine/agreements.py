@@ -1,7 +1,7 @@
 """Agreements between several participants. An agreement takes effect once all of them have accepted the same text.
 
-One party proposes the agreement, and the others accept it by its id. A module of the chain then carries it out. The
-chain stores the proposal until all parties have accepted it or it expires.
+A participant proposes the agreement, and the other parties accept it by its id. A module of the chain then carries it
+out. The chain stores the proposal until all parties have accepted it or it expires.
 
 Key                    entry
 agreement/<id>         Proposal
@@ -18,6 +18,7 @@ from typing import Annotated
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Record, Rest, Size, check_ascending
 from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import BlockContext, View
 
 PARTIES_MAX = 64
@@ -69,7 +70,7 @@ def proposals(view: View) -> dict[bytes, Proposal]:
 
 
 def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Proposal:
-    """Store a party's proposal, and return it. Raises Rejected."""
+    """Store a proposal, and return it. A signer who is no party only carries it. Raises Rejected."""
     agreement = Agreement.decode(content)
     if view.get(AGREEMENT + agreement.id) is not None:
         raise Rejected("proposed", f"agreement {agreement.id.hex()} is proposed already; accept it")
@@ -81,7 +82,14 @@ def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Pro
     if len(content) > _CONTENT_MAX:
         raise Rejected("too_long", f"the agreement has {len(content):,} bytes; use at most {_CONTENT_MAX:,}")
     view.put(_expiry(agreement), b"\x01")
-    return _accepted(view, signer, Proposal((), agreement))
+    proposal = Proposal((), agreement)
+    if signer in agreement.parties:
+        return _accepted(view, signer, proposal)
+    if not Rule.CARRIED_PROPOSALS.applies(view):
+        remedy = f"to propose for others, the chain needs protocol version {Rule.CARRIED_PROPOSALS.since}"
+        raise Rejected("not_party", f"{signer} is not a party of this agreement; {remedy}")
+    view.put(AGREEMENT + agreement.id, proposal.encode())
+    return proposal
 
 
 def accept(view: View, block: BlockContext, signer: str, content: bytes) -> Proposal:

@@ -364,7 +364,8 @@ class Machine:
             if transaction.kind == SIGNAL:
                 events = self._signal(view, block, transaction.signer, transaction.content)
             elif transaction.kind == PROPOSE:
-                events = self._agree(view, block, propose(view, block, transaction.signer, transaction.content))
+                proposal = propose(view, block, transaction.signer, transaction.content)
+                events = self._agree(view, block, proposal, is_new=True)
             elif transaction.kind == ACCEPT:
                 events = self._agree(view, block, accept(view, block, transaction.signer, transaction.content))
             else:
@@ -391,7 +392,7 @@ class Machine:
         is_agreed = signal(view, signer, change.kind, hashlib.sha256(content).digest(), block.time_ms)
         return _call(found, view, block, QUORUM, change.content, is_trial=not is_agreed)
 
-    def _agree(self, view: View, block: BlockContext, proposal: Proposal) -> Sequence[Event]:
+    def _agree(self, view: View, block: BlockContext, proposal: Proposal, *, is_new: bool = False) -> Sequence[Event]:
         """Carry out an agreement if all its parties have accepted it.
 
         Proposing an agreement triggers a dry run, so that the proposer learns at once if the agreement is not possible.
@@ -400,7 +401,7 @@ class Machine:
         is_agreed = len(proposal.accepted) == len(agreement.parties)
         if is_agreed:
             close(view, agreement)
-        elif len(proposal.accepted) > 1:
+        elif not is_new:
             return ()
         found = _find(self._agreements, agreement.kind, "agreements", block)
         return _call(found, view, block, "", agreement.content, agreement.parties, is_trial=not is_agreed)

@@ -125,6 +125,8 @@ class Rule(Enum):
     SUSPENDED_CARRIERS = 7, "In a suspension, every carrier that is not short gets its suspension price."
     SUSPENSION_INSTRUCTS = 7, "For uplift, a suspended schedule counts as an instruction."
     UPLIFT_BY_VALUE = 7, "The demand for a converter's products shares its uplift, by their value."
+    CARRIED_PROPOSALS = 7, "A participant can propose an agreement between others, without becoming a party to it."
+    SUPPLIED_RESOURCES = 7, "A supplier can take over a resource's bills and contract payments, and invoice them."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -2,10 +2,10 @@
 
 They are the market's parameters and last gate, and the party's registration, account, debt, schedules, bills, other
 charges, contracts with their payments, certificates of origin, and the proposals that need its consent. A bill belongs
-to whoever owned the resource in that interval.
+to whoever owned the resource in that interval, and to its supplier.
 
-The link of a supplier's customer opens its invoices, payments, permissions and the log of their reads. The link of a
-third party opens only its permission.
+The link of a supplier's customer opens its invoices, payments, contracts, permissions and the log of their reads. The
+link of a third party opens only its permission.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from coordinator.economy.consent import Holder
 from coordinator.economy.contracts import books as contracts
 from coordinator.economy.origin import Certificates
 from coordinator.economy.supply import books as supply
+from coordinator.economy.supply.module import market_contracts
+from coordinator.economy.supply.records import Connection
 from coordinator.economy.terms import RENT
 from coordinator.escrow.ledger.money import money_key
 from coordinator.interval.chain.region import books as region
@@ -54,7 +56,7 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
     carriers = region_carriers(region.RegionIntervals.of(view))
     for interval in intervals[max(0, first_part - 1) :]:
         positions = _mentioning(view, _SCHEDULE + interval, names)
-        billed = [key for key, value in positions if Position.decode(value).owner in names]
+        billed = [key for key, value in positions if names & {(row := Position.decode(value)).owner, row.payer}]
         paid = (_PAID + interval + key.removeprefix(_CONTRACT) for key in agreed)
         origin = (Certificates.of(view).keys_of(name, Interval.decode(interval)) for name in sorted(names))
         charged = (
@@ -73,6 +75,10 @@ def linked_keys(view: View, public_key: bytes, holder: Holder) -> list[bytes]:
         return [*keys, consent.PREFIX + holder.key(consent.PERMISSION, holder.permission)]
     starts = [supply.PREFIX + holder.key(kind) for kind in (supply.ACCOUNT, supply.INVOICE, supply.PAYMENT)]
     starts += [consent.PREFIX + holder.key(kind) for kind in (consent.PERMISSION, consent.READ)]
+    for _, value in _mentioning(view, supply.PREFIX + supply.CONNECTION, {holder.customer}):
+        meter = Connection.decode(value).meter
+        own = Connection(meter, tuple(consent.Consents.of(view).supplies(holder, meter)))
+        keys += [_CONTRACT + number for number in market_contracts(view, [own]) if _CONTRACT + number not in keys]
     return keys + [key for start in starts for key, _ in view.items(start)]
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import count
+from itertools import accumulate, count
+from operator import sub
 from typing import NamedTuple
 
 from coordinator.economy.supply.records import Day, Item
 
 HEIGHT, _STEPS_MAX = 130, 5
+_FROM_TOP = (Item.FROM_GRID, Item.FROM_COMMUNITY, Item.FROM_CONTRACT, Item.TO_CONTRACT, Item.TO_COMMUNITY, Item.TO_GRID)
 
 
 class Bar(NamedTuple):
@@ -27,8 +29,8 @@ class Chart:
 
 
 def chart_of(days: Sequence[Day]) -> Chart:
-    taken_wh = max((day.from_grid_wh + day.from_community_wh for day in days), default=0)
-    given_wh = max((day.to_grid_wh + day.to_community_wh for day in days), default=0)
+    taken_wh = max((day.from_grid_wh + day.from_community_wh + day.from_contract_wh for day in days), default=0)
+    given_wh = max((day.to_grid_wh + day.to_community_wh + day.to_contract_wh for day in days), default=0)
     steps_wh = (digit * 10**power for power in count(1) for digit in (1, 2, 5))
     step_wh: int = next(one for one in steps_wh if one * _STEPS_MAX >= taken_wh + given_wh)
     above, below = max(1, -(-taken_wh // step_wh)), max(0, -(-given_wh // step_wh))
@@ -37,12 +39,10 @@ def chart_of(days: Sequence[Day]) -> Chart:
         return round(HEIGHT * (above - wh / step_wh) / (above + below), 1)
 
     def bars(day: Day) -> list[Bar]:
-        spans_wh = (
-            (Item.FROM_GRID, day.from_community_wh + day.from_grid_wh, day.from_community_wh),
-            (Item.FROM_COMMUNITY, day.from_community_wh, 0),
-            (Item.TO_COMMUNITY, 0, -day.to_community_wh),
-            (Item.TO_GRID, -day.to_community_wh, -day.to_community_wh - day.to_grid_wh),
-        )
+        sources_wh = day.from_grid_wh, day.from_community_wh, day.from_contract_wh
+        sinks_wh = day.to_contract_wh, day.to_community_wh, day.to_grid_wh
+        edges_wh = list(accumulate((sum(sources_wh), *sources_wh, *sinks_wh), sub))
+        spans_wh = zip(_FROM_TOP, edges_wh, edges_wh[1:], strict=False)
         return [
             Bar(item, level(high), round(level(low) - level(high), 1)) for item, high, low in spans_wh if high > low
         ]

@@ -18,8 +18,8 @@ from gridaccord.ledgers.verify import ITEMS, MONTHS, SLOT
 
 Look = Literal["span", "strong", "small", "mark"]
 WE_COLLECT = "We collect the open amount by direct debit, on {date} or later."
-_SOURCES = (Item.FROM_COMMUNITY, Item.FROM_GRID)
-_SINKS = (Item.TO_COMMUNITY, Item.TO_GRID)
+_SOURCES = (Item.FROM_CONTRACT, Item.FROM_COMMUNITY, Item.FROM_GRID)
+_SINKS = (Item.TO_CONTRACT, Item.TO_COMMUNITY, Item.TO_GRID)
 
 
 class Text(NamedTuple):
@@ -211,7 +211,7 @@ class _Parts:
             rate, net, vat = (self.figure(f"tax.{place}.{name}") for name in ("rate", "net", "vat"))
             label = self.phrase("VAT of {rate} on {amount}", rate=rate, amount=net)
             yield Row([label, [vat]], "sum" if credits and not place else "line")
-        yield from (self._line(place) for place, item in enumerate(items) if item is Item.ROUNDING)
+        yield from (self._line(place) for place, item in enumerate(items) if item in (Item.SETTLED, Item.ROUNDING))
         yield Row([self.phrase("Total"), [self.figure("total")]], "total")
         if self._invoice.paid:
             yield Row([self.phrase("Already paid"), [self.figure("paid")]])

@@ -78,7 +78,9 @@ class Languages:
                 self._warn(UNUSED_KEY.counted("phrases that no page has", unused).at(f"{LANGUAGES}/{file.name}"))
             words |= {phrase: text for phrase, text in stated.items() if phrase in phrases}
             _check(words, str(file))
-        if base != "en" and (missing := [repr(phrase) for phrase in phrases if phrase not in words]):
+        # Only invoices on a market have these phrases, and the files of earlier releases lack them.
+        needed = (phrase for phrase in phrases if not phrase.lower().endswith(("contract", "market account")))
+        if base != "en" and (missing := [repr(phrase) for phrase in needed if phrase not in words]):
             problem = f"{LANGUAGES}/{code}.yaml: {counted('missing phrases, which stay English', missing)}"
             self._warn(codes.MISSING_TRANSLATION(problem, code))
         texts = {key: self._text(key, value, code) for key, value in self._settings if isinstance(value, dict)}

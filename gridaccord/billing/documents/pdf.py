@@ -53,6 +53,8 @@ _COLOURS = {
     Item.FROM_COMMUNITY: "#0b7552",
     Item.TO_COMMUNITY: "#c2690a",
     Item.TO_GRID: "#f5d58c",
+    Item.FROM_CONTRACT: "#5b4a9e",
+    Item.TO_CONTRACT: "#a83a5b",
 }
 _LOOKS = {"small": f'size="7" color="{_SOFT}"', "mark": f'size="7" color="#8f1d4f" backColor="{_ESTIMATE}"'}
 _ALL = (0, 0), (-1, -1)

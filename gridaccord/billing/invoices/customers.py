@@ -43,6 +43,7 @@ _OPTIONAL_COLUMNS = (
     "share_percent",
     "operator",
     "only_exports",
+    "market_party",
     *CONTACT_COLUMNS,
 )
 _PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
@@ -135,6 +136,7 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
         _column(table, "tariff", lambda text: _known(tariffs.tariffs, text or NO_TARIFF)),
         _column(table, "community", lambda text: text and _known([*tariffs.communities, *others], text)),
         _column(table, "share_percent", share_ppm),
+        _column(table, "market_party", lambda text: text and _name(text)),
         strict=True,
     )
     supplies, rows_of = [Supply(*cells) for cells in columns], defaultdict[str, list[int]](list)
@@ -149,6 +151,8 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
             raise table.error(row, "`until` is not after `from`", "give the first day without supply, or nothing")
         if not supplies[row].community and not any(tariffs.tariffs[supplies[row].tariff].rates()):
             raise table.error(row, "has no community, and no tariff with prices", "give one of the two")
+        if supplies[row].party and tariffs.tariffs[supplies[row].tariff].only_shared:
+            raise table.error(row, "has `market_party`, but no tariff for power from the grid", "give both or neither")
     for meter, rows in rows_of.items():
         rows.sort(key=lambda row: supplies[row].from_s)
         for earlier, later in pairwise(rows):
@@ -300,7 +304,7 @@ def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) ->
         return header._replace(least_cells=needed) if header and is_short else header
 
     table = read_table(path, with_short_rows, Notation(), LARGEST_TEXT_BYTES)
-    guessable = [name for name in optional if name not in _SHORT_COLUMNS]
+    guessable = [name for name in optional if name not in (*_SHORT_COLUMNS, "market_party")]
     absent = [name for name in (*required, *guessable) if table.find(name) is None and name not in CONTACT_COLUMNS]
     unused = [key for key in table.keys if key not in (*required, *optional) and not is_notes(key)]
     for key in unused:

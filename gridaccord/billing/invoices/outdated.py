@@ -216,6 +216,8 @@ class _Inputs:
                     supply.community,
                     supply.share_ppm,
                 )
+                if supply.party:
+                    yield self._ledger.last_block()  # Any block may correct a bill or a contract's payment.
                 yield books.hourly_shares(supply.community, meter, month.from_s)
                 for device in self._devices[meter]:
                     yield from self._surroundings(device, month)

@@ -13,6 +13,8 @@ from coordinator.economy.supply.module import (
     AT_ONCE,
     SET_CONNECTIONS,
     Connections,
+    affected_parties,
+    market_contracts,
     needed_consent,
 )
 from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Supply, months_of
@@ -95,15 +97,27 @@ def unlisted_contracts(books: SupplyBooks, supplier: str, customers: Customers, 
 
 
 async def send_connections(ledger: Ledger, connections: Sequence[Connection]) -> None:
-    """Send contracts. Raises InvoiceError if some wait for the consent of a meter operator or a community."""
+    """Send contracts. Raises InvoiceError if some wait for the consent of others."""
+    waiting = [
+        f"{' and '.join(name for name in one.parties if name != ledger.supplier)} must accept {one.id.hex()}"
+        for one in await propose_connections(ledger, connections)
+    ]
+    if waiting and not ledger.is_scratch:
+        raise InvoiceError(
+            f"new contracts need consent: {'; '.join(waiting)} with `gridaccord contract accept`; then run this again"
+        )
+
+
+async def propose_connections(ledger: Ledger, connections: Sequence[Connection]) -> list[Agreement]:
+    """Send contracts, and return the proposals of those that wait for the consent of others."""
     by_parties, books, me = defaultdict[tuple[str, ...], list[Connection]](list), ledger.books, ledger.supplier
     for one in connections:
         known = books.connection(one.meter).supplies
         needed = {me, *(name for supply in one.supplies for name in needed_consent(books, supply, known))}
-        by_parties[tuple(sorted(needed))].append(one)
+        by_parties[tuple(sorted(needed | affected_parties(books, me, one)))].append(one)
     waiting = []
     for parties, own in by_parties.items():
-        for content in (Connections(me, part).encode() for part in _parts(own)):
+        for content in (Connections(me, part, market_contracts(ledger.view, part)).encode() for part in _parts(own)):
             if parties == (me,):
                 await ledger.submit([(SET_CONNECTIONS, content)])
                 continue
@@ -112,8 +126,5 @@ async def send_connections(ledger: Ledger, connections: Sequence[Connection]) ->
             if agreement is None or ledger.is_scratch:
                 agreement = Agreement(parties, int(time.time() * 1000) + OPEN_MAX_MS // 3, SET_CONNECTIONS, content)
                 await ledger.submit([(PROPOSE, agreement.encode())])
-            waiting.append(f"{' and '.join(name for name in parties if name != me)} must accept {agreement.id.hex()}")
-    if waiting and not ledger.is_scratch:
-        raise InvoiceError(
-            f"new contracts need consent: {'; '.join(waiting)} with `gridaccord contract accept`; then run this again"
-        )
+            waiting.append(agreement)
+    return waiting

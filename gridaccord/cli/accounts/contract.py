@@ -17,6 +17,7 @@ from rich.table import Table
 
 from coordinator.economy.baseline import baseline_wh
 from coordinator.economy.contracts import END, Contract, End, RegionContracts, id_of, signer_for
+from coordinator.economy.contracts.beginning import needed_parties
 from coordinator.economy.formula import FormulaError
 from coordinator.economy.positions import covers_positions, for_positions_micro
 from coordinator.economy.prices import Prices, bus_prices
@@ -232,7 +233,13 @@ def propose(
     strict: Strict = False,
     accept: Accept = None,
 ) -> None:
-    """Propose contracts to the other parties. All parties must accept within 30 days."""
+    """Propose contracts, also between others. All parties must accept within 30 days.
+
+    If TERMS is a folder of invoices, propose the supply of its customers with a `market_party`.
+    """
+    if file.is_dir():
+        asyncio.run(_propose_supply(home, file, chain))
+        return
     strictness = strictness_of(strict, accept)
     given, opened = read_settings(file, ContractFile).contracts, Home(home)
     contracts = tuple(one.terms() for one in given)
@@ -250,9 +257,27 @@ def propose(
     if not Rule.TYPED_TERMS.applies(books.context.view):
         # The amounts stay the same, but the other parties see only the compiled formula.
         contracts = tuple(replace(terms, pays="", quantities=(), zone="") for terms in contracts)
-    owners = {found.owner for one in contracts for resource in one.resources if (found := books.resource(resource))}
-    parties = {party for one in contracts for party in (one.payer, one.payee)} | owners
+    parties = {party for terms in contracts for party in needed_parties(books, terms)}
     _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
+
+
+async def _propose_supply(home: Path, folder: Path, chain: str) -> None:
+    from gridaccord.billing.invoices import ledger, month, tariffs, terms
+
+    prices = tariffs.read_tariffs(folder)
+    ledger.use_node(folder, home, chain)
+    async with ledger.open_ledger(folder) as opened:
+        books = opened.books
+        customers = month.customers_of(folder, opened, prices)
+        terms.check_leading_zeros(books, opened.supplier, customers)
+        changed = [
+            connection
+            for connection in terms.changed_connections(books, opened.supplier, customers)
+            if any(supply.party for supply in (*connection.supplies, *books.connection(connection.meter).supplies))
+        ]
+        for agreement in await terms.propose_connections(opened, changed):
+            _show_waiting(home, agreement)
+        echo(f"new or changed meters with a market_party: {len(changed)}")
 
 
 def _is_registered(home: Home, party: str, region: str) -> bool:
@@ -266,7 +291,11 @@ def _propose(path: Path, address: str, chain: str, kind: str, parties: Collectio
     until_ms = int((time.time() + _OPEN.total_seconds()) * 1000)
     agreement = Agreement(tuple(sorted(parties)), until_ms, kind, content.encode())
     _submit(path, address, chain, PROPOSE, agreement.encode())
-    others, number = sorted({*parties} - {Home(path).settings.organization}), _ids(agreement)[0].hex()
+    _show_waiting(path, agreement)
+
+
+def _show_waiting(path: Path, agreement: Agreement) -> None:
+    others, number = sorted({*agreement.parties} - {Home(path).settings.organization}), _ids(agreement)[0].hex()
     echo(number)
     if others:
         echo(f"{', '.join(others)} must accept it: gridaccord contract accept HOME {number[:12]}")
@@ -513,7 +542,8 @@ def _proposed(agreement: Agreement) -> str:
         return printable(f"{names.new} takes over the account, the debts and the score of {names.old}")
     if agreement.kind == SET_CONNECTIONS:
         connections = Connections.decode(agreement.content).connections
-        return "\n".join(_supply_text(one.meter, supply) for one in connections for supply in one.supplies)
+        lines = [_supply_text(one.meter, supply) for one in connections for supply in one.supplies]
+        return "\n".join(lines + [printable(f"{one.meter}: no supply") for one in connections if not one.supplies])
     if agreement.kind != CONNECTION:
         return "\n".join(described_for_party(terms) for terms in Contracts.decode(agreement.content).contracts)
     named = NamedResource.decode(agreement.content)
@@ -535,7 +565,10 @@ def _supply_text(meter: str, supply: Supply) -> str:
     period = f"from {begins}" if supply.until_s == FOREVER_S else f"{begins} to {ends}"
     member = f", in the community {supply.community} with a share of {supply.share_ppm * 100 / PPM:g} %"
     parties = f"{supply.supplier} supplies {supply.customer}, and {supply.operator} delivers the readings"
-    return printable(f"{meter}: {parties}, {period}{member if supply.community else ''}")
+    bills = (
+        supply.party and f"; the supplier pays and receives for {supply.party} on the market, and invoices its tariff"
+    )
+    return printable(f"{meter}: {parties}, {period}{member if supply.community else ''}{bills}")
 
 
 def _values(rows: list[tuple[Interval, int]]) -> dict[str, float]:

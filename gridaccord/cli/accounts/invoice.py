@@ -93,8 +93,10 @@ def _show(result: Mapping[str, Any], folder: Path, *, is_preview: bool) -> None:
     for name in ("number", "customer", "grid kWh", "community kWh", "sold kWh", f"total {result['currency']}", ""):
         table.add_column(name, justify="left" if name in ("customer", "") else "right")
     for one in shown[:_LINES_SHOWN]:
-        energies = one["from_grid_kwh"], one["from_community_kwh"], one["to_community_kwh"] + one["to_grid_kwh"]
+        sold_kwh = one["to_contract_kwh"] + one["to_community_kwh"] + one["to_grid_kwh"]
+        energies = one["from_grid_kwh"], one["from_community_kwh"], sold_kwh
         remarks = [f"{name} {one[name]}" for name in ("cancels", "replaces") if one[name]]
+        remarks += [f"{kwh:,.1f} kWh bought by contract"] if (kwh := one["from_contract_kwh"]) else []
         remark = ", ".join([*remarks, *["estimated"] * one["estimated"]])
         cells = *(f"{kwh:,.1f}" for kwh in energies), f"{one['total']:,.2f}"
         table.add_row(str(one["number"]), one["customer"], *cells, remark)

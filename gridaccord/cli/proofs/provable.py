@@ -80,8 +80,11 @@ def prove_from(store: Store, kind: str, given: Sequence[str], scheme: Scheme) ->
     one = KINDS[kind]
     _check_format(store.genesis.identity, kind)
     subject = tuple(_exact(store.state.view, name, text) for name, text in zip(one.arguments, given, strict=True))
-    found = one.find(store, *subject) if one.find else None
-    return prove(store, kind, subject, lambda shown: _sentence(one, shown, subject), found, scheme)
+    try:
+        found = one.find(store, *subject) if one.find else None
+        return prove(store, kind, subject, lambda shown: _sentence(one, shown, subject), found, scheme)
+    except InvalidProof as error:
+        raise InvalidProof(store.explain_absence(str(error))) from None
 
 
 def prove_own(excerpt: Excerpt, kind: str, given: Sequence[str]) -> ProofFile:
@@ -221,8 +224,9 @@ def _bill(shown: Shown, resource: str, time: str) -> str:
         )
     paid, verb = "paid" if bill.credited > 0 else "billed", "withdrawing" if bill.metered_wh < 0 else "injecting"
     estimated = " (estimated, because readings are missing or suspected)" if bill.substituted else ""
+    supplied = bill.supplier and f", on the account of {bill.supplier},"
     return (
-        f"{resource} of {bill.owner} was {paid} {money(abs(bill.credited), books.parameters.asset)}"
+        f"{resource} of {bill.owner}{supplied} was {paid} {money(abs(bill.credited), books.parameters.asset)}"
         f" for {verb} {decimal(bill.metered_wh)} MWh{estimated} {during(interval)}"
     )
 

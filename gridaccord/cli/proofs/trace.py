@@ -63,6 +63,8 @@ def trace(
 ) -> None:
     """Show the evidence for what a device did, from its reading back to the clearing and its offer."""
     resource = (parse_register_name(device) or (device,))[0]
+    problem = f"{place}: {device} has no schedule for {time}; check the name, the time and the folder"
+    absence = problem
     for chain in region_files(place):
         if chain.is_format_2:
             raise RunError(f"{chain.path}: ledgers of format 2 cannot be traced; use `gridaccord report` or `prove`")
@@ -72,6 +74,7 @@ def trace(
             interval = Interval(seconds_of(time), books.parameters.duration_s)
             position = books.position(interval, resource)
             if position is None:
+                absence = store.explain_absence(problem)
                 continue
             hub = _hub(chain)
             hub_store = stack.enter_context(Store.open(hub.path, read_only=True)) if hub else None
@@ -84,7 +87,7 @@ def trace(
         else:
             _show(title, links)
         return
-    raise RunError(f"{place}: {device} has no schedule for {time}; check the name, the time and the folder")
+    raise RunError(absence)
 
 
 def _hub(region: ChainFile) -> ChainFile | None:
@@ -194,7 +197,7 @@ def _bill(region: _Ledger, interval: Interval, resource: str, position: Position
     estimate = ", estimated" if position.substituted else ""
     energy = f"{decimal(position.metered_wh)} MWh {'withdrawn' if position.metered_wh < 0 else 'injected'}{estimate}"
     verb = "received" if position.credited > 0 else "paid"
-    text = f"{position.owner} {verb} {money(abs(position.credited), asset)} for {energy}"
+    text = f"{position.payer} {verb} {money(abs(position.credited), asset)} for {energy}"
     return region.link("bill", text, height, region.signers(statement))
 
 

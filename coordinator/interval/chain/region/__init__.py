@@ -6,6 +6,7 @@ taps         where tap changers stand when an interval begins
 gates        which intervals are open
 demand       which resources count as demand for shared charges
 connections  resources with their owners, agents and limits
+suppliers    who gets the bills of a resource in place of its owner
 offers       checks and stores offers
 meters       who may register which meter
 ceilings     the most energy that a resource's meters can count

@@ -72,7 +72,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
             estimated_wh=row.estimated_wh,
         )
         books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), after.encode())
-        pay(books, before.owner, amount - before.credited)
+        pay(books, before.payer, amount - before.credited)
         paid += amount - before.credited
     _keep_flows(books, interval, bill)
     pool_loss_surplus(books, interval, positions)

@@ -138,7 +138,7 @@ def _charge(context: Context, interval: Interval, more: int) -> None:
         return
     books, energies_wh = RegionIntervals(context), Counter[str]()
     for position in books.positions(interval).values():
-        energies_wh[position.owner] += abs(position.metered_wh)
+        energies_wh[position.payer] += abs(position.metered_wh)
     if paid := -share(books, Reason.DEFICIT, interval, energies_wh, -max(-INT64_MAX, min(more, INT64_MAX))):
         _add_to_position(context, paid)
         context.emit(RECOVERED_EVENT, Paid(interval, paid).encode())

@@ -29,6 +29,7 @@ from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.loss_surplus import LOSS_POOL_KEY, keep_loss_surplus, pool_loss_surplus
 from coordinator.interval.chain.region.silence import note_silent
 from coordinator.interval.chain.region.stuck import forget_stuck
+from coordinator.interval.chain.region.suppliers import assign_suppliers
 from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, note_suspension, write_off
 from coordinator.interval.chain.region.taps import keep_scheduled_taps
 from coordinator.interval.chain.region_records import (
@@ -103,6 +104,7 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         position = Position(*agreed, distrust_per_mille=distrust, imbalance_spread=spread)
         books.records.put(SCHEDULE_KEY + prefix + row.resource.encode(), position.encode())
         books.records.delete(OFFER_KEY + prefix + row.resource.encode())
+    assign_suppliers(books, interval)
     if schedule.transfer:
         books.escrow.put_expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset, schedule.transfer)
     books.records.put(SCHEDULED_KEY, topic.encode())

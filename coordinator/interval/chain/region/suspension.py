@@ -243,7 +243,7 @@ def _adjust_bills(books: RegionIntervals, interval: Interval, state: Unsettled, 
     energies_wh = Counter[str]()
     for position in books.positions(interval).values():
         if position.metered_wh * state.exported_wh >= 0:
-            energies_wh[position.owner] += abs(position.metered_wh)
+            energies_wh[position.payer] += abs(position.metered_wh)
     paid = sum(line.amount for line in charges(books, Reason.ADJUSTMENT, interval).values())
     due = state.adjustment + state.for_compensation - paid
     shared = share(books, Reason.ADJUSTMENT, interval, energies_wh, within_int64(due))

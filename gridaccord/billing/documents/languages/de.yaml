@@ -92,6 +92,10 @@ Standing charge: Grundpreis
 Monthly charge: Monatlicher Grundpreis
 Peak power: Leistungsspitze
 Electricity used: Stromverbrauch
+Bought by contract: Kauf laut Vertrag
+Sold by contract: Verkauf laut Vertrag
+Settled on your market account: Über Ihr Marktkonto verrechnet
+Contract: Vertrag
 Rounding: Rundung
 Tariff: Tarif
 Community: Gemeinschaft
@@ -115,6 +119,8 @@ Last reading: Endstand
 Where your electricity came from: Woher Ihr Strom kam
 Where your surplus went: Wohin Ihr Überschuss ging
 from the grid: aus dem Netz
+bought by contract: laut Vertrag gekauft
+sold by contract: laut Vertrag verkauft
 from the community: aus der Gemeinschaft
 to the community: an die Gemeinschaft
 to the grid: ins Netz

@@ -91,6 +91,10 @@ Standing charge: Abonnement
 Monthly charge: Abonnement mensuel
 Peak power: Puissance maximale
 Electricity used: Consommation
+Bought by contract: Achat sous contrat
+Sold by contract: Vente sous contrat
+Settled on your market account: Réglé sur votre compte de marché
+Contract: Contrat
 Rounding: Arrondi
 Tariff: Tarif
 Community: Communauté
@@ -114,6 +118,8 @@ Last reading: Nouvel index
 Where your electricity came from: Provenance de votre électricité
 Where your surplus went: Destination de votre surplus
 from the grid: du réseau
+bought by contract: achetés sous contrat
+sold by contract: vendus sous contrat
 from the community: de la communauté
 to the community: vers la communauté
 to the grid: vers le réseau
