@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Protocol
 
-from coordinator.consensus.signing import Ed25519Signer
+from coordinator.consensus.signing import Signer
 from coordinator.economy.supply.courses import Amendment
 from coordinator.economy.supply.module import AMEND, AT_ONCE, Amendments
 from coordinator.ledger.formats.column import Column, sign_column
@@ -69,7 +69,7 @@ class OwnMeters:
         self.ledger, self._calls, self.state, self.values_at_once = ledger, calls, state, values_at_once
         self.organization, self.chain_id = calls.organization, calls.genesis.chain_id
         self._secret = meter_secret(state.absolute().parents[1], self.chain_id)
-        self._keys: dict[str, Ed25519Signer] = {}
+        self._keys: dict[str, Signer] = {}
         self.listed: Collection[str] = ()
         """The connections in a folder of invoices, whose contracts the chain may not have yet."""
 
