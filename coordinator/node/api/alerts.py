@@ -13,6 +13,7 @@ from cryptography import x509
 
 from coordinator.day_ahead.books import DayAhead
 from coordinator.day_ahead.settling import have_lapsed
+from coordinator.escrow.ledger.registration import member_section
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import NAME as INTERVALS
@@ -89,6 +90,7 @@ class Kind(enum.StrEnum):
     UNBILLED = "unbilled"
     ADJUSTED = "adjusted"
     FALSE_HUB = "false_hub"
+    TOKEN = "token"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +103,8 @@ class Alert:
     amount_micro: int | None = None
     """For a difference in the books, the money that the region lacks. It is negative if the region has too much."""
     parties: tuple[str, ...] = ()
+    includes: tuple[tuple[Kind, str], ...] = ()
+    """The kinds and subjects of other alerts about the same event. The node shows them all as one alert."""
 
 
 class AlertReporter:
@@ -171,6 +175,19 @@ def alerts(
     by_chain |= {chain.genesis.name: _of_version(chain) for chain in followed}
     for name, problems in by_chain.items():
         yield from (Alert(kind, f"chain {name} {text}", name) for kind, text in problems)
+    yield from _lagging_versions(hosts, [*hosts, *followed])
+
+
+def _lagging_versions(hosts: Collection[ChainHost], chains: Collection[ChainHost | FollowedChain]) -> Iterator[Alert]:
+    """Yield an alert for each own chain whose validators have not chosen the version that its hub has in force."""
+    versions = {chain.genesis.chain_id: protocol(chain.durable_state.view) for chain in chains}
+    for genesis in (host.genesis for host in hosts):
+        section = member_section(genesis)
+        own = versions[genesis.chain_id].pending_version
+        if section and (hub := versions.get(section.hub_chain_id)) and own < hub.version:
+            problem = f"chain {genesis.name} stays at protocol version {own}, but its hub has {hub.version}"
+            remedy = f"""run `gridaccord signal HOME version '{{"version": {own + 1}}}' --chain {genesis.name}`"""
+            yield Alert(Kind.VERSION, f"{problem}, so it settles by older rules: {remedy}", genesis.name)
 
 
 def money_alerts(chains: Collection[ChainHost | FollowedChain]) -> Iterator[Alert]:

@@ -7,6 +7,7 @@ with it. Each of these steps has an alert, but only the first has a remedy that 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -119,6 +120,11 @@ class Causes:
                 causes, consequences = self._trace(chain, RegionIntervals.of(host.durable_state.view), kinds)
                 alerts = [alert for alert in alerts if alert.subject != chain or alert.kind not in consequences]
                 alerts += causes
+        for main in [alert for alert in alerts if alert.includes]:
+            group = [alert for alert in alerts if alert is main or (alert.kind, alert.subject) in main.includes]
+            cause = next((alert for alert in group if alert.kind is Kind.PEER), main)
+            merged = replace(cause, text=". Also, ".join(alert.text for alert in group))
+            alerts = [merged if alert is cause else alert for alert in alerts if alert is cause or alert not in group]
         return alerts
 
     def _trace(self, chain: str, region: RegionIntervals, kinds: set[Kind]) -> tuple[list[Alert], set[Kind]]:

@@ -16,6 +16,7 @@ from coordinator.interval.chain.region.sealing import OPEN, SEAL, counted_offers
 from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.formats.records import VALIDATOR
 from coordinator.ledger.formats.transaction import Transaction
 from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.misconduct import offences
@@ -190,20 +191,27 @@ def uncoupled_alerts(
     suspended = causes.suspended(ended.interval) if causes else Suspended()
     names = books.parameters.regions
     excluded = [names[number] for number in ended.excluded if names[number] not in suspended.bystanders]
-    for region in [region for region in excluded if _is_off(books, region, absent)] or excluded:
+    for region in [region for region in excluded if _lacking_nodes(hub, region, absent)] or excluded:
         if region not in own_chains:
             remedy = "ask its operator to check its nodes, its gateways and its collateral"
             if region in suspended.lacking_offers:
                 remedy = "ask its operator to check its gateways, because offers are missing there"
-            yield Alert(Kind.UNCOUPLED, f"region {region} was not coupled in the hub's last interval: {remedy}", region)
+            nodes = [(Kind.PEER, name) for name in _lacking_nodes(hub, region, absent)]
+            lapsed_positions = [(Kind.UNCOUPLED, chain) for chain in sorted(own_chains)]
+            text = f"region {region} was not coupled in the hub's last interval: {remedy}"
+            yield Alert(Kind.UNCOUPLED, text, region, includes=(*nodes, *lapsed_positions))
 
 
-def _is_off(books: HubIntervals, region: str, absent: Collection[bytes]) -> bool:
-    entry = books.escrow.region(region)
+def _lacking_nodes(hub: View, region: str, absent: Collection[bytes]) -> list[str]:
+    """Return the organizations of a region's absent validators, if the region has no quorum without them."""
+    escrow = HubIntervals.of(hub).escrow
+    entry = escrow.region(region)
     if entry is None:
-        return False
-    validators = books.escrow.chains.validators(entry.chain_id, entry.epoch)
-    return sum(key not in absent for key in validators.public_keys) < validators.quorum
+        return []
+    validators = escrow.chains.validators(entry.chain_id, entry.epoch)
+    holders = [registry.holder_of(hub, key) for key in validators.public_keys if key in absent]
+    is_off = len(validators.public_keys) - len(holders) < validators.quorum
+    return [holder.name.removesuffix(VALIDATOR) if holder else "" for holder in holders if is_off]
 
 
 def dispute_alerts(hub: Path) -> Iterator[Alert]:
