@@ -2,16 +2,21 @@
 
 A backup has no record of votes, because that record would be out of date at once. The node's settings have another name
 there, so that nobody can start a node on a backup or on a plain copy of it.
+In an encrypted backup, each file is in the format of `age`, and its name ends with `.age`.
 """
 
 from __future__ import annotations
 
 import hashlib
+import io
+import json
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
+from typing import Any, BinaryIO
 
 from pydantic import BaseModel, ValidationError
 
@@ -24,6 +29,7 @@ MANIFEST, SETTINGS, SAVED_SETTINGS = "backup.json", "node.yaml", "node.yaml.need
 LEDGER, JOURNAL, GUARD = "ledger.sqlite", "consensus.journal", "sign.guard"
 INDICES = ("index.sqlite", "escrow.sqlite")
 """Files that a node rebuilds from its ledger."""
+AGE = ".age"
 
 
 class BackupError(GridAccordError):
@@ -41,18 +47,64 @@ class Manifest(BaseModel):
     """The checksum of each file, by its path in the backup."""
 
 
-def read_manifest(backup: Path) -> Manifest:
-    """Read the description of a backup. Raises BackupError or FormatError."""
-    if not (backup / MANIFEST).is_file():
+def read_manifest(backup: Path, identity: Path | None = None) -> Manifest:
+    """Read the description of a backup. An encrypted one needs its `identity`. Raises BackupError or FormatError."""
+    is_encrypted = (backup / (MANIFEST + AGE)).is_file()
+    if not (is_encrypted or (backup / MANIFEST).is_file()):
         raise BackupError(f"{backup}: has no {MANIFEST}; give a folder that `gridaccord backup` wrote")
+    if is_encrypted != bool(identity):
+        problem = "is encrypted; give its key with" if is_encrypted else "is not encrypted; leave out"
+        raise BackupError(f"{backup}: {problem} --identity")
     damaged = BackupError(f"{backup / MANIFEST}: is damaged; use another backup")
     try:
-        manifest = Manifest.model_validate(FORMAT.read_json(backup / MANIFEST))
-    except ValidationError:
+        if identity is None:
+            content = FORMAT.read_json(backup / MANIFEST)
+        else:
+            decrypt(backup / MANIFEST, plain := io.BytesIO(), identity)
+            content = json.loads(plain.getvalue())
+            FORMAT.check(content["format"], backup / MANIFEST)
+        manifest = Manifest.model_validate(content)
+    except (ValidationError, json.JSONDecodeError, UnicodeError, KeyError, TypeError):
         raise damaged from None
     if any(path.is_absolute() or ".." in path.parts for path in map(Path, manifest.sha256)):
         raise damaged
     return manifest
+
+
+def encrypt(plain: BinaryIO, target: Path, recipients: Sequence[str]) -> str:
+    """Write the encrypted form of the file `target` to the disk. Return the SHA-256 of the plain content."""
+    age = _age()
+    try:
+        with open(f"{target}{AGE}", "xb") as stream:
+            age.encrypt_io(plain, stream, [*map(age.x25519.Recipient.from_str, recipients)])
+            stream.flush()
+            sync_file(stream.fileno())
+    except age.RecipientError:
+        raise BackupError("--recipient: this is no public key of age; give the age1... from `age-keygen`") from None
+    except age.EncryptError as error:
+        raise BackupError(f"{target}{AGE}: {error}; check the disk") from None
+    plain.seek(0)
+    return hashlib.file_digest(plain, "sha256").hexdigest()  # type: ignore[arg-type]
+
+
+def decrypt(source: Path, plain: BinaryIO, identity: Path) -> None:
+    """Read the encrypted form of the file `source`. `identity` is a file from `age-keygen`."""
+    age = _age()
+    words = identity.read_text(encoding="utf-8-sig", errors="replace").split()
+    with open(f"{source}{AGE}", "rb") as stream:
+        try:
+            keys = [age.x25519.Identity.from_str(word) for word in words if word.startswith("AGE-SECRET-KEY-")]
+            age.decrypt_io(stream, plain, keys)
+        except (age.IdentityError, age.DecryptError, OSError) as error:
+            remedy = "give a file with the AGE-SECRET-KEY of a recipient, or use another backup"
+            raise BackupError(f"{stream.name}: cannot be decrypted with {identity} ({error}); {remedy}") from None
+
+
+def _age() -> Any:
+    try:
+        return import_module("pyrage")
+    except ModuleNotFoundError:
+        raise BackupError("an encrypted backup needs pyrage; run `pip install 'gridaccord[keys]'`") from None
 
 
 def copy_private(source: Path, target: Path) -> None:

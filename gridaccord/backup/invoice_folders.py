@@ -4,14 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.setup.home import Home
 from gridaccord.backup import codes
-from gridaccord.backup.folder import LEDGER, BackupError, Manifest, is_occupied, new_folder, read_manifest
+from gridaccord.backup.folder import (
+    LEDGER,
+    BackupError,
+    Manifest,
+    durable_checksum,
+    is_occupied,
+    new_folder,
+    read_manifest,
+)
 from gridaccord.backup.restoring import copy_checked, prepare_node
 from gridaccord.backup.saving import files_below, save_files
 from gridaccord.billing.invoices.ledger import (
@@ -39,38 +47,42 @@ def has_invoices(manifest: Manifest) -> bool:
     return TARIFFS in manifest.sha256
 
 
-def save_invoices(folder: Path, backup: Path, on_database: Callable[[str], None]) -> Manifest:
+def save_invoices(
+    folder: Path, backup: Path, on_database: Callable[[str], None], recipients: Sequence[str] = ()
+) -> Manifest:
     """Write a backup to a new folder. Raises GridAccordError or OSError."""
     with asyncio.run(folder_lock(folder)):
         sources = [
             file for file in files_below(folder) if not file.relative_to(folder).as_posix().startswith(_LEFT_OUT)
         ]
-        return save_files(folder, sources, folder / OWN_LEDGER / SUPPLIER, folder.resolve().name, backup, on_database)
+        home = folder / OWN_LEDGER / SUPPLIER
+        return save_files(folder, sources, home, folder.resolve().name, backup, on_database, recipients)
 
 
-def restore_invoices(backup: Path, folder: Path) -> None:
+def restore_invoices(backup: Path, folder: Path, identity: Path | None = None) -> None:
     """Create a folder of invoices from a backup. Raises GridAccordError or OSError, and then leaves nothing behind."""
     if is_occupied(folder):
         raise BackupError(f"{folder}: exists already; give a new folder, or replace its ledger with --chain {CHAIN}")
     with new_folder(folder) as unfinished:
-        _copy(backup, "", unfinished)
+        _copy(backup, "", unfinished, identity)
         (unfinished / RESTORED).write_bytes(b"This folder is from a backup, so `gridaccord send` needs --since once.\n")
         _prepare(unfinished / OWN_LEDGER / SUPPLIER)
 
 
-def restore_own_ledger(backup: Path, folder: Path, chain: str) -> Path | None:
+def restore_own_ledger(backup: Path, folder: Path, chain: str, identity: Path | None = None) -> Path | None:
     """Replace a folder's `ledger/`, and keep its other files. Return the new place of the old one, if it had one."""
-    if chain != CHAIN or chain not in read_manifest(backup).heights:
+    manifest = read_manifest(backup, identity)
+    if chain != CHAIN or chain not in manifest.heights:
         raise BackupError(f"--chain {chain}: the backup lacks this ledger; that of a folder is named {CHAIN}")
     if not is_invoice_folder(folder) or (folder / ELSEWHERE).exists():
         raise BackupError(f"{folder}: is no folder of invoices with its own ledger; give one, or leave out --chain")
     genesis = ledger_path(folder).with_name("genesis.json")
-    if genesis.exists() and genesis.read_bytes() != ledger_path(backup).with_name(genesis.name).read_bytes():
+    if genesis.exists() and durable_checksum(genesis) not in manifest.sha256.values():
         raise BackupError(f"{backup}: its ledger belongs to another folder; use another backup")
     with asyncio.run(folder_lock(folder)), new_folder(folder / OWN_LEDGER) as unfinished:
         if is_served(folder):
             raise BackupError(f"{place_of(folder)[0]}: this node runs; stop it first")
-        _copy(backup, f"{OWN_LEDGER}/", unfinished)
+        _copy(backup, f"{OWN_LEDGER}/", unfinished, identity)
         _prepare(unfinished / SUPPLIER)
         old = (folder / OWN_LEDGER).resolve()
         return old.rename(tempfile.mkdtemp(prefix=_REPLACED, dir=old.parent)) if old.exists() else None
@@ -89,11 +101,11 @@ def ledger_note(folder: Path, *, is_restored: bool) -> Diagnostic | None:
     return codes.LAST_RESTORED_INVOICE(f"the ledger ends with number {last}", [str(last)], remedy)
 
 
-def _copy(backup: Path, prefix: str, target: Path) -> None:
-    manifest = read_manifest(backup)
+def _copy(backup: Path, prefix: str, target: Path, identity: Path | None) -> None:
+    manifest = read_manifest(backup, identity)
     for name in manifest.sha256:
         if name.startswith(prefix):
-            copy_checked(backup, manifest, name, target / name.removeprefix(prefix))
+            copy_checked(backup, manifest, name, target / name.removeprefix(prefix), identity)
 
 
 def _prepare(home_path: Path) -> None:

@@ -32,6 +32,7 @@ from gridaccord.backup.folder import (
     BackupError,
     Manifest,
     copy_private,
+    decrypt,
     durable_checksum,
     is_occupied,
     new_folder,
@@ -41,14 +42,14 @@ from gridaccord.ledgers.run_ledgers import open_view
 from gridaccord_base.settings import read_settings
 
 
-def restore_node(backup: Path, home: Path) -> Manifest:
+def restore_node(backup: Path, home: Path, identity: Path | None = None) -> Manifest:
     """Create a node's folder from a backup. Raises GridAccordError or OSError, and then leaves nothing behind."""
-    manifest = read_manifest(backup)
+    manifest = read_manifest(backup, identity)
     if is_occupied(home):
         raise BackupError(f"{home}: exists already; give a new folder, or replace one ledger with --chain")
     with new_folder(home) as folder:
         for name in manifest.sha256:
-            copy_checked(backup, manifest, name, folder / name)
+            copy_checked(backup, manifest, name, folder / name, identity)
         prepare_node(folder)
     return manifest
 
@@ -64,12 +65,12 @@ def prepare_node(folder: Path) -> None:
     (folder / SAVED_SETTINGS).rename(folder / SETTINGS)
 
 
-def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
+def restore_ledger(backup: Path, home: Home, chain: str, identity: Path | None = None) -> Path:
     """Replace one ledger of a stopped node, and return the folder that keeps the replaced files.
 
     Raises GridAccordError or OSError.
     """
-    manifest, folder = read_manifest(backup), home.chain_folder(chain)
+    manifest, folder = read_manifest(backup, identity), home.chain_folder(chain)
     choice = [one.name for one in home.settings.chains if one.name in manifest.heights]
     if chain not in choice:
         problem = "the node does not validate it, or the backup lacks its ledger"
@@ -78,7 +79,7 @@ def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
     # The guard's lock fails if the node runs, and keeps it from starting.
     with SignGuard(folder / GUARD, chain_id, key), tempfile.TemporaryDirectory(".new", f"{LEDGER}.", folder) as place:
         copy = Path(place) / LEDGER
-        copy_checked(backup, manifest, f"chains/{chain}/{LEDGER}", copy)
+        copy_checked(backup, manifest, f"chains/{chain}/{LEDGER}", copy, identity)
         with Store.open(copy, read_only=True) as store:
             if store.genesis.chain_id != chain_id:
                 raise BackupError(f"{backup}: its chain {chain} belongs to another consortium; use another backup")
@@ -98,9 +99,14 @@ def can_rejoin(ledger: Path) -> bool:
         return max_faulty(len(committee(view, CURRENT).public_keys)) > 0
 
 
-def copy_checked(backup: Path, manifest: Manifest, name: str, target: Path) -> None:
+def copy_checked(backup: Path, manifest: Manifest, name: str, target: Path, identity: Path | None = None) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
-    copy_private(backup / name, target)
+    if identity is None:
+        copy_private(backup / name, target)
+    else:
+        target.touch(0o600, exist_ok=False)
+        with target.open("wb") as stream:
+            decrypt(backup / name, stream, identity)
     if durable_checksum(target) != manifest.sha256.get(name):
         raise BackupError(f"{backup / name}: has changed since the backup was made; use another backup")
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import io
 import json
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.storage.database import REMEDY, copy_database, open_database
 from coordinator.ledger.storage.files import create_private, replace_file
+from coordinator.ledger.storage.page_hashes import PAGE_HASHES
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit_file import AuditedFile
 from coordinator.ledger.verification.audit_report import Failure
@@ -29,6 +32,7 @@ from gridaccord.backup.folder import (
     Manifest,
     copy_private,
     durable_checksum,
+    encrypt,
     is_occupied,
     new_folder,
 )
@@ -39,6 +43,7 @@ _LEFT_OUT = (
     f"{GUARD}*",
     *INDICES,
     "batches.sqlite",
+    f"{PAGE_HASHES}*",
     "*.sqlite[-.]*",
     f"*{ALERTS_FILE}*",
     f"{LAST_BACKUP}*",
@@ -46,10 +51,12 @@ _LEFT_OUT = (
 )
 
 
-def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda name: None) -> Manifest:
+def save(
+    home: Path, backup: Path, on_database: Callable[[str], None] = lambda name: None, recipients: Sequence[str] = ()
+) -> Manifest:
     """Write a backup to a new folder. `on_database` reports progress. Raises GridAccordError or OSError."""
     node = Home(home).settings.name
-    manifest = save_files(home, list(files_below(home)), home, node, backup, on_database)
+    manifest = save_files(home, list(files_below(home)), home, node, backup, on_database, recipients)
     # A read-only or full disk must not fail a complete backup. The metric then shows an older one, which is safe.
     with suppress(OSError):
         replace_file(home / LAST_BACKUP, f"{manifest.created}\n".encode())
@@ -57,9 +64,18 @@ def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda n
 
 
 def save_files(
-    root: Path, sources: Sequence[Path], home: Path, node: str, backup: Path, on_database: Callable[[str], None]
+    root: Path,
+    sources: Sequence[Path],
+    home: Path,
+    node: str,
+    backup: Path,
+    on_database: Callable[[str], None],
+    recipients: Sequence[str] = (),
 ) -> Manifest:
-    """Back up files below `root`. `home` is the folder of the node among them."""
+    """Back up files below `root`. `home` is the folder of the node among them.
+
+    With `recipients`, nothing plain reaches the backup's disk, and no key is copied in plain.
+    """
     if is_occupied(backup):
         raise BackupError(f"{backup}: exists already; give a new folder, for example with the date in its name")
     if backup.resolve().is_relative_to(root.resolve()):
@@ -72,13 +88,25 @@ def save_files(
             copy.parent.mkdir(parents=True, exist_ok=True)
             if source.suffix == ".sqlite":
                 on_database(name)
-                copy_database(source, copy)
+                # SQLite can copy and check a database only as a plain file.
+                with tempfile.TemporaryDirectory(prefix="gridaccord-") if recipients else nullcontext() as scratch:
+                    plain = Path(scratch, copy.name) if scratch else copy
+                    copy_database(source, plain)
+                    if source == home / "chains" / source.parent.name / LEDGER:
+                        manifest.heights[source.parent.name] = _checked_height(source, plain)
+                    with plain.open("rb") as stream:
+                        checksum = encrypt(stream, copy, recipients) if recipients else durable_checksum(copy)
+            elif recipients:
+                checksum = encrypt(io.BytesIO(source.read_bytes()), copy, recipients)
             else:
                 copy_private(source, copy)
-            if source == home / "chains" / source.parent.name / LEDGER:
-                manifest.heights[source.parent.name] = _checked_height(source, copy)
-            manifest.sha256[name] = durable_checksum(copy)
-        create_private(folder / MANIFEST, json.dumps(FORMAT.stamped(manifest.model_dump()), indent=1).encode())
+                checksum = durable_checksum(copy)
+            manifest.sha256[name] = checksum
+        content = json.dumps(FORMAT.stamped(manifest.model_dump()), indent=1).encode()
+        if recipients:
+            encrypt(io.BytesIO(content), folder / MANIFEST, recipients)
+        else:
+            create_private(folder / MANIFEST, content)
     return manifest
 
 

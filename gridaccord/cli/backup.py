@@ -35,13 +35,15 @@ def backup(
     output: Annotated[Path, typer.Option("--output", "-o", help="A new folder. It will hold private keys.")],
     as_json: _Json = False,
     quiet: Quiet = False,
+    recipient: Annotated[list[str] | None, typer.Option(help="Encrypt to this public key of age. Repeatable.")] = None,
 ) -> None:
     """Back up a node's keys, settings and ledgers, or a folder of invoices. The node may keep running."""
     say = progress_printer(quiet)
     saving = save_invoices if is_invoice_folder(home) else save
-    manifest = saving(home, output, lambda name: say(f"copying {name}"))
+    manifest = saving(home, output, lambda name: say(f"copying {name}"), recipient or ())
     diagnostics = [*_diagnostics(home, manifest, is_restored=False)]
-    _show(manifest, f"{output}: backup of {manifest.node}, with its private keys", diagnostics, as_json)
+    kind = "encrypted backup" if recipient else "backup"
+    _show(manifest, f"{output}: {kind} of {manifest.node}, with its private keys", diagnostics, as_json)
 
 
 def restore(
@@ -50,22 +52,24 @@ def restore(
     chain: Annotated[str | None, typer.Option(help="Replace only this chain's ledger, in a stopped node.")] = None,
     as_json: _Json = False,
     quiet: Quiet = False,
+    identity: Annotated[Path | None, typer.Option(help="The file with the key of an encrypted backup.")] = None,
 ) -> None:
     """Restore a node or a folder of invoices. A node votes again only when it cannot contradict a forgotten vote."""
     say = progress_printer(quiet)
-    manifest = read_manifest(source)
+    manifest = read_manifest(source, identity)
     say(f"restoring the backup of {manifest.created}")
     if has_invoices(manifest) and chain is None:
-        restore_invoices(source, home)
+        restore_invoices(source, home, identity)
         result = f"{home}: restored {manifest.node}; never issue invoices from another copy again"
     elif has_invoices(manifest) and chain is not None:
-        replaced = restore_own_ledger(source, home, chain)
+        replaced = restore_own_ledger(source, home, chain, identity)
         result = f"{home}: restored the ledger" + (f"; the replaced one is in {replaced}" if replaced else "")
     elif chain is None:
-        restore_node(source, home)
+        restore_node(source, home, identity)
         result = f"{home}: restored {manifest.node}; never run another folder with the same keys again"
     else:
-        result = f"{home}: restored one ledger; the replaced files are in {restore_ledger(source, Home(home), chain)}"
+        replaced = restore_ledger(source, Home(home), chain, identity)
+        result = f"{home}: restored one ledger; the replaced files are in {replaced}"
         manifest.heights = {chain: manifest.heights[chain]}
     diagnostics = [*_diagnostics(home, manifest, is_restored=True)]
     _show(manifest, result, diagnostics, as_json)

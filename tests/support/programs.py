@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 
 PACKAGES = {
+    "age": "age",
+    "age-keygen": "age",
     "chromium": "chromium",
     "curl": "curl",
     "git": "git",
@@ -25,6 +27,7 @@ PACKAGES = {
     "promtool": "prometheus",
     "rsync": "rsync",
     "setpriv": "util-linux",
+    "softhsm2-util": "softhsm2",
     "sshd": "openssh-server",
     "strace": "strace",
     "systemd-analyze": "systemd",
