@@ -5,10 +5,12 @@ from __future__ import annotations
 import hmac
 from pathlib import Path
 
-from coordinator.consensus.signing import Ed25519Signer
+from coordinator.consensus.signing import Ed25519Signer, Signer
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import Device
 from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.ledger.storage.tokens import SCHEME
+from coordinator.node.setup.credential_files import GATEWAY_SECRET
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 
@@ -26,11 +28,16 @@ def meter_secret(home: Path, chain_id: bytes) -> bytes | None:
 
     It gives no further power, because the organization's own key can replace the key of each of its meters.
     """
-    source = home / "keys" / "participant.key"
-    return hmac.digest(source.read_bytes().strip(), b"meter keys" + chain_id, "sha256") if source.exists() else None
+    source = home / (GATEWAY_SECRET if (home / GATEWAY_SECRET).exists() else "keys/participant.key")
+    if not source.exists():
+        return None
+    secret = source.read_bytes().strip()
+    if secret.startswith(SCHEME.encode()):  # A URI is no secret, but a signature that nobody publishes is one.
+        secret = load_key(source).sign(b"gridaccord/meter-keys")
+    return hmac.digest(secret, b"meter keys" + chain_id, "sha256")
 
 
-def known_key(state: Path, device: str, secret: bytes | None) -> Ed25519Signer | None:
+def known_key(state: Path, device: str, secret: bytes | None) -> Signer | None:
     """Return the key in a meter's file, or else the one that follows from the secret."""
     path = key_path(state, device)
     if path.exists() and path.stat().st_size:
@@ -38,7 +45,7 @@ def known_key(state: Path, device: str, secret: bytes | None) -> Ed25519Signer |
     return None if secret is None else Ed25519Signer(_seed(secret, device))
 
 
-def meter_key(state: Path, device: str, *, is_new: bool = False, secret: bytes | None = None) -> Ed25519Signer:
+def meter_key(state: Path, device: str, *, is_new: bool = False, secret: bytes | None = None) -> Signer:
     """Return the key of a meter. Create it if there is none. With `is_new`, replace it by a random one."""
     path = key_path(state, device)
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -56,7 +63,7 @@ def _seed(secret: bytes, device: str) -> bytes:
 
 
 def key_transaction(
-    signer: Ed25519Signer, device: str, owner: str, chain_id: bytes, known: Device | None = None
+    signer: Signer, device: str, owner: str, chain_id: bytes, known: Device | None = None
 ) -> tuple[str, bytes]:
     """Return the kind and content of the transaction that registers a meter, or replaces the key of a `known` one."""
     account, key = owner if known is None else known.account, signer.public_key

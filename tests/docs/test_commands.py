@@ -18,7 +18,7 @@ from tests.docs.pages import PAGES, ROOT, blocks
 
 TARGETS = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE)
 ARGUMENTS = r"(?=([^|;&)\n]*))"
-OPTION = re.compile(r"(?<=\s)-{1,2}[a-z][a-z-]*")
+OPTION = re.compile(r"(?<=\s)-{1,2}[a-z][a-z0-9-]*")
 load = cache(cli.load)
 
 

@@ -33,6 +33,7 @@ EXCEPTIONS = (
     ("guides/compare-variants", "form", "downloads a year, and runs it on several machines"),
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),
+    ("guides/keys", "form", "asks for PINs; tests/gridaccord/backup/test_safe_keys.py makes such tokens"),
     ("guides/experiments", "form", "makes twelve runs; tests/examples/test_validators.py simulates them"),
     ("explanation/measurements", "form", "the whole benchmarks take hours"),
     ("explanation/measurements", "form", "installs ASSUME for a long benchmark"),

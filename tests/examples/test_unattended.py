@@ -17,6 +17,8 @@ from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.global_clock import simulated_time
 from coordinator.day_ahead.books import DayAhead
 from coordinator.interval.chain.region.charges import Reason
+from coordinator.ledger.storage.files import create_private
+from coordinator.node.setup.certificates import renew
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from examples.unattended import files
 from examples.unattended.files import ORGANIZATIONS, REGIONS
@@ -41,15 +43,19 @@ INTERVALS_PER_HOUR = 120
 
 
 async def follow_readme(consortium):
-    """Return the kinds of the alerts in each second after the opening, and who has learnt of lapsed positions."""
+    """Return the kinds of the alerts in each second, who has learnt of lapsed positions, and each node's lists."""
     alerts = {}
     lapsed = set()
+    shown = {name: set() for name in ORGANIZATIONS}
 
     async def watch_until(second):
         while time.time() < OPENS_S + second:
             await asyncio.sleep(1)
             alerts[round(time.time()) - OPENS_S] = {alert.kind.value for _, alert in consortium.alerts()}
-            lapsed.update(name for name, alert in consortium.alerts() if "no day-ahead positions" in alert.text)
+            current = [*consortium.alerts()]
+            lapsed.update(name for name, alert in current if "no day-ahead positions" in alert.text)
+            for node, seen in shown.items():
+                seen.add(tuple((alert.kind, alert.subject) for name, alert in current if name == node))
 
     for organization in ORGANIZATIONS:
         await consortium.start(Program.NODE, organization)
@@ -61,7 +67,7 @@ async def follow_readme(consortium):
     await watch_until(RESTARTED_S)
     await consortium.start(Program.NODE, "upland")
     await watch_until(PAID_S)
-    return alerts, lapsed
+    return alerts, lapsed, shown
 
 
 @pytest.fixture(scope="module")
@@ -74,16 +80,20 @@ def example(tmp_path_factory):
     with simulated_time(Clock(now_s)) as loop, shortcuts(), log_file.open("w", buffering=1, encoding="utf-8") as log:
         settings = read_settings(folder / "consortium.yaml", Consortium)
         create_consortium(settings, folder / "nodes", datetime.fromtimestamp(now_s, UTC), folder)
+        # The coast plans and bids with a gateway's own key, which must change no result.
+        (folder / "nodes/coast/gateway-key").mkdir()
+        create_private(folder / "nodes/coast/gateway-key/secret.key", b"07" * 32)  # The seeded draws stay the same.
+        renew(folder / "nodes", "coast", datetime.fromtimestamp(now_s, UTC), days=365)
         consortium = SimulatedConsortium(folder, Grid(now_s, weather_ahead_s=files.weather_ahead_s(folder)), log)
         with consortium.connected():
             try:
-                alerts, lapsed = loop.run_until_complete(follow_readme(consortium))
+                alerts, lapsed, shown = loop.run_until_complete(follow_readme(consortium))
                 events = [json.loads(line) for line in log_file.read_text(encoding="utf-8").splitlines()]
             finally:
                 for program, organization in sorted(consortium.processes):
                     loop.run_until_complete(consortium.kill(program, organization))
     books = {region: read_books(folder, region) for region in REGIONS}
-    return SimpleNamespace(folder=folder, alerts=alerts, lapsed=lapsed, events=events, books=books)
+    return SimpleNamespace(folder=folder, alerts=alerts, lapsed=lapsed, shown=shown, events=events, books=books)
 
 
 def line_of(example, region, resource, second):
@@ -150,6 +160,11 @@ def test_nothing_is_estimated(example):
 
 def test_the_neighbours_learn_that_their_positions_have_lapsed(example):
     assert example.lapsed >= {"town", "coast"}
+
+
+def test_one_absent_node_gives_each_other_node_one_alert(example):
+    for node in ("coast", "exchange", "town"):
+        assert example.shown[node] == {(), (("uncoupled", "upland"),), (("peer", "upland"),)}
 
 
 def test_the_readme_announces_every_alert_and_warning(example):

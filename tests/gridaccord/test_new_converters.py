@@ -96,7 +96,7 @@ def test_each_interval_keeps_the_efficiency_of_its_terms(tmp_path):
         write_boiler(pilot, 0.5)
         first = prepared(pilot, starts_s[1])
         amend(pilot, first)
-        write_boiler(pilot, 0.75, tie_mw=901)
+        write_boiler(pilot, 0.75)
         amend(pilot, prepared(pilot, starts_s[3]))
         amend(pilot, first)
         assert [heat_per_100_wh(pilot, start_s) for start_s in starts_s] == [None, 50, 50, 75]
@@ -122,3 +122,29 @@ def test_a_chain_of_version_5_takes_the_boiler_after_its_upgrade(tmp_path, monke
         pilot.until(lambda: Rule.NEW_SITES.applies(pilot.view("east")))
         assert "setting-not-amended" not in amend(pilot, parts)
         assert heat_per_100_wh(pilot, opens_s) == 50
+
+
+@simulated()
+def test_a_region_that_stays_behind_its_hub_alerts(tmp_path, monkeypatch):
+    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 6)
+    opens_s = opening_in(400)
+    with importing_pilot(tmp_path, opens_s) as pilot:
+        pilot.init()
+        pilot.serve(*MEMBERS)
+        home = pilot.home("grid")
+        write_boiler(pilot, 0.5)
+        amend(pilot, prepared(pilot, opens_s))
+        write_boiler(pilot, 0.75)
+        assert "need a hub at version 7" in gridaccord("amend", home, *prepared(pilot, opens_s + DURATION_S)).err
+        assert "protocol version" not in gridaccord("status", home).out
+        for name in MEMBERS:
+            gridaccord("signal", pilot.home(name), "version", '{"version": 7}', "--chain", "hub")
+        pilot.until(lambda: "protocol 7" in gridaccord("status", home).out)
+        status = gridaccord("status", home, "--json").json
+        versions = {chain["name"]: chain["protocol_version"] for chain in status["chains"]}
+        assert (versions["hub"], versions["east"]) == (7, 6)
+        assert "chain east stays at protocol version 6, but its hub has 7" in " ".join(status["alerts"])
+        succeed("signal", home, "version", '{"version": 7}', "--chain", "east")
+        assert "protocol version" not in gridaccord("status", home).out
+        amend(pilot, prepared(pilot, opens_s + DURATION_S))
+        assert [heat_per_100_wh(pilot, opens_s + later_s) for later_s in (0, DURATION_S)] == [50, 75]

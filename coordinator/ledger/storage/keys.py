@@ -1,4 +1,4 @@
-"""Private keys in files: 32 bytes in hexadecimal, readable by their owner only.
+"""Private keys in files that only their owner can read: 32 bytes in hexadecimal, or the URI of a key in a token.
 
 After a rotation, a validator's file goes on with an empty line and the former keys, newest first. A crash or a backup
 can therefore never separate a new key from those that are still in use.
@@ -10,50 +10,68 @@ import os
 import stat
 from pathlib import Path
 
-from coordinator.consensus.signing import Ed25519Signer, KeyRing
+from coordinator.consensus.signing import Ed25519Signer, KeyRing, Signer
 from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.files import create_private, install_replacement, is_private, write_replacement
+from coordinator.ledger.storage.tokens import SCHEME, Token, TokenSigner
 from coordinator.runtime import runtime
 
 _SEED_SIZE = 32
+_FILE_BYTES_MAX = 2**20
 
 
-def create_key(path: Path) -> Ed25519Signer:
+def create_key(path: Path, token: Token | None = None) -> Signer:
     """Create a key in a new file with mode 0600, and sync it to disk. Raises KeyFileError if the file exists."""
-    seed = runtime().random.randbytes(_SEED_SIZE)
+    line = _new_line(token)
     try:
-        create_private(path, seed.hex().encode() + b"\n")
+        create_private(path, line + b"\n")
     except FileExistsError:
         raise KeyFileError(f"{path}: there is a file already; keys are never overwritten") from None
-    return Ed25519Signer(seed)
+    return _signer(line, path)
 
 
-def load_key(path: Path) -> Ed25519Signer:
+def load_key(path: Path) -> Signer:
     """Load a key. Raises KeyFileError if it is missing or malformed, or if other users can read it."""
-    return Ed25519Signer(load_seed(path))
+    return _signer(_lines(path)[0], path)
 
 
 def load_ring(path: Path) -> KeyRing:
     """Load a key and its former keys. Raises KeyFileError like `load_key`."""
-    newest = load_key(path)
-    former = [Ed25519Signer(_parse_seed(line, path)) for line in path.read_bytes().split()[1:]]
-    return KeyRing((*reversed(former), newest))
+    return KeyRing(tuple(_signer(line, path) for line in reversed(_lines(path))))
 
 
-def extend_ring(path: Path) -> None:
+def token_of(signer: Signer) -> Token | None:
+    """Return the token that holds a key, or the newest key of a ring."""
+    newest = KeyRing.of(signer).signers[-1]
+    return newest.token if isinstance(newest, TokenSigner) else None
+
+
+def extend_ring(path: Path, token: Token | None = None) -> None:
     """Put a new key before the others in a file. After a crash, the file has either its old or its new content."""
-    seed = runtime().random.randbytes(_SEED_SIZE)
     target = path.resolve()  # The keys may be on another disk, and must stay there.
-    os.close(write_replacement(target, seed.hex().encode() + b"\n\n" + target.read_bytes()))
+    os.close(write_replacement(target, _new_line(token) + b"\n\n" + target.read_bytes()))
     install_replacement(target)
 
 
 def load_seed(path: Path) -> bytes:
-    """Return the private bytes of a key. Raises KeyFileError like `load_key`."""
+    """Return the private bytes of a key that is in no token. Raises KeyFileError like `load_key`."""
+    return _parse_seed(_lines(path)[0], path)
+
+
+def _new_line(token: Token | None) -> bytes:
+    return (token.create_key() if token else runtime().random.randbytes(_SEED_SIZE).hex()).encode()
+
+
+def _signer(line: bytes, path: Path) -> Signer:
+    text = line.decode(errors="replace")
+    return TokenSigner(text, path) if text.startswith(SCHEME) else Ed25519Signer(_parse_seed(line, path))
+
+
+def _lines(path: Path) -> list[bytes]:
     try:
         with path.open("rb") as stream:
             status = os.fstat(stream.fileno())
-            text = stream.read(2 * _SEED_SIZE + 2)
+            text = stream.read(_FILE_BYTES_MAX)
     except FileNotFoundError:
         raise KeyFileError(f"{path}: there is no key; create one, or check the path") from None
     if not is_private(status):
@@ -61,7 +79,8 @@ def load_seed(path: Path) -> bytes:
         raise KeyFileError(
             f"{path}: other users can access the key (mode {mode:04o}); run chmod 600, and consider a new key"
         )
-    return _parse_seed(text, path)
+    newest, _, former = text.strip().replace(b"\r\n", b"\n").partition(b"\n\n")
+    return [newest, *former.split()]
 
 
 def _parse_seed(text: bytes, path: Path) -> bytes:

@@ -18,6 +18,7 @@ from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.block import decode_block, decode_payload
+from coordinator.ledger.formats.envelope import Envelope, SignedType
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
@@ -27,6 +28,7 @@ from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
+from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, read_credentials
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.runtime import runtime
@@ -57,16 +59,18 @@ _T = TypeVar("_T")
 class NodeCalls:
     """Makes calls to the nodes of one chain, using the TLS certificate of an organization's gateway."""
 
-    def __init__(self, home: Path, chain: str, standstill_s: float = math.inf) -> None:
+    def __init__(self, home: Path, chain: str, standstill_s: float = math.inf, *, node_signs: bool = False) -> None:
         """`blocks` gives up if no node sends a block for `standstill_s` seconds longer than the chain's pace allows.
 
+        With `node_signs`, the calls use only the gateway's own key, and the organization's node signs transactions.
         Raises ConfigurationError if the organization's folder `home` is not usable.
         """
         opened = Home(home)
         self.genesis: Genesis = opened.genesis(chain)
         self.organization = opened.settings.organization
-        self._signer = load_key(home / "keys" / "participant.key")
-        self._credentials = opened.credentials("gateway")
+        self.node_signs = node_signs
+        self._signer = load_key(home / (GATEWAY_SECRET if node_signs else "keys/participant.key"))
+        self._credentials = read_credentials(home / GATEWAY_KEY) if node_signs else opened.credentials("gateway")
         self._addresses = (opened.settings.listen, *(peer.address for peer in opened.settings.peers))
         paces = {one.name: one.pace for one in (*opened.settings.chains, *opened.settings.follows)}
         self._stalled_s = paces.get(chain, Pace()).stalled_after_s
@@ -170,7 +174,7 @@ class NodeCalls:
             if signed is not None and (done := await client.outcome(chain_id, signed.digest(chain_id))):
                 return done
             if signed is None or signed.transaction.sequence < known.next_sequence:
-                signed = self._signed(known, 0, kind, content)
+                signed = await self._signed(known, 0, kind, content)
             request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
             reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S + _BYTE_S * len(content))
             return reply
@@ -187,7 +191,7 @@ class NodeCalls:
 
         async def attempt(client: Client) -> Sequence[pb.SubmitReply]:
             known = await self._participant(client)
-            signed = [self._signed(known, place, *request).encoded for place, request in enumerate(requests)]
+            signed = [(await self._signed(known, place, *request)).encoded for place, request in enumerate(requests)]
             request = pb.SubmitManyRequest(chain_id=chain_id, transactions=signed, wait=True)
             reply: pb.SubmitManyReply = await client.call("SubmitMany", request, _PATIENCE_S)
             return reply.replies
@@ -205,11 +209,11 @@ class NodeCalls:
         async def attempt(client: Client) -> pb.SubmitReply:
             known = await self._participant(client)
 
-            def submit(place: int) -> Awaitable[pb.SubmitReply]:
-                encoded, is_last = self._signed(known, place, *requests[place]).encoded, place == len(requests) - 1
-                return client.call(
-                    "Submit", pb.SubmitRequest(chain_id=chain_id, transaction=encoded, wait=is_last), _PATIENCE_S
-                )
+            async def submit(place: int) -> pb.SubmitReply:
+                encoded = (await self._signed(known, place, *requests[place])).encoded
+                request = pb.SubmitRequest(chain_id=chain_id, transaction=encoded, wait=place == len(requests) - 1)
+                reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S)
+                return reply
 
             # No block can take the others before the first one. It is sent at the end, so that they share a block.
             for place in range(1, len(requests) - 1):
@@ -224,10 +228,16 @@ class NodeCalls:
         known: pb.ParticipantReply = await client.call("GetParticipant", request)
         return known
 
-    def _signed(self, known: pb.ParticipantReply, place: int, kind: str, content: bytes) -> SignedTransaction:
+    async def _signed(self, known: pb.ParticipantReply, place: int, kind: str, content: bytes) -> SignedTransaction:
         """Sign the transaction that comes `place` numbers after the organization's next one."""
         body = Transaction(self.organization, known.next_sequence + place, known.height + _VALID_BLOCKS, kind, content)
-        return sign_transaction(self._signer, self.genesis.chain_id, body)
+        if not self.node_signs:
+            return sign_transaction(self._signer, self.genesis.chain_id, body)
+        request = pb.SignRequest(chain_id=self.genesis.chain_id, transaction=body.encode())
+        async with Client(self._addresses[0], self._credentials) as own_node:
+            reply = await own_node.call("SignForGateway", request)
+        envelope = Envelope(SignedType.TRANSACTION, request.transaction, reply.signature)
+        return SignedTransaction(body, envelope, envelope.encode())
 
     async def deliver(self, batch: MeterBatch, from_height: int | None = None) -> pb.SubmitReply:
         """Deliver readings, and return the outcome once they are final. Raises CallFailed.

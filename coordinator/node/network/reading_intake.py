@@ -31,6 +31,7 @@ from coordinator.ledger.machine.readings import (
     wrong_signatures,
 )
 from coordinator.ledger.storage.keys import load_key
+from coordinator.node.setup.credential_files import GATEWAY_SECRET
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 
@@ -157,15 +158,15 @@ class ReadingIntake:
 class BatchMaker:
     """Makes the batches of an organization's gateway, and signs them if the chain's genesis allows that."""
 
-    def __init__(self, home: Path, chain: str) -> None:
+    def __init__(self, home: Path, chain: str, *, node_signs: bool = False) -> None:
         """Raises ConfigurationError if the organization's folder `home` is not usable."""
         opened = Home(home)
         genesis = opened.genesis(chain)
         parameters = genesis.content["parameters"]
-        self.signs = isinstance(parameters, dict) and parameters.get(GATEWAY_BATCHES) == OWNERS
+        self.signs = not node_signs and isinstance(parameters, dict) and parameters.get(GATEWAY_BATCHES) == OWNERS
         self._chain_id = genesis.chain_id
         self._organization = opened.settings.organization
-        self._signer = load_key(home / "keys" / "participant.key")
+        self._signer = load_key(home / (GATEWAY_SECRET if node_signs else "keys/participant.key"))
 
     def batch(self, columns: Sequence[SignedColumn], device_key: Callable[[str], bytes | None]) -> MeterBatch:
         """Return a batch. It has no gateway's signature if a device's is wrong, so the node names that device."""

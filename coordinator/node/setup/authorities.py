@@ -14,6 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.credential_files import GATEWAY_KEY
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.identity import certificate_pem, is_own_authority, pem_blocks, scope_of, signer_of
 from gridaccord_base.errors import ConfigurationError
@@ -61,6 +62,8 @@ def _store(home: Path, trusted: Mapping[str, x509.Certificate]) -> None:
     if len(lists) < len(_blocks_in(home / REVOKED)):
         _store_lists(home, lists)
     replace_file(home / TRUSTED, b"".join(certificate_pem(trusted[name]) for name in sorted(trusted)))
+    if (home / GATEWAY_KEY.parent).is_dir():
+        replace_file(home / GATEWAY_KEY.with_name("authority.pem"), (home / TRUSTED).read_bytes())
 
 
 def _store_lists(home: Path, lists: Mapping[str, x509.CertificateRevocationList]) -> None:

@@ -19,6 +19,7 @@ from gridaccord_base.errors import ConfigurationError
 
 FIRST_FILES = (INTERCONNECTION, GROUPS, RUN_FACTS, SECRET, GRID)
 """The files with which a chain begins, as far as it has them. The id of the topology binds the equivalents."""
+PRIVATE_DIGEST = "private.bin"
 
 
 class FileChanged(ConfigurationError):

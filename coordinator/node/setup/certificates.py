@@ -21,9 +21,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.ledger.storage.files import replace_file, sync_file
-from coordinator.ledger.storage.keys import load_ring
+from coordinator.ledger.storage.keys import create_key, load_ring
 from coordinator.node.setup.authorities import accept_extension, add_revocations, serials_in, trust, trusted_in
-from coordinator.node.setup.credential_files import is_key_of
+from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_key_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import NODE, Home
 from coordinator.node.setup.identity import (
@@ -95,12 +95,17 @@ def certificate_name(organization: str, holder: str) -> str:
 
 def store_credentials(home: Path, holder: str, credentials: Credentials) -> None:
     """Write the key and certificate of `holder` (node, gateway or auditor) into a node's folder."""
-    folder = home / "tls"
     trust(home, x509.load_pem_x509_certificates(credentials.authority))
-    write_private(folder / f"{holder}.key.new", credentials.key)
-    (folder / f"{holder}.pem.new").write_bytes(credentials.certificate)
-    (folder / f"{holder}.key.new").replace(folder / f"{holder}.key")
-    (folder / f"{holder}.pem.new").replace(folder / f"{holder}.pem")
+    folders = [home / "tls"]
+    if holder == GATEWAY_KEY.stem and (home / GATEWAY_KEY.parent).is_dir():
+        folders.append(home / GATEWAY_KEY.parent)
+        if not (home / GATEWAY_SECRET).exists():
+            create_key(home / GATEWAY_SECRET)
+    for folder in folders:
+        write_private(folder / f"{holder}.key.new", credentials.key)
+        (folder / f"{holder}.pem.new").write_bytes(credentials.certificate)
+        (folder / f"{holder}.key.new").replace(folder / f"{holder}.key")
+        (folder / f"{holder}.pem.new").replace(folder / f"{holder}.pem")
 
 
 def write_private(path: Path, content: bytes) -> None:

@@ -16,7 +16,19 @@ from coordinator.ledger.storage.files import is_private
 from coordinator.node.setup.identity import Credentials, read_identity
 from gridaccord_base.errors import ConfigurationError
 
+GATEWAY_KEY = Path("gateway-key", "gateway.key")
+"""If a node's folder has this subfolder, its gateways use no key from `keys` or `tls`, and the node signs for them."""
+GATEWAY_SECRET = GATEWAY_KEY.with_name("secret.key")
+"""A key that no chain knows. Such a gateway derives its salts and its meters' keys from it."""
 Stamp = tuple[tuple[int, ...], ...]
+
+
+def has_gateway_key(home: Path) -> bool:
+    """Return whether a node's gateways have a key of their own. Raises ConfigurationError if it is still missing."""
+    folder = home / GATEWAY_KEY.parent
+    if folder.exists() and not (home / GATEWAY_KEY).exists():
+        raise ConfigurationError(f"{folder}: has no key yet; renew the node's certificates with `gridaccord tls`")
+    return folder.exists()
 
 
 def files_of(key_file: Path) -> tuple[Path, ...]:

@@ -6,6 +6,7 @@ chains/<hub>/groups.json               in a tree, each group's members, and all 
 chains/<region>/grid.json              the region's own grid: only for its validators
 chains/<region>/region.secret          disguises the region's buses and offers in messages: only for its validators
 chains/<chain>/terms/<digest>/         the same grid files under later terms; the region's secret stays
+chains/<hub>/terms/<digest>/private.bin  a hash over the regions' private parts, so that these change the digest too
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.bound_files import FileChanged, checked_files, stored_file
+from coordinator.node.setup.bound_files import PRIVATE_DIGEST, FileChanged, checked_files, stored_file
 from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, LATER_TERMS, SECRET
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.stamps import Format, FormatError
@@ -82,9 +83,9 @@ def _public_in(folder: Path) -> PublicNetwork:
         raise ConfigurationError(f"{place}: {error}; copy the consortium's topology files there") from None
 
 
-def files_digest(public: PublicNetwork) -> bytes:
+def files_digest(public: PublicNetwork, private_digest: bytes = b"") -> bytes:
     """Return the digest by which terms name their grid files."""
-    return hashlib.sha256(public.topology_id + encode_interconnection(public.interconnection)).digest()
+    return hashlib.sha256(public.topology_id + encode_interconnection(public.interconnection) + private_digest).digest()
 
 
 def terms_folder(chain: Path, files: bytes) -> Path:
@@ -111,7 +112,8 @@ def read_terms(hub: Path, view: View, files: bytes) -> PublicNetwork:
     if not folder.is_dir():
         raise ConfigurationError(f"{folder}: the grid of the new terms is missing; {missing_terms(files)}")
     public = _public_in(folder)
-    if files_digest(public) != files:
+    private = folder / PRIVATE_DIGEST
+    if files_digest(public, private.read_bytes() if private.exists() else b"") != files:
         raise FileChanged(f"{folder}: these are not the files of the new terms; run `gridaccord amend` again")
     return public
 

@@ -9,6 +9,7 @@ An organization makes its keys itself. The file `member.yaml` in its folder cont
     requests                             requests for TLS certificates
     authority                            the certificate of the organization's own certificate authority
     successions                          after a rotation, the former validator keys with their signatures
+    parts_key                            if the validator key is in a token, the key that opens private parts
 
 A consortium file lists such files under `members`, and `gridaccord member admit` adds a member to a running consortium.
 """
@@ -31,7 +32,8 @@ from coordinator.consensus.signing import Signer
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import VALIDATOR
 from coordinator.ledger.storage.files import replace_file, sync_folder
-from coordinator.ledger.storage.keys import create_key, load_key, load_ring
+from coordinator.ledger.storage.keys import create_key, load_key, load_ring, token_of
+from coordinator.ledger.storage.tokens import Token
 from coordinator.node.setup.authorities import TRUSTED, trust, trusted_in
 from coordinator.node.setup.certificates import (
     AUTHORITY,
@@ -61,6 +63,9 @@ from gridaccord_base.settings import Name, Strict, read_settings
 MEMBER = "member.yaml"
 NEXT_KEY = "keys/participant.next.key"
 """During a key rotation, this file holds the new key until all chains have accepted it."""
+PARTS_KEY = "keys/parts.key"
+"""A token only signs. So this key decrypts the private parts of regions, in the place of a validator key there."""
+_LATER_KEYS = ("authority", "successions", "parts_key")
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
 
 
@@ -108,6 +113,7 @@ class Member(Organization):
     """The organization's own certificate authority, or empty if it has none."""
     successions: tuple[str, ...] = ()
     """Each former validator key, with its signature of the following key."""
+    parts_key: Key | None = None
 
     @model_validator(mode="after")
     def _check_successions(self) -> Self:
@@ -117,7 +123,7 @@ class Member(Organization):
     @model_serializer(mode="wrap")
     def _without_unused_keys(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
         """Leave out the keys that earlier releases refuse, unless they are in use."""
-        return {key: value for key, value in dump(self).items() if value or key not in ("authority", "successions")}
+        return {key: value for key, value in dump(self).items() if value or key not in _LATER_KEYS}
 
     def own_authority(self) -> x509.Certificate:
         """Return the member's authority. Raises PeerRefused unless it is valid for this member's name only."""
@@ -150,11 +156,13 @@ class Member(Organization):
         )
 
 
-def create_member(home: Path, organization: Organization, *, has_authority: bool = True) -> Member:
+def create_member(
+    home: Path, organization: Organization, *, has_authority: bool = True, token: Token | None = None
+) -> Member:
     """Create an organization's keys in its folder, and `member.yaml`. Raises KeyFileError if there are keys already."""
     (home / "keys").mkdir(parents=True, mode=0o700, exist_ok=True)
     (home / "tls").mkdir(mode=0o700, exist_ok=True)
-    signers = {key: create_key(home / "keys" / f"{key}.key") for key in ("validator", "participant")}
+    signers = {key: create_key(home / "keys" / f"{key}.key", token) for key in ("validator", "participant")}
     member = _new_member(home, organization, signers, ".key")
     write_settings(home / MEMBER, member)
     return with_authority(home, member, runtime().utc_now()) if has_authority else member
@@ -220,6 +228,8 @@ def _new_member(home: Path, organization: Organization, signers: Mapping[str, Si
         write_private(home / "tls" / f"{holder}{suffix}", private)
         requests.append(base64.b64encode(request.public_bytes(Encoding.DER)).decode())
     claims = {key: KeyClaim(Holder.PARTICIPANT, name) for key, name in names.items()}
+    if token_of(signers["validator"]) and not (home / PARTS_KEY).exists():
+        create_key(home / PARTS_KEY)
     return Member(
         **organization.model_dump(include=set(Organization.model_fields)),
         validator_key=signers["validator"].public_key.hex(),
@@ -229,6 +239,7 @@ def _new_member(home: Path, organization: Organization, signers: Mapping[str, Si
         requests=tuple(requests),
         authority=organization.authority if isinstance(organization, Member) else "",
         successions=successions_of(signers["validator"]),
+        parts_key=load_key(home / PARTS_KEY).public_key.hex() if (home / PARTS_KEY).exists() else None,
     )
 
 

@@ -6,6 +6,7 @@ change when a quorum has signalled it.
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -20,6 +21,7 @@ from coordinator.ledger.machine.handlers import VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import in_force
 from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.tokens import Token
 from coordinator.node.network.client import Client
 from coordinator.node.setup.founding.codes import TOO_FEW_VALIDATORS
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
@@ -49,7 +51,7 @@ from gridaccord.cli.consortium.serve import (
     with_client,
 )
 from gridaccord.cli.consortium.trust_guard import check_admission
-from gridaccord.ledgers.run_ledgers import LEDGER
+from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
@@ -59,10 +61,12 @@ from protos.gridaccord.v1 import ledger_pb2 as pb
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
+_MOVED = "moved"
 MemberFile = Annotated[Path, typer.Argument(metavar="MEMBER", help="The file that `gridaccord member keys` wrote.")]
 Chains = Annotated[
     list[str] | None, typer.Option("--chain", help="A chain. Default: all chains on which this node votes.")
 ]
+TokenUri = Annotated[str | None, typer.Option("--pkcs11", metavar="URI", help="Create the new keys in this token.")]
 
 
 def member() -> None:
@@ -78,6 +82,7 @@ def keys(
     address: Annotated[str, typer.Option(metavar="HOST:PORT", help="The address at which other nodes reach the node.")],
     listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on. Default: --address.")] = "",
     metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Prometheus reads the node's metrics here.")] = "",
+    pkcs11: TokenUri = None,
 ) -> None:
     """Create the keys of an organization, and the file member.yaml with the public keys.
 
@@ -89,7 +94,7 @@ def keys(
     except ValidationError as error:
         remedy = "; rename the folder" if error.errors()[0]["loc"] == ("name",) else ""
         raise ConfigurationError(f"{home}: {explain(error, Organization, given)}{remedy}") from None
-    create_member(home, organization)
+    create_member(home, organization, token=_token(pkcs11))
     echo(f"{home / MEMBER}: send this file to the other organizations")
 
 
@@ -133,6 +138,9 @@ def admit(
         known = await known_chains(client)
         if unknown := sorted({*chains} - known):
             raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
+        if _has_moved(opened, new):  # The peer gets its new address now, so a repeated command needs this note.
+            (opened.path / _MOVED).mkdir(exist_ok=True)
+            (opened.path / _MOVED / new.name).write_text(f"{new.address}\n", encoding="utf-8")
         if add_peer(opened, new):
             echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
         # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
@@ -187,6 +195,7 @@ def rotate(
     validator: Annotated[
         bool, typer.Option("--validator", help="Replace the key with which your node votes instead.")
     ] = False,
+    pkcs11: TokenUri = None,
 ) -> None:
     """Replace the key that signs your organization's transactions, on your node's chains and in all regions.
 
@@ -194,7 +203,12 @@ def rotate(
 
     With --validator, your node and your gateways keep running. Exit code 3 means that the new key needs a certificate.
     """
-    with_client(home, address, "gateway", rotate_validator_key if validator else rotate_participant_key)
+    rotate_key = rotate_validator_key if validator else rotate_participant_key
+    with_client(home, address, "gateway", partial(rotate_key, token=_token(pkcs11)))
+
+
+def _token(uri: str | None) -> Token | None:
+    return None if uri is None else Token.parse(uri, "--pkcs11")
 
 
 @commands.command()
@@ -283,18 +297,23 @@ def _default_seats(home: Home, member: Member) -> list[str]:
     an unwanted seat would open a private region to the member, and could stop that region.
     """
     own = _own_chains(home, None)
-    known = [peer for peer in home.settings.peers if peer.organization == member.name]
-    if not known:
+    if all(peer.organization != member.name for peer in home.settings.peers):
         return own
     followed = [one.name for one in home.settings.follows if (home.chain_folder(one.name) / LEDGER).exists()]
     seats = [name for name in (*own, *followed) if validator_of(member.name) in _next_seats(home, name)]
-    has_moved = any(peer.address != member.address and peer.is_among(member.peer.consensus_keys) for peer in known)
-    return seats if seats or has_moved else own
+    return seats if seats or _has_moved(home, member) else own
+
+
+def _has_moved(home: Home, member: Member) -> bool:
+    """Return whether this node knows or has known the member at another address."""
+    addresses = {peer.address for peer in home.settings.peers if peer.is_among(member.peer.consensus_keys)}
+    return bool(addresses - {member.address}) or (home.path / _MOVED / member.name).exists()
 
 
 def _next_seats(home: Home, chain: str) -> tuple[str, ...]:
     """Return the names of the validators that a quorum chose most recently."""
-    return registry.committee(view_of(home, chain), registry.PENDING).names
+    with open_view(home.chain_folder(chain) / LEDGER) as view:
+        return registry.committee(view, registry.PENDING).names
 
 
 async def _register(client: Client, home: Home, chain: str, new: Member, *, force: bool) -> None:

@@ -19,7 +19,8 @@ from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, pro
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.versions import Rule
-from coordinator.ledger.storage.keys import create_key, extend_ring, load_key, load_ring
+from coordinator.ledger.storage.keys import create_key, extend_ring, load_key, load_ring, token_of
+from coordinator.ledger.storage.tokens import Token
 from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
 from coordinator.node.setup.certificates import CERTIFICATE_DAYS, can_certify_itself, renew_own
@@ -55,13 +56,14 @@ _Validators = dict[str, tuple[bytes, str]]
 """The id of each chain and the address of one of its validators, by the chain's name."""
 
 
-async def rotate_participant_key(client: Client, home: Home) -> None:
+async def rotate_participant_key(client: Client, home: Home, token: Token | None = None) -> None:
     """Replace the key that signs the organization's transactions. Raises CallFailed and ConfigurationError."""
     validators = await _find_validators(client, home)
     coming = home.path / NEXT_KEY
-    new = load_key(coming) if coming.exists() else create_key(coming)
     # A chain that missed an earlier rotation still expects a retired key.
     former = [*map(load_key, (coming.with_name("participant.key"), *coming.parent.glob("retired-*.key")))]
+    new = load_key(coming) if coming.exists() else create_key(coming, token or token_of(former[0]))
+    _check_place(new, token)
     for chain in validators:
         await _register(home, validators, chain, home.settings.organization, former, new)
     finish_rotation(home)
@@ -71,15 +73,16 @@ async def rotate_participant_key(client: Client, home: Home) -> None:
         echo(f"{home.path / MEMBER}: send this file to the certificate authority")
 
 
-async def rotate_validator_key(client: Client, home: Home) -> None:
+async def rotate_validator_key(client: Client, home: Home, token: Token | None = None) -> None:
     """Replace the key with which the node votes. Raises CallFailed and ConfigurationError.
 
     The chains get the new key last, when the running node has it and shows it to its peers.
     """
     _check_can_rotate(home)
     if _has_certificate(home) and await _is_in_force(client, home):
-        extend_ring(home.validator_key)
+        extend_ring(home.validator_key, token or token_of(load_key(home.validator_key)))
     *former, new = load_ring(home.validator_key).signers
+    _check_place(new, token)
     if read_settings(home.path / MEMBER, Member).validator_key != new.public_key.hex():
         rewrite_member(home, home.path / "keys" / "participant.key")
     if not _has_certificate(home):
@@ -95,6 +98,11 @@ async def rotate_validator_key(client: Client, home: Home) -> None:
         # The node signs statements under the same name, and one of them may take the sequence number.
         await _patiently(partial(_register, home, validators, chain, name, former, new))
     echo("the node votes with the new key after the next full epoch; make a backup now, because older ones lack it")
+
+
+def _check_place(new: Signer, token: Token | None) -> None:
+    if token not in (None, token_of(new)):
+        raise ConfigurationError("--pkcs11: an earlier rotation is under way; finish it without this option first")
 
 
 def _check_can_rotate(home: Home) -> None:

@@ -330,6 +330,9 @@ async def _kept(
     if found is not None:
         return None, None if found.code else found
     body = signed.transaction
+    if body.sequence < known.next_sequence and body.valid_until_height - VALID_BLOCKS + 1 < known.first_height:
+        problem = "the transaction of this --key may have been carried out, so it is not sent again"
+        raise ConfigurationError(f"{path}: {problem}; {known.missing_history} (--address)")
     is_possible = known.next_sequence <= body.sequence and known.height < body.valid_until_height
     return (signed if is_possible else None), None
 
@@ -458,6 +461,8 @@ def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
             f"{'' if chain.may_vote else '  does not vote yet'}  {chain.waiting_transactions:,} waiting"
             f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
         )
+        if chain.protocol_version:
+            lines[-1] += f"  protocol {chain.protocol_version}"
         is_own_quorum = chain.may_vote and len(chain.seats) == 1
         if not (chain.followed or chain.healthy or chain.fault or is_own_quorum):
             lines.append("    if too many validators do not vote, the chain needs `gridaccord recover`")

@@ -20,6 +20,7 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
+from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.errors import CallFailed, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
@@ -82,7 +83,7 @@ class Gateway:
         self._state = state
         self._has_new_keys = has_new_keys
         home = folder / settings.home
-        self._calls = NodeCalls(home, settings.chain)
+        self._calls = NodeCalls(home, settings.chain, node_signs=has_gateway_key(home))
         self._secret = meter_secret(home, self._calls.genesis.chain_id)
         self._ledger = RegionLedger(Home(home), settings.chain)
         self._store = Store(state / STORE_FILE)
@@ -93,7 +94,7 @@ class Gateway:
             for register, connection in device.meters.items()
         ]
         self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
-        maker = BatchMaker(home, settings.chain)
+        maker = BatchMaker(home, settings.chain, node_signs=self._calls.node_signs)
         self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker, self._alerts)
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
         self._bidding = self._offering.bidding

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
+from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.metering.sieve import Sieve
 from coordinator.interval.statements.topics import Interval
@@ -63,7 +63,7 @@ class Meter:
 
     device: str
     adapter: Adapter
-    signer: Ed25519Signer
+    signer: Signer
     rollover_wh: int | None = None
 
     @property

@@ -24,6 +24,7 @@ class KeptDiagnostics:
 
     def keep(self, plan: DayPlan, diagnostics: Sequence[Diagnostic]) -> None:
         entries = [*self._by_plan().items(), (_key(plan), records(diagnostics))]
+        self._file.parent.mkdir(parents=True, exist_ok=True)
         replace_file(self._file, json.dumps(_FORMAT.stamped({"plans": dict(entries[-_PLANS_KEPT:])})).encode())
 
     def of(self, plan: DayPlan) -> tuple[Diagnostic, ...] | None:

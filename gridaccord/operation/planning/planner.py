@@ -34,9 +34,11 @@ from coordinator.node.network.day_ahead_calls import (
     talk_alone,
 )
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import FIRST_TERMS
+from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.operation import codes
 from gridaccord.operation.planning.course import Course
@@ -79,9 +81,11 @@ class Planner:
         self.home = home
         self.region = planned_region(home, region)
         self.say = say
-        self._kept = KeptDiagnostics(home.chain_folder(self.region))
+        # A gateway with a key of its own may only read the folders of the chains.
+        writable = state_folder(home.path, self.region) if has_gateway_key(home.path) else None
+        self._kept = KeptDiagnostics(writable or home.chain_folder(self.region))
         self.calls = calls or NodeCalls(home.path, self.region)
-        self.hub = NodeCalls(home.path, chains_with(home, board.NAME)[0])
+        self.hub = NodeCalls(home.path, chains_with(home, board.NAME)[0], node_signs=self.calls.node_signs)
 
     async def close(self) -> None:
         """Close the connections."""

@@ -140,8 +140,8 @@ def test_a_change_of_address_gives_no_seat(tmp_path):
         asyncio.run(consortium.ready())
         beta = consortium.home("beta")
         seats = committee(consortium.state("beta", "north").view, PENDING).names
-        # Alpha validates the hub, and its file comes twice. Beta cannot see the seats of gamma.
-        for name in ("alpha", "alpha", "gamma"):
+        # Each file comes twice. Alpha validates the hub. Beta cannot see the seats of gamma.
+        for name in ("alpha", "alpha", "gamma", "gamma"):
             member = read_settings(consortium.home(name) / MEMBER, Member)
             write_settings(tmp_path / MEMBER, member.model_copy(update={"address": f"{name}.example:7100"}))
             assert "gets no seat on north" in succeed("member", "admit", beta, tmp_path / MEMBER).out

@@ -24,6 +24,7 @@ from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.node.setup.bound_files import PRIVATE_DIGEST
 from coordinator.node.setup.founding import codes
 from coordinator.node.setup.founding.differences import differences
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
@@ -70,7 +71,7 @@ class Amendment:
         has_new_meters = meters is not None and meters != (self.running.market or {}).get("tie_meters")
         return MarketTerms(
             from_s=section["opens_s"],
-            files=files_digest(public),
+            files=files_digest(public, bytes.fromhex(self.charter.private_digest)),
             topology=public.topology_id,
             regions=market.names,
             departed=tuple(name for name in market.names if name not in self.charter.terms.regions),
@@ -95,6 +96,8 @@ class Amendment:
         digest = b"" if self.terms is None else self.terms.files
         if self.documents.market is not None:
             files |= {terms_folder(hub, digest) / name: data for name, data in self.documents.market.files().items()}
+            if self.charter.private_digest:
+                files[terms_folder(hub, digest) / PRIVATE_DIGEST] = bytes.fromhex(self.charter.private_digest)
         for name in self.seats(organization):
             folder = Path("chains", name)
             own = self.documents.own_markets[name].files() if self.terms else {}

@@ -71,6 +71,8 @@ class Charter(Strict):
     """The consortium to which these are new terms, or None if they found one."""
     revoked: tuple[str, ...] = ()
     """The lists of revoked certificates in that consortium."""
+    private_digest: Hex = ""
+    """A hash over the private parts of all regions, if it counts for the name of new terms."""
 
     def public_market(self) -> PublicMarket | None:
         """Return the joined public parts, or None if there is no market. Raises ConfigurationError, ProtocolError."""

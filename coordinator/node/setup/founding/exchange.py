@@ -2,7 +2,7 @@
 
 The file has the terms, the member's public keys, and the public grid of each of its regions. A region's private part
 is encrypted with a random key. Each validator of the region gets that key in a sealed box (libsodium) for its consensus
-key. The member signs the whole content with its own consensus key.
+key, or for its `parts_key`. The member signs the whole content with its own consensus key.
 
 founding/own.part           the file that this member has prepared last
 founding/<digest>/          the parts of all members for the new terms with these grid files
@@ -26,7 +26,7 @@ from nacl.exceptions import CryptoError
 from nacl.public import SealedBox
 from nacl.secret import SecretBox
 from nacl.signing import SigningKey, VerifyKey
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import GENESIS_MAX
@@ -48,7 +48,7 @@ from coordinator.node.setup.home import SECRET, Key
 from coordinator.node.setup.interval_files import SECRET_BYTES, kept_parts
 from coordinator.node.setup.interval_genesis import OwnMarket, check_named_regions, check_sizes
 from coordinator.node.setup.interval_settings import IntervalSettings
-from coordinator.node.setup.members import MEMBER, Member, with_authority
+from coordinator.node.setup.members import MEMBER, PARTS_KEY, Member, with_authority
 from coordinator.node.setup.roles import ChainRole
 from coordinator.runtime import runtime
 from gridaccord_base.diagnostics import Diagnostic
@@ -86,6 +86,7 @@ class Terms(Strict):
     """The validator's and the participant's key of each member."""
     version: int
     """The protocol version of the member's release."""
+    parts_keys: dict[Name, Key] = Field(default_factory=dict)
 
 
 class Part(Strict):
@@ -144,7 +145,9 @@ def read_terms(path: Path) -> Terms:
     except ConfigurationError as error:
         raise ConfigurationError(f"{path}: {error}") from None
     keys = {one.name: (one.validator_key, one.participant_key) for one in members}
-    return Terms(consortium=consortium, keys=keys, version=NEWEST_VERSION)
+    terms = Terms(consortium=consortium, keys=keys, version=NEWEST_VERSION)
+    parts_keys = {one.name: one.parts_key for one in members if one.parts_key}
+    return terms.model_copy(update={"parts_keys": parts_keys}) if parts_keys else terms
 
 
 def _check_shared(terms: Consortium) -> None:
@@ -235,7 +238,8 @@ def _check_member(member: Member, terms: Terms, place: str) -> None:
     address = {one.name: one.address for one in terms.consortium.organizations}.get(member.name)
     if address is None:
         raise ConfigurationError(f"{place}: {member.name} is not a member of {terms.consortium.name}; check the file")
-    if (address, terms.keys.get(member.name)) != (member.address, (member.validator_key, member.participant_key)):
+    agreed = address, terms.keys.get(member.name), terms.parts_keys.get(member.name)
+    if agreed != (member.address, (member.validator_key, member.participant_key), member.parts_key):
         problem = f"the terms give {member.name} other keys or another address"
         raise ConfigurationError(f"{place}: {problem}; all members need its current {MEMBER}")
 
@@ -298,8 +302,9 @@ def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
     key = runtime().random.randbytes(SecretBox.KEY_SIZE)
     keys = {}
     for name in terms.consortium.seats(terms.consortium.regions[region]):
+        recipient = terms.parts_keys.get(name, terms.keys[name][0])
         try:
-            box = SealedBox(VerifyKey(bytes.fromhex(terms.keys[name][0])).to_curve25519_public_key())
+            box = SealedBox(VerifyKey(bytes.fromhex(recipient)).to_curve25519_public_key())
         except CryptoError:
             raise ConfigurationError(f"{name}: its validator_key is no valid key; ask for its {MEMBER} again") from None
         keys[name] = box.encrypt(key).hex()
@@ -308,7 +313,8 @@ def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
 
 
 def _opened(home: Path, member: str, region: str, sealed: SealedRegion) -> PrivatePart:
-    box = SealedBox(SigningKey(load_seed(home / _CONSENSUS_KEY)).to_curve25519_private_key())
+    key_file = home / (PARTS_KEY if own_member(home).parts_key else _CONSENSUS_KEY)
+    box = SealedBox(SigningKey(load_seed(key_file)).to_curve25519_private_key())
     try:
         packed = SecretBox(box.decrypt(bytes.fromhex(sealed.keys[member]))).decrypt(base64.b64decode(sealed.private))
         plain = zlib.decompressobj().decompress(packed, _PRIVATE_MAX)
@@ -447,6 +453,9 @@ def read_parts(home: Path, files: Sequence[Path]) -> tuple[Charter, dict[str, Pr
         version=own.terms.version,
         seed=hashlib.sha256(canonical([_plain(part) for part in parts])).hexdigest(),
     )
+    if running is not None and running.names_private_parts:
+        digests = canonical({name: one.digest for name, one in regions.items()})
+        charter = charter.model_copy(update={"private_digest": hashlib.sha256(digests).hexdigest()})
     if terms.intervals is not None:
         _check_grids(charter.grids, terms.intervals.voltage, terms.intervals.connection_limits is not None)
     me = own.member.name

@@ -12,6 +12,7 @@ from coordinator.escrow.ledger.handlers import NewRegion
 from coordinator.escrow.ledger.registration import region_section, registration_of
 from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations
+from coordinator.node.setup.bound_files import PRIVATE_DIGEST
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines, read_outlines
 from coordinator.node.setup.home import (
     EQUIVALENTS,
@@ -33,7 +34,7 @@ from gridaccord_base.settings import read_settings
 _Named = TypeVar("_Named", ChainSettings, PeerSettings)
 _GENESIS = "genesis.json"
 _ASK = "ask the members which file is the right one"
-_GRID_FILES = (INTERCONNECTION, f"{EQUIVALENTS}/*", GRID)
+_GRID_FILES = (PRIVATE_DIGEST, INTERCONNECTION, f"{EQUIVALENTS}/*", GRID)
 _SETUP_FILES = (_GENESIS, GROUPS, SECRET, *_GRID_FILES, *(f"{LATER_TERMS}/*/{name}" for name in _GRID_FILES))
 """Patterns for the files in a chain's folder that a node needs at its first start. They are the same on all nodes."""
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from cryptography import x509
 
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.files import install_replacement, write_replacement
 from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations, trust
 from coordinator.node.setup.errors import PeerRefused
@@ -113,7 +114,7 @@ def changed_files(home: Path, amendment: Amendment, organization: str) -> dict[s
         if path.exists() and path.read_bytes() == data:
             continue
         if path.exists() and (home.joinpath(*Path(name).parts[:2]) / _LEDGER).exists():
-            remedy = "use the parts that made it, or let the terms also change a tie-line's rating, if only by 1 kW"
+            remedy = f"use the parts that made it; new private data need a hub at version {Rule.BOUND_FILES.since}"
             raise ConfigurationError(f"{path}: the chain has run, and these parts would change this file; {remedy}")
         changed[name] = data
     return changed

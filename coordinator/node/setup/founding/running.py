@@ -20,6 +20,7 @@ from coordinator.ledger.machine.registry import CURRENT, PENDING, committee, par
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.authorities import trusted_in
+from coordinator.node.setup.bound_files import PRIVATE_DIGEST
 from coordinator.node.setup.founding import codes
 from coordinator.node.setup.founding.parts import Hex
 from coordinator.node.setup.founding.terms import Consortium
@@ -53,6 +54,8 @@ class Running(Strict):
     """The public grid files of all terms so far, by their paths in the hub's folder."""
     authority: str
     """The certificate of the members' common authority, or empty if they have none."""
+    names_private_parts: bool = False
+    """Whether the digest of new terms covers the private parts. Nodes of earlier releases know only the public grid."""
 
     @property
     def hub(self) -> Genesis:
@@ -81,8 +84,11 @@ def describe_running(home: Path, views: Views) -> Running | None:
         public = read_terms(home / "chains" / hub.name, views[hub.name], digest)
         for name, data in public_files(public.interconnection, public.equivalents).items():
             files[(terms_folder(Path(), digest) / name).as_posix()] = data.hex()
+        private = terms_folder(Path(), digest) / PRIVATE_DIGEST
+        if (stored := home / "chains" / hub.name / private).exists():
+            files[private.as_posix()] = stored.read_bytes().hex()
     common = trusted_in(home).get("")
-    return Running(
+    running = Running(
         genesis=hub.encoded.decode(),
         registered=tuple(key.removeprefix(REGION).decode() for key, _ in books.escrow.records.items(REGION)),
         numbered=books.parameters.regions if has_market else (),
@@ -90,6 +96,7 @@ def describe_running(home: Path, views: Views) -> Running | None:
         files=files,
         authority="" if common is None else certificate_pem(common).decode(),
     )
+    return running.model_copy(update={"names_private_parts": True} if Rule.BOUND_FILES.applies(views[hub.name]) else {})
 
 
 def check_market(terms: Consortium, running: Running) -> None:
