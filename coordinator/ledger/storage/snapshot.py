@@ -37,8 +37,12 @@ SCRATCH = "ledger.sqlite.snapshot-"
 
 def window_start_ms(state: LedgerState) -> int:
     """Return the time from which on a validator needs all blocks, because their readings can still be corrected."""
-    rules, has_meters = reading_rules(state.view), any(state.tree.items(DEVICE))
-    return state.header.time_ms - 1000 * (rules.late_limit_s + rules.early_limit_s) if has_meters else 2**64
+    return _correctable_ms(state) if any(state.tree.items(DEVICE)) else 2**64
+
+
+def _correctable_ms(state: LedgerState) -> int:
+    rules = reading_rules(state.view)
+    return state.header.time_ms - 1000 * (rules.late_limit_s + rules.early_limit_s)
 
 
 def write_snapshot(ledger: Path, target: Path, needed_height: int | None = None) -> None:
@@ -61,7 +65,8 @@ def drop_blocks(store: Store, needed_height: int) -> bool:
 
     Call this in the thread that writes the ledger. The write-ahead log keeps copies. Raises StoreError.
     """
-    first = _first_kept(store, needed_height)
+    # A chain can get its first meter at any time. The audit then demands a block from before the window.
+    first = _first_kept(store, min(needed_height, first_height_from(store, _correctable_ms(store.state)) - 1))
     if first == store.first_height:
         return False
     with closing(open_database(store.path)) as connection, translate_errors(store.path), transaction(connection):

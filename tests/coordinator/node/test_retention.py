@@ -19,12 +19,17 @@ from coordinator.ledger.storage import index_file, snapshot
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
+from coordinator.node.between import catching_up
 from coordinator.node.network.client import Client
-from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.errors import CallFailed, PeerRefused
 from coordinator.node.setup.home import Home
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.coordinator.ledger.support import Chain
+from tests.coordinator.ledger.test_snapshot import WINDOW_S, grow
 from tests.coordinator.node.consortium_harness import HUB, OWNED, Consortium
 from tests.coordinator.node.readings.test_readings import audits, batch, column, register, submit
+from tests.coordinator.node.test_intervals import running_market
+from tests.gridaccord.backup.test_joining import succeeds
 from tests.gridaccord.support import gridaccord
 from tests.support.simulation import Simulation, simulated
 
@@ -161,6 +166,8 @@ def test_a_node_that_no_peer_can_give_blocks_keeps_its_old_ones_and_votes_again(
             assert gridaccord("member", "dismiss", cluster.home(name), "epsilon").code == 0
         asyncio.run(cluster.wait_until(lambda status: len(status.seats) == 4, PEERS, 90))
         skip_days(2)
+        asyncio.run(register(cluster, "alpha", "home"))
+        asyncio.run(submit(cluster, "alpha", batch(column(cluster, "home", int(time.time()) // 60 * 60 - 60, [5]))))
         cluster.start("delta")
         until_voting(cluster, "delta")
         cluster.kill("gamma")
@@ -171,7 +178,7 @@ def test_a_node_that_no_peer_can_give_blocks_keeps_its_old_ones_and_votes_again(
         assert heights(old) == before
         with Store.open(ledger, read_only=True) as store:
             assert len({frozenset(boundary.next_validators) for boundary in store.boundaries()}) == 2
-        audits(cluster)
+        assert audits(cluster)[-1].readings == 1
 
 
 def _other_balance(ledger, target, needed_height):
@@ -312,7 +319,8 @@ def test_an_open_payment_keeps_its_blocks_and_a_region_stays_private(tmp_path):
         time.sleep(12)
         sid = asyncio.run(consortium.open("alpha", "north", "south:beta", 7))
         time.sleep(3)
-        skip_days(50, then_s=12)
+        skip_days(5, then_s=12)
+        skip_days(45, then_s=12)
         assert heights(consortium.ledger("alpha", HUB)).start == sid.height
         (waiting,) = asyncio.run(consortium.status("alpha", "north")).in_doubt
         assert 1 < heights(consortium.ledger("alpha", "north")).start <= waiting.since_height
@@ -327,5 +335,72 @@ def test_an_open_payment_keeps_its_blocks_and_a_region_stays_private(tmp_path):
         consortium.audit_all()
         home = consortium.home("alpha")
         refused = gridaccord("bank", "statement", home, "--chain", "north", "--from", "2025-01-02")
-        assert "oldest day is 2025-02-20" in refused.err
-        assert gridaccord("bank", "statement", home, "--chain", "north", "--from", "2025-02-20").code == 0
+        assert "oldest day is 2025-01-06" in refused.err
+        assert gridaccord("bank", "statement", home, "--chain", "north", "--from", "2025-01-06").code == 0
+
+
+def test_a_snapshot_must_have_the_readings_before_those_that_can_be_corrected(tmp_path, monkeypatch):
+    chain = Chain(real=True, path=tmp_path / "ledger.sqlite", parameters={"late_limit_s": str(WINDOW_S)})
+    with chain.store:
+        grow(chain, 11)
+    request = pb.SnapshotRequest(chain_id=chain.chain_id)
+    statuses = [pb.ChainStatus(tip=chain.state.header.digest, first_height=1)] * 2
+    catching_up.check_snapshot(chain.path, request, statuses)
+    with pytest.raises(PeerRefused, match="only 1 of 4 validators"):
+        catching_up.check_snapshot(chain.path, request, statuses[:1])
+    monkeypatch.setattr(catching_up, "readings_kept_s", lambda genesis, view: 2 * WINDOW_S)
+    with pytest.raises(PeerRefused, match="lacks readings of block 6"):
+        catching_up.check_snapshot(chain.path, request, statuses)
+
+
+@simulated()
+def test_a_recovered_region_does_not_skip_settlements_silently(tmp_path):
+    seats = {HUB: ["alpha"], "north": ["alpha"], "south": ["beta"], "west": ["alpha"]}
+    consortium = Consortium(tmp_path, organizations=PEERS[:2], seats=seats, epoch_length=10, hub_pace=PACE, pace=PACE)
+    set_retention(consortium, 46, "alpha")
+    home = consortium.home("beta")
+    with consortium:
+        asyncio.run(consortium.ready())
+        consortium.kill("beta")
+        time.sleep(3)
+        skip_days(50, then_s=25)
+        consortium.restart("alpha")
+        succeeds("backup", home, "-o", tmp_path / "backup")
+        shutil.rmtree(home)
+        succeeds("restore", tmp_path / "backup", home)
+        succeeds("recover", home, tmp_path / "reports", "--chain", "south", "--accept-loss")
+        consortium.start("beta")
+        time.sleep(5)
+        assert "needs all settlements since its backup, but the peers begin at 2025-01-01" in consortium.log("beta")
+        assert "snapshot installed" not in consortium.log("beta")
+        consortium.kill("beta")
+        lose_ledger(consortium.ledger("beta", HUB))
+        consortium.start("beta")
+        asyncio.run(consortium.ready())
+
+
+@pytest.mark.heavy
+def test_a_validator_of_a_market_joins_all_its_chains_from_snapshots(tmp_path, monkeypatch):
+    def with_default_window(folder, parameters, **options):
+        return Consortium(folder, **options)
+
+    monkeypatch.setattr("tests.coordinator.node.test_intervals.Consortium", with_default_window)
+    with running_market(tmp_path, epoch_length=12, pace=PACE, hub_pace=PACE) as market:
+        consortium = market.consortium
+        asyncio.run(market.scheduled(asyncio.run(market.open_hour())))
+        asyncio.run(consortium.rest())
+        set_retention(consortium, 92, *ORGANIZATIONS)
+        consortium.restart(*ORGANIZATIONS)
+        skip_days(100)
+        consortium.kill("delta")
+        consortium.wipe("delta", "sign.guard")
+        consortium.start("delta")
+        asyncio.run(consortium.ready())
+        assert consortium.log("delta").count("snapshot installed") == 4
+        time.sleep(15)
+        consortium.kill("gamma")
+        asyncio.run(market.scheduled(asyncio.run(market.open_hour()), "delta"))
+    home = consortium.home("delta")
+    succeeds("audit", home)
+    assert "oldest day is 2025-" in gridaccord("report", home).err
+    assert "oldest day is 2025-" in gridaccord("trace", home, "load-101", "2024-01-01T00:00Z").err
