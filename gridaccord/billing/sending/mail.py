@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from email import policy
 from email.header import Header
@@ -37,6 +37,12 @@ class Letter:
     replaces_order: bool
     account: OpenItems
     pay_within_days: int
+    _figures_by_number: dict[int, dict[str, str]] = field(default_factory=dict, init=False)
+
+    def _figures(self, document: Invoice) -> dict[str, str]:
+        if document.number not in self._figures_by_number:
+            self._figures_by_number[document.number] = figures_of(document, self.say)
+        return self._figures_by_number[document.number]
 
     @property
     def changed_items(self) -> list[tuple[Invoice, OpenItem]]:
@@ -53,12 +59,12 @@ class Letter:
         """The invoices that the order settles."""
         assert self.order
         documents = (self.account.items[period].document for period in self.order.parts)
-        titles = (figures_of(document, self.say)["title"] for document in documents if document)
+        titles = (self._figures(document)["title"] for document in documents if document)
         return ", ".join(titles) or self.say("Your account")
 
     @property
     def subject(self) -> str:
-        titles = (figures_of(invoice, self.say)["title"] for invoice in self.invoices)
+        titles = (self._figures(invoice)["title"] for invoice in self.invoices)
         return ", ".join(titles) or self.say("Your account")
 
     def text(self, supplier: SupplierSettings) -> str:
@@ -75,14 +81,14 @@ class Letter:
         return "\n\n".join(filter(None, paragraphs)) + "\n"
 
     def _summary(self, invoice: Invoice) -> str:
-        figures = figures_of(invoice, self.say)
+        figures = self._figures(invoice)
         line = "{title} ({month}): {total}".format_map(figures)
         return f"{line}\n{self.say('Already paid')}: {figures['paid']}" if invoice.paid else line
 
     def _request(self, document: Invoice, item: OpenItem, supplier: SupplierSettings) -> str:
         """Return what the customer must do about an invoice that no order covers."""
         say = self.say
-        title = figures_of(document, say)["title"]
+        title = self._figures(document)["title"]
         if self.order and item.period in self.order.parts:
             return ""
         if item.due <= 0:
@@ -103,7 +109,7 @@ class Letter:
         lines = [f"{say('Your account')}:"]
         for period, amount in sorted(self.order.parts.items()):
             document = self.account.items[period].document
-            title = "{title} ({month})".format_map(figures_of(document, say)) if document else say("Already paid")
+            title = "{title} ({month})".format_map(self._figures(document)) if document else say("Already paid")
             lines.append(f"{title}: {say.money(amount, 'EUR')}")
         return "\n".join(lines)
 
