@@ -71,6 +71,9 @@ class Store:
             self._connection.execute("PRAGMA journal_mode = WAL")
             self._connection.execute("PRAGMA synchronous = FULL")
             self._connection.execute("PRAGMA fullfsync = ON")
+            # Delivered readings must stay neither in free pages nor in the log, so the log is cut back often.
+            for setting in ("secure_delete = ON", "wal_autocheckpoint = 32", "journal_size_limit = 0"):
+                self._connection.execute(f"PRAGMA {setting}")
             for table in _TABLES:
                 self._connection.execute(f"CREATE TABLE IF NOT EXISTS {table}")
         self._change("UPDATE readings SET refusal = ? WHERE refusal IS NOT NULL", [(_WAITING,)])
