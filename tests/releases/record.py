@@ -44,7 +44,7 @@ class Stop(Exception):
     pass
 
 
-def known_key(path):
+def known_key(path, token=None):
     path.touch(0o600)
     path.write_text(hashlib.sha256(f"{path.parents[1].name}/{path.name}".encode()).hexdigest())
     return load_key(path)
