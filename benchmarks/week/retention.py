@@ -18,6 +18,8 @@ from gridaccord.ledgers.run_ledgers import LEDGER, reading
 
 _PIECE_BYTES = 48
 _SETTLING_S = 12
+_JOINS = 3
+"""The fastest join counts, because one takes only a second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,11 +60,7 @@ class Retention:
         disk_bytes = sum(file.stat().st_size for file in operators.home("town").glob("chains/*/*.sqlite"))
         operators.wait_for_agreed_changes()
         self.configure(operators.home("exchange"))
-        with operators.node_stopped("exchange"):
-            for file in operators.home("exchange").glob("chains/hub/*.sqlite*"):
-                file.unlink()
-            started_s = time.process_time()
-        self.measured[day] = Measured(disk_bytes, time.process_time() - started_s)
+        self.measured[day] = Measured(disk_bytes, min(_join_cpu_s(operators) for _ in range(_JOINS)))
         for region in REGIONS:
             gridaccord("audit", operators.home(region), "--quiet")
 
@@ -77,6 +75,14 @@ class Retention:
         newest = max(seen_ms, key=seen_ms.__getitem__)
         if not any(newest in content for content in contents.values()):
             self.leaks.append(f"{home}: the search is blind, because it misses the newest value")
+
+
+def _join_cpu_s(operators: Operators) -> float:
+    with operators.node_stopped("exchange"):
+        for file in operators.home("exchange").glob("chains/hub/*.sqlite*"):
+            file.unlink()
+        started_s = time.process_time()
+    return time.process_time() - started_s
 
 
 def _pieces(ledger: Path) -> Iterator[tuple[bytes, int]]:

@@ -225,6 +225,7 @@ class ChainHost:
         store, payloads = self.writer.store, Payloads(self._stored_payload)
         for digest, payload in recovered.payloads.items():
             payloads.put(digest, payload)
+            self._payloads_stored[digest] = None
         self.execution = Execution(self.machine, store.state, payloads)
         limit, callbacks = self.pace.block_transactions, (self.add_input, self._report_waiting)
         self._application = Application(

@@ -196,9 +196,10 @@ class Writer:
 
     def _payloads(self, records: Sequence[Record]) -> dict[bytes, bytes]:
         """Return the payloads of blocks that this node has checked. Drop the rest: a restart makes them useless."""
-        digests = {record.header.payload_digest for record in records if isinstance(record, CertifiedRecord)}
-        found = {digest: self._payload(digest) for digest in digests}
-        self.journal.retain(digests)
+        headers = [record.header for record in records if isinstance(record, CertifiedRecord)]
+        found = {digest: self._payload(digest) for digest in {header.payload_digest for header in headers}}
+        # The ledger has the final blocks. Their copies would otherwise outlast every rewrite of the journal.
+        self.journal.retain({one.payload_digest for one in headers if one.height > self.store.state.header.height})
         return {digest: payload for digest, payload in found.items() if payload is not None}
 
     def _payload(self, digest: bytes) -> bytes | None:

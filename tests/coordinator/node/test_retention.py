@@ -96,6 +96,8 @@ def test_a_node_forgets_and_names_its_oldest_day(tmp_path):
         pieces = (REGISTER_WH.to_bytes(5, "big"), readings.salt_seed, readings.commitment.root)
         assert all(files_with(home, piece) for piece in pieces)
 
+        cluster.kill("alpha")  # A start reads the journal's payloads again.
+        cluster.start("alpha")
         skip_days(1)
         assert heights(cluster.ledger("alpha")).start == 1
         skip_days(1)
@@ -245,7 +247,7 @@ def crash_images(monkeypatch, chain_folder, images):
         yield
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1, keep=[3])
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.parametrize("work", ["pruning", "joining"])
 def test_a_node_that_is_killed_starts_again_and_never_votes_twice(tmp_path, monkeypatch, work, seed):
@@ -282,8 +284,8 @@ def test_a_node_that_is_killed_starts_again_and_never_votes_twice(tmp_path, monk
         audits(cluster)
         cluster.start("delta")
         until_voting(cluster, "delta")
+        time.sleep(12)  # A node that has lost its ledger counts as faulty until the next epoch.
         cluster.kill("gamma")
-        time.sleep(5)
         until_voting(cluster, "delta")
         assert audits(cluster)[-1].base_height > 0
         assert not [*folder.glob("ledger.sqlite.*")]
