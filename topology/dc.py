@@ -583,6 +583,27 @@ class DcNetwork:
             feeders=tuple(one for one in self.feeders if one.bus_ids[1] in own),
         )
 
+    def with_free_branch(self, name: str, label: str, start: int, end: int, susceptance_w_per_rad: int) -> DcNetwork:
+        """Return the network with a further branch that has no limit, no losses and no outage."""
+        security = self.security and Security(
+            np.append(self.security.can_fail, False),
+            np.append(self.security.flow_min_w, -UNLIMITED_W),
+            np.append(self.security.flow_max_w, UNLIMITED_W),
+        )
+        return replace(
+            self,
+            branch_ids=(*self.branch_ids, name),
+            branch_labels=(*self.branch_labels, label),
+            from_bus=np.append(self.from_bus, start),
+            to_bus=np.append(self.to_bus, end),
+            susceptance_w_per_rad=np.append(self.susceptance_w_per_rad, susceptance_w_per_rad),
+            shift_flow_w=np.append(self.shift_flow_w, 0),
+            flow_min_w=np.append(self.flow_min_w, -UNLIMITED_W),
+            flow_max_w=np.append(self.flow_max_w, UNLIMITED_W),
+            security=security,
+            resistance=None if self.resistance is None else np.append(self.resistance, 0),
+        )
+
     def without_branches(self, branches: IntArray) -> DcNetwork:
         """Return the network without the branches at these positions."""
         kept = np.delete(np.arange(self.branch_count), branches)
@@ -800,21 +821,8 @@ def _with_idle_shifter(network: DcNetwork, inner: Terminal) -> DcNetwork:
     scales = list(network.angle_scales)
     if scales:
         scales[start] = scales[end]
-    security = network.security and Security(
-        np.append(network.security.can_fail, False),
-        np.append(network.security.flow_min_w, -UNLIMITED_W),
-        np.append(network.security.flow_max_w, UNLIMITED_W),
-    )
     return replace(
-        network,
-        branch_ids=(*network.branch_ids, inner.id),
-        branch_labels=(*network.branch_labels, f"phase shifter {inner.element}"),
-        from_bus=np.append(network.from_bus, start),
-        to_bus=np.append(network.to_bus, end),
-        susceptance_w_per_rad=np.append(network.susceptance_w_per_rad, _IDLE_W_PER_RAD),
-        shift_flow_w=np.append(network.shift_flow_w, 0),
-        flow_min_w=np.append(network.flow_min_w, -UNLIMITED_W),
-        flow_max_w=np.append(network.flow_max_w, UNLIMITED_W),
+        network.with_free_branch(inner.id, f"phase shifter {inner.element}", start, end, _IDLE_W_PER_RAD),
         link_ids=(*network.link_ids, inner.id),
         link_owners=(*network.link_owners, ""),
         link_from=np.append(network.link_from, start),
@@ -822,8 +830,6 @@ def _with_idle_shifter(network: DcNetwork, inner: Terminal) -> DcNetwork:
         link_min_w=np.append(network.link_min_w, 0),
         link_max_w=np.append(network.link_max_w, 0),
         angle_scales=tuple(scales),
-        security=security,
-        resistance=None if network.resistance is None else np.append(network.resistance, 0),
         shifters=(*network.shifters, Shifter(inner.element, nan, 0.0)),
     )
 

@@ -19,7 +19,7 @@ import numpy as np
 from coordinator.market.clearing import Clearing
 from coordinator.market.voltages import Voltages
 from topology.arrays import IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, Security
+from topology.dc import DcNetwork, FlowSum
 
 _LONE_SUSCEPTANCE_W_PER_RAD = 10**8
 """The added lines form no loop, so their susceptance changes no flow. This value serves a region without lines."""
@@ -45,29 +45,13 @@ def _with_spur(network: DcNetwork, bus: str, new_bus: str, line: str, *, is_outw
     """Return the network with a new bus, on a line that has no limit, no losses and no outage."""
     place = network.bus_ids.index(bus)
     susceptance_w_per_rad = np.abs(network.susceptance_w_per_rad).max(initial=0) or _LONE_SUSCEPTANCE_W_PER_RAD
-    security = network.security
-    if security is not None:
-        security = Security(
-            np.append(security.can_fail, False),
-            np.append(security.flow_min_w, -UNLIMITED_W),
-            np.append(security.flow_max_w, UNLIMITED_W),
-        )
+    start, end = (place, network.bus_count) if is_outward else (network.bus_count, place)
     return replace(
-        network,
+        network.with_free_branch(line, "the tie-line of a feeder", start, end, susceptance_w_per_rad),
         bus_ids=(*network.bus_ids, new_bus),
         carriers=(*network.carriers, network.carriers[place]),
         angle_scales=network.angle_scales + network.angle_scales[place : place + 1],
-        branch_ids=(*network.branch_ids, line),
-        branch_labels=(*network.branch_labels, "the tie-line of a feeder"),
-        from_bus=np.append(network.from_bus, place if is_outward else network.bus_count),
-        to_bus=np.append(network.to_bus, network.bus_count if is_outward else place),
-        susceptance_w_per_rad=np.append(network.susceptance_w_per_rad, susceptance_w_per_rad),
-        shift_flow_w=np.append(network.shift_flow_w, 0),
-        flow_min_w=np.append(network.flow_min_w, -UNLIMITED_W),
-        flow_max_w=np.append(network.flow_max_w, UNLIMITED_W),
-        security=security,
         sums=tuple(_without_line(limit, line) for limit in network.sums),
-        resistance=None if network.resistance is None else np.append(network.resistance, 0),
     )
 
 

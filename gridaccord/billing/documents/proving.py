@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.records import Invoice
@@ -11,6 +13,12 @@ from coordinator.ledger.verification.proof_file import ProofFile, Shown, prove
 from gridaccord.ledgers import verify
 
 
+@lru_cache(maxsize=1)
+def _as_read(invoice: Invoice) -> object:
+    """Return an invoice as verifiers decode it. Each page needs this three times."""
+    return verify.record(invoice.encode(), verify.INVOICE)
+
+
 def invoice_fact(shown: Shown, supplier: str, customer: str, number: str) -> str:
     """Return the sentence about an invoice or a credit note. Raises InvalidProof."""
     if not (number.isdecimal() and len(number) < 10 and number == str(int(number))):
@@ -18,7 +26,7 @@ def invoice_fact(shown: Shown, supplier: str, customer: str, number: str) -> str
     invoice = SupplyBooks.of(shown.state).invoice(supplier, customer, int(number))
     if invoice is None:
         raise InvalidProof(f"{supplier} has no invoice {number} for {customer}")
-    return verify.invoice_fact(verify.record(invoice.encode(), verify.INVOICE))
+    return verify.invoice_fact(_as_read(invoice))
 
 
 def prove_invoice(store: Store, invoice: Invoice) -> ProofFile:
@@ -30,4 +38,4 @@ def prove_invoice(store: Store, invoice: Invoice) -> ProofFile:
 
 def figures_of(invoice: Invoice, say: verify.Wording = verify.ENGLISH) -> dict[str, str]:
     """Return the texts that verifiers expect on the page of an invoice."""
-    return verify.page_figures(verify.record(invoice.encode(), verify.INVOICE), say)
+    return verify.page_figures(_as_read(invoice), say)
