@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from enum import IntEnum
 from functools import cached_property
 from itertools import compress
@@ -423,12 +423,12 @@ class DcNetwork:
     shift_flow_w: IntArray
     flow_min_w: IntArray
     flow_max_w: IntArray
-    link_ids: tuple[str, ...]
-    link_owners: tuple[str, ...]
-    link_from: IntArray
-    link_to: IntArray
-    link_min_w: IntArray
-    link_max_w: IntArray
+    link_ids: tuple[str, ...] = ()
+    link_owners: tuple[str, ...] = ()
+    link_from: IntArray = field(default_factory=_NONE.copy)
+    link_to: IntArray = field(default_factory=_NONE.copy)
+    link_min_w: IntArray = field(default_factory=_NONE.copy)
+    link_max_w: IntArray = field(default_factory=_NONE.copy)
     carriers: tuple[str, ...] = ()
     """The carrier of each bus. The default is electricity."""
     conversions: Conversions = NO_CONVERSIONS
@@ -564,12 +564,6 @@ class DcNetwork:
             shift_flow_w=self.shift_flow_w[branches],
             flow_min_w=self.flow_min_w[branches],
             flow_max_w=self.flow_max_w[branches],
-            link_ids=(),
-            link_owners=(),
-            link_from=_NONE,
-            link_to=_NONE,
-            link_min_w=_NONE,
-            link_max_w=_NONE,
             carriers=tuple(self.carriers[i] for i in buses),
             measures=self.measures,
             angle_scales=tuple(self.angle_scales[i] for i in buses) if self.angle_scales else (),

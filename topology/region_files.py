@@ -375,7 +375,7 @@ def _network(fields: _Fields) -> DcNetwork:
     """Return the region's own network. It has no links, because a link belongs to two regions."""
     buses, branches = fields.texts("buses", distinct=True), fields.texts("branches", distinct=True)
     fields.expect(bool(buses), "buses", "must name at least one bus")
-    none, lines = np.zeros(0, dtype=np.int64), len(branches)
+    lines = len(branches)
     feeders = fields.integer("feeders", 1, len(buses)) if fields.has("feeders") else 0
     network = DcNetwork(
         name=fields.text("name"),
@@ -388,12 +388,6 @@ def _network(fields: _Fields) -> DcNetwork:
         shift_flow_w=fields.powers("shift_flow_w", lines),
         flow_min_w=fields.powers("flow_min_w", lines),
         flow_max_w=fields.powers("flow_max_w", lines),
-        link_ids=(),
-        link_owners=(),
-        link_from=none,
-        link_to=none,
-        link_min_w=none,
-        link_max_w=none,
         conversions=_conversions(fields, len(buses)),
         carriers=fields.texts("carriers", len(buses)) if fields.has("carriers") else (ELECTRICITY,) * len(buses),
         measures=_measures(fields),
