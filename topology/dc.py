@@ -540,6 +540,16 @@ class DcNetwork:
         """AC component of each bus. Components are numbered in the order of their first buses."""
         return component_labels(self.from_bus, self.to_bus, self.bus_count)
 
+    @property
+    def references(self) -> IntArray:
+        """The reference bus of each AC component, which is its first bus."""
+        return np.unique(self.components, return_index=True)[1]
+
+    def flow_w(self, angle_rad: FloatArray) -> FloatArray:
+        """Return the flow on each branch at these bus angles."""
+        drop_rad = angle_rad[self.from_bus] - angle_rad[self.to_bus]
+        return np.asarray(self.susceptance_w_per_rad * drop_rad + self.shift_flow_w)
+
     @cached_property
     def shift_injection_w(self) -> FloatArray:
         """Injection per bus that has the same effect as the phase shifters.
@@ -1036,10 +1046,7 @@ class PowerTransferFactors:
 
     def __init__(self, network: DcNetwork) -> None:
         self._network = network
-        _, references = np.unique(network.components, return_index=True)
-        free = np.ones(network.bus_count, dtype=np.bool_)
-        free[references] = False
-        self._free = np.flatnonzero(free)
+        self._free = np.delete(np.arange(network.bus_count), network.references)
         reduced = sp.csc_matrix(network.laplacian[self._free][:, self._free])
         self._solve = factorized(reduced, network.name)
 
@@ -1055,6 +1062,10 @@ class PowerTransferFactors:
         solution = np.zeros(self._network.bus_count)
         solution[self._free] = self._solve(right_hand_side[self._free])
         return solution
+
+    def congestion_prices(self, line_price: FloatArray) -> FloatArray:
+        """Return what these shadow prices of branches add to each LMP. At a reference bus, they add nothing."""
+        return self.solve(np.asarray(self._network.incidence.T @ (self._network.susceptance_w_per_rad * line_price)))
 
     def flows(self, injection_w: FloatArray) -> FloatArray:
         """Return the flows that each column of balanced bus injections adds; shape (branches, columns)."""

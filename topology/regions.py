@@ -369,9 +369,7 @@ def _region_grid(
     branches = np.flatnonzero((owner[network.from_bus] == index) & ~is_tie)
     own = network.subnetwork(name, buses, branches)
     boundary = np.flatnonzero(at_tie[buses])
-    tied = np.unique(own.components[boundary])
-    _, first_buses = np.unique(own.components, return_index=True)
-    isolated = np.setdiff1d(np.arange(len(first_buses)), tied)
+    isolated = np.delete(own.references, own.components[boundary])
     position = np.full(network.bus_count, -1, dtype=np.int64)
     position[buses] = np.arange(len(buses))
     conversions = network.conversions
@@ -388,7 +386,7 @@ def _region_grid(
         network=replace(
             own, conversions=conversions.part(converters, position), joint_outages=_within(network, branches)
         ),
-        boundary=np.sort(np.concatenate([boundary, first_buses[isolated]])),
+        boundary=np.sort(np.concatenate([boundary, isolated])),
         link_ends=tuple(ends),
         buses=buses,
         branches=branches,

@@ -183,8 +183,7 @@ def _angle_program(problem: Problem, limits: Sequence[Limits], elastic: bool) ->
     low = _unbounded((low_w - shift) / POWER_UNIT_W)
     high = _unbounded((high_w - shift) / POWER_UNIT_W)
     angle_bound = np.full(buses, np.inf)
-    _, references = np.unique(network.components, return_index=True)
-    angle_bound[references] = 0.0
+    angle_bound[network.references] = 0.0
     penalty = np.full(2 * stretched, problem.rules.line_violation_micro_per_mwh / MICRO)
     width, slack, free = steps.width_w / POWER_UNIT_W, np.zeros(2 * stretched), np.full(2 * stretched, np.inf)
     arrays = ProgramArrays(
@@ -256,17 +255,16 @@ class _AngleProgram:
         """Return the optimum with the duals of the price rule. A component is eased at its reference bus."""
         network = self._problem.network
         rules = self._problem.rules
-        _, references = np.unique(network.components, return_index=True)
         balance = _component_balance(self._problem)
         is_offer = rules.are_offers(self._problem.steps.price_micro_per_mwh)
         is_offer = np.pad(is_offer, (network.bus_count, len(network.link_ids)), constant_values=True)
         rows: list[tuple[Limits | None, int]] = [(None, line) for line in self._limited.tolist()]
         rows += [(kind, row) for kind in self._limits for row in range(len(kind))]
         market = SolvedMarket(
-            balances=references,
+            balances=network.references,
             limits=np.r_[self._limit_rows],
             name_of_limit=lambda row: public_name(network, *rows[row - network.bus_count]),
-            supply=Supply(references[balance.row], network.bus_count + balance.column, balance.coefficient),
+            supply=Supply(network.references[balance.row], network.bus_count + balance.column, balance.coefficient),
             is_offer=is_offer,
             accepted_w=optimum.columns[: len(is_offer)] * POWER_UNIT_W,
             most_grain_w=rules.most_grain_w,
@@ -299,11 +297,10 @@ class _AngleProgram:
             solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), short_w + over_w, withdrawn_w))
             rest_w = rest_w[3 * len(one) :]
         outages, losses, others = by_field(solved)
-        _, references = np.unique(network.components, return_index=True)
         return CentralSolution(
             accepted_w=power_w[buses : buses + steps.count],
             link_w=power_w[buses + steps.count : buses + steps.count + links],
-            energy_price=solution.duals[references] * MICRO,
+            energy_price=solution.duals[network.references] * MICRO,
             shadow_price=shadow,
             violation_w=violation,
             objective_micro_per_h=solution.objective * POWER_UNIT_W + steps.offset_micro_per_h,
@@ -415,9 +412,7 @@ def _flows(problem: Problem, transfer: PowerTransferFactors, accepted: FloatArra
     injection = _fixed_w(problem) + site_matrix(network, problem.steps.bus) @ accepted
     np.add.at(injection, network.link_to, link)
     np.subtract.at(injection, network.link_from, link)
-    angles = transfer.angles_rad(injection)
-    drop = angles[network.from_bus] - angles[network.to_bus]
-    return np.asarray(network.susceptance_w_per_rad * drop + network.shift_flow_w)
+    return network.flow_w(transfer.angles_rad(injection))
 
 
 def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
@@ -444,21 +439,10 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     limits = solution.outages, solution.losses, tuple(one.at(operation).stated() for one in solution.others)
     partial = Clearing(accepted, target, target, shadow_price, link_w, violation_w, *limits)
     angles = transfer.angles_rad(partial.injection_w(problem).astype(np.float64))
-    prices = _consistent_prices(problem, transfer, solution, from_fixed(partial.added_price(), PRICE_BITS))
+    line_price = solution.shadow_price + from_fixed(partial.added_price(), PRICE_BITS)
+    prices = transfer.congestion_prices(line_price) + solution.energy_price[component]
     return replace(partial, angle=to_fixed(angles, ANGLE_BITS), price=to_fixed(prices, PRICE_BITS))
 
 
 def _whole(power_w: FloatArray) -> IntArray:
     return np.rint(power_w).astype(np.int64)
-
-
-def _consistent_prices(
-    problem: Problem, transfer: PowerTransferFactors, solution: CentralSolution, added_price: FloatArray
-) -> FloatArray:
-    """Return the LMPs that follow from energy and shadow prices.
-
-    The LMPs solve laplacian @ price = incidence^T (susceptance * shadow price) in each component.
-    """
-    network = problem.network
-    pull = np.asarray(network.incidence.T @ (network.susceptance_w_per_rad * (solution.shadow_price + added_price)))
-    return transfer.solve(pull) + solution.energy_price[network.components]

@@ -168,8 +168,7 @@ class Limits(ABC):
 
     def price_component(self, network: DcNetwork, transfer: PowerTransferFactors) -> FloatArray:
         """Return the part of each LMP that these rows cause, in fixed point. It is 0 at reference buses."""
-        pull = network.susceptance_w_per_rad * self.line_price(network.branch_count).astype(np.float64)
-        return transfer.solve(np.asarray(network.incidence.T @ pull))
+        return transfer.congestion_prices(self.line_price(network.branch_count).astype(np.float64))
 
     def check_rows(self, value_w: IntArray, bounds: Bounds, label: Callable[[int], str], rules: MarketRules) -> int:
         """Check the values, violations and shadow prices of the rows. Raises CertificateError.

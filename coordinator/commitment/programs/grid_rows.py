@@ -49,10 +49,7 @@ class NetworkModel:
         self._idle_flow_w = self.flow_w(np.zeros(network.bus_count))
 
     def flow_w(self, injection_w: FloatArray) -> FloatArray:
-        network = self.network
-        angle_rad = self._transfer.angles_rad(injection_w)
-        drop_rad = angle_rad[network.from_bus] - angle_rad[network.to_bus]
-        return np.asarray(network.susceptance_w_per_rad * drop_rad + network.shift_flow_w)
+        return self.network.flow_w(self._transfer.angles_rad(injection_w))
 
     def rows_of_lines(self, period: int, lines: IntArray) -> Rows:
         bounds_w = (limits_w(bound_w[lines]) for bound_w in (self.network.flow_min_w, self.network.flow_max_w))

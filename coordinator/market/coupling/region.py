@@ -597,8 +597,7 @@ class RegionAgent(OfferingRegion):
     def _add_constraints(self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues) -> None:
         """Add the constraints that the result breaks or comes near, and object if it breaks one."""
         network, screen = self._region.network, self._screen
-        drop = angles[network.from_bus] - angles[network.to_bus]
-        own_w = network.susceptance_w_per_rad * drop + network.shift_flow_w
+        own_w = network.flow_w(angles)
         vote.accept &= not self._loaded_lines(own_w, margin=0).size
         margin, more = WATCH_MARGIN if vote.accept else objection_margin(self._current.round), list[int]()
         if screen is not None or self._losses is not None or self._stated.kinds:

@@ -285,9 +285,7 @@ class DirectClearing:
             injection_w -= self._loss_shares @ loss_w
         np.add.at(injection_w, network.link_to, link_w)
         np.subtract.at(injection_w, network.link_from, link_w)
-        angle_rad = self._transfer.angles_rad(injection_w)
-        drop_rad = angle_rad[network.from_bus] - angle_rad[network.to_bus]
-        return np.asarray(network.susceptance_w_per_rad * drop_rad + network.shift_flow_w)
+        return network.flow_w(self._transfer.angles_rad(injection_w))
 
     def _rows(self, factors: FloatArray, low_w: FloatArray, high_w: FloatArray) -> Rows:
         at_link = factors[:, self._network.link_to] - factors[:, self._network.link_from]

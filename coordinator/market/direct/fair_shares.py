@@ -242,7 +242,7 @@ def shared_in_network(
         return solution, columns
     limits = [one for one in (solution.outages, *solution.others, losses) if one]
     transfer, buses = PowerTransferFactors(network), network.bus_count
-    flow_w = network.susceptance_w_per_rad * (network.incidence @ columns[:buses]) + network.shift_flow_w
+    flow_w = network.flow_w(columns[:buses])
     value_w = np.concatenate([flow_w, *(one.matrix(len(flow_w)) @ flow_w for one in limits)])
     found = Steps.of(
         steps.price_micro_per_mwh, steps.width_w, solution.accepted_w, balance_of_sites(network)[steps.bus]

@@ -71,7 +71,7 @@ class FeederProgram:
         self.penalty, self._unit_w = rules.line_violation_micro_per_mwh, max(steps.width_w.sum(), 1) / _SCALE
         self._effects = effects_in(network, limits, steps.bus, angles)
         angle = angles(network.shift_injection_w - np.append(steps.withdrawal_w, 0.0))
-        flow_w = network.susceptance_w_per_rad * (network.incidence @ angle) + network.shift_flow_w
+        flow_w = network.flow_w(angle)
         self._fixed_w = np.concatenate([flow_w, *(one.matrix(len(flow_w)) @ flow_w for one in limits)])
         self._fixed_w -= self._effects.of_move(np.append(np.zeros(steps.count), range_w))
         self._low_w, self._high_w = map(limits_w, bounds_in(network, limits))

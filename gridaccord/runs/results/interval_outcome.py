@@ -230,8 +230,7 @@ class GridStudy:
             price = self._agreed_prices(at_boundary, shadow + added / _FIXED, switched)
             for number in curves:
                 self._put_feeder(number, regions[number], known[number], flow_w, (price, shadow))
-            _, first = np.unique(switched.network.components, return_index=True)
-            energy = price[first][switched.network.components]
+            energy = price[switched.network.references][switched.network.components]
         held = {} if ended.agreement is None else ended.agreement.held_w
         held = {**ended.last_agreed_w, **{number: held_w for number, held_w in held.items() if held_w.any()}}
         alone = {
@@ -337,8 +336,7 @@ class GridStudy:
     def _agreed_prices(self, at_boundary: IntArray, shadow: FloatArray, switched: Switched) -> FloatArray:
         """Return the price at each bus, from the shadow prices and the agreed prices at boundary buses."""
         network, boundary = switched.network, self.grid.boundary_bus
-        weighted = network.susceptance_w_per_rad * shadow[switched.closed]
-        congestion = switched.transfer.solve(np.asarray(network.incidence.T @ weighted, dtype=np.float64))
+        congestion = switched.transfer.congestion_prices(shadow[switched.closed])
         level = np.zeros(int(network.components.max()) + 1)
         agreed = at_boundary / _FIXED
         level[network.components[boundary]] = agreed - congestion[boundary]
@@ -419,8 +417,7 @@ class GridStudy:
         price, energy, shadow = arrays
         own, clearing = self.grid.regions[number], cleared.clearing
         local = clearing.price / _FIXED
-        _, first = np.unique(own.network.components, return_index=True)
-        price[own.buses], energy[own.buses] = local, local[first][own.network.components]
+        price[own.buses], energy[own.buses] = local, local[own.network.references][own.network.components]
         shadow[own.branches] = clearing.shadow_price / _FIXED
 
     def cleared_alone(
@@ -454,8 +451,7 @@ class GridStudy:
         """Return the flow on every branch, positive if it leaves the from-bus. Branches out of service carry 0."""
         network, flow = switched.network, np.zeros(self.grid.network.branch_count)
         angle = switched.transfer.angles_rad(injection_w.astype(np.float64))
-        drop = angle[network.from_bus] - angle[network.to_bus]
-        flow[switched.closed] = network.susceptance_w_per_rad * drop + network.shift_flow_w
+        flow[switched.closed] = network.flow_w(angle)
         return flow
 
     def is_tie(self, branch: int) -> bool:

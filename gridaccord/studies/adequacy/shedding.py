@@ -84,7 +84,7 @@ class SheddingProgram:
         self._low[links] = network.link_min_w / W_PER_MW
         self._high[links] = network.link_max_w / W_PER_MW
         self._low[angles] = -np.inf
-        references = angles[np.unique(network.components, return_index=True)[1]]
+        references = angles[network.references]
         self._low[references] = self._high[references] = 0
         self._shifted_w = network.incidence.T @ network.shift_flow_w
         bounds_w = map(np.append, (network.flow_min_w, network.flow_max_w), interfaces.bounds_w())

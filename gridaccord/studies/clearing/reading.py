@@ -151,8 +151,7 @@ def _prices(
     cut = coupled.cut
     network = cut.network
     names = [region.name for region in cut.members]
-    _, references = np.unique(network.components, return_index=True)
-    energy = price[references][network.components]
+    energy = price[network.references][network.components]
     added = loss_and_voltage_prices(network, limits)
     if coupled.price_reference == "load":
         priced = _priced_demand(coupled, price, _withdrawn_w(coupled, dispatch), dispatch)

@@ -119,6 +119,6 @@ def _saved_dispatch(grid: Grid) -> tuple[dict[str, Identity], FinalDispatch]:
         site=np.array([*(grid.site_position[unit.bus] for unit in units), *range(len(demand_w))]),
         offers=Book.of_curves([Curve(watts(unit.max_mw), ()) for unit in units] + [Curve(0, ())] * len(demand_w)),
         power_w=np.array([*map(saved_power_w, units), *(-load_w for load_w in demand_w.values())], dtype=np.float64),
-        flow_w=network.susceptance_w_per_rad * (network.incidence @ angle_rad) + network.shift_flow_w,
+        flow_w=network.flow_w(angle_rad),
         link_w=np.array([*saved_links_w(grid).values()], dtype=np.float64),
     )

@@ -67,7 +67,7 @@ def _flows(
         injection_w -= losses_as_stated(first_losses(grid, ties), region.schedules[interval], region.name).bus_w
     unshifted_w = injection_w - network.incidence.T @ network.shift_flow_w.astype(np.float64)
     angle_rad = KronReduction(grid).angles(unshifted_w, from_fixed(agreed.boundary_angle[boundary], ANGLE_BITS))
-    flow_w = network.susceptance_w_per_rad * (network.incidence @ angle_rad) + network.shift_flow_w
+    flow_w = network.flow_w(angle_rad)
 
     tie_flow_w = public.tie_flow_w(agreed.boundary_angle)
     export_w = np.zeros(len(ties.boundary_ids), dtype=np.int64)
