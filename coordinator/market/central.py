@@ -36,8 +36,8 @@ from coordinator.market.sites import (
     site_matrix,
     values_at_sites,
 )
-from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, incidence_matrix
 
 MAXIMUM_ROUNDS = 60
 UNSETTLED = f"outages, losses and voltages have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
@@ -166,13 +166,7 @@ def _angle_program(problem: Problem, limits: Sequence[Limits], elastic: bool) ->
     count = limited.shape[0]
     buses, links, stretched = network.bus_count, len(network.link_ids), count if elastic else 0
     injection = site_matrix(network, steps.bus)
-    ends = sp.csr_matrix(
-        (
-            np.repeat([-1.0, 1.0], links),
-            (np.concatenate([network.link_from, network.link_to]), np.tile(np.arange(links), 2)),
-        ),
-        (buses, links),
-    )
+    ends = sp.csr_matrix(incidence_matrix(network.link_to, network.link_from, buses).T)
     flows = limited @ _flow_per_angle(network)
     stretch = sp.identity(stretched, format="csr")
     balance = [-network.laplacian / POWER_UNIT_W, injection, ends, sp.csr_matrix((buses, 2 * stretched))]
@@ -426,11 +420,8 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     group = component_at_sites(component, components, network)[steps.bus]
     link_w = np.clip(np.rint(solution.link_w).astype(np.int64), network.link_min_w, network.link_max_w)
     drawn_w = np.where(group == components, np.rint(solution.accepted_w).astype(np.int64), 0)
-    target = np.zeros(components, dtype=np.int64)
-    np.subtract.at(target, component, injection_at_buses(network, steps.injection_w(drawn_w)))
-    np.add.at(target, component, 0 if solution.losses is None else solution.losses.bus_w)
-    np.add.at(target, component[network.link_from], link_w)
-    np.subtract.at(target, component[network.link_to], link_w)
+    loss_w = 0 if solution.losses is None else solution.losses.bus_w
+    target = sums_by(component, loss_w - problem.injection_w(drawn_w, link_w), components)
     slack = rounding_w(components, converted_steps(network, steps.bus, component))
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
     transfer = PowerTransferFactors(network)

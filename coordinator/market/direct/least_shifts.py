@@ -12,6 +12,7 @@ from functools import cached_property
 import numpy as np
 import scipy.sparse as sp
 
+from coordinator.market.direct.fair_shares import bounds_in
 from coordinator.market.direct.program import limits_w
 from coordinator.market.limits import FlowSums, Limits
 from coordinator.market.linear_program import LinearProgram
@@ -75,10 +76,7 @@ class LeastShifts:
         network = self._network
         of_branches = sp.identity(len(flow_w), format="csr")
         weights = sp.vstack([of_branches, *(limits.matrix(len(flow_w)) for limits in kinds)], format="csr")
-        bounds_w = np.hstack(
-            [(network.flow_min_w, network.flow_max_w), *(limits.bounds_w(network) for limits in kinds)]
-        )
-        fall_w, rise_w = limits_w(bounds_w) - weights @ flow_w
+        fall_w, rise_w = limits_w(np.array(bounds_in(network, kinds))) - weights @ flow_w
         effect = weights @ self._flow_w_per_deg
         effect[np.abs(effect) < _NO_EFFECT_W_PER_DEG] = 0
         low_w = effect @ moved_deg + np.minimum(fall_w, 0) - _ROUNDING_W
