@@ -14,3 +14,8 @@ def sums_by(group: IntArray, values: IntArray, size: int) -> IntArray:
     total = np.zeros(size, dtype=np.int64)
     np.add.at(total, group, values)
     return total
+
+
+def to_whole(values: FloatArray) -> IntArray:
+    """Return the nearest integers, with halves rounded to even."""
+    return np.rint(values).astype(np.int64)

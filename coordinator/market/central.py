@@ -36,7 +36,7 @@ from coordinator.market.sites import (
     site_matrix,
     values_at_sites,
 )
-from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, incidence_matrix
 
 MAXIMUM_ROUNDS = 60
@@ -117,7 +117,7 @@ class NeededRows:
         network, steps = self._problem.network, self._problem.steps.count
         for kind, search in self._searches.items():
             if self.limits[kind].follows_dispatch:
-                power_w = _whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
+                power_w = to_whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
                 operation = self._problem.operation(power_w[:steps], power_w[steps:])
                 self.limits[kind] = self.limits[kind].at(operation)
             flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
@@ -285,9 +285,9 @@ class _AngleProgram:
         for one in self._limits:
             own, first = slice(first, first + len(one)), first + len(one)
             if one.withdrawal is None:
-                solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), _whole(excess_w[own])))
+                solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), to_whole(excess_w[own])))
                 continue
-            withdrawn_w, short_w, over_w = _whole(rest_w[: 3 * len(one)]).reshape(3, -1)
+            withdrawn_w, short_w, over_w = to_whole(rest_w[: 3 * len(one)]).reshape(3, -1)
             solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), short_w + over_w, withdrawn_w))
             rest_w = rest_w[3 * len(one) :]
         outages, losses, others = by_field(solved)
@@ -425,7 +425,7 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     slack = rounding_w(components, converted_steps(network, steps.bus, component))
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
     transfer = PowerTransferFactors(network)
-    shadow_price, violation_w = to_fixed(solution.shadow_price, PRICE_BITS), _whole(solution.violation_w)
+    shadow_price, violation_w = to_fixed(solution.shadow_price, PRICE_BITS), to_whole(solution.violation_w)
     operation = problem.operation(accepted, link_w)
     limits = solution.outages, solution.losses, tuple(one.at(operation).stated() for one in solution.others)
     partial = Clearing(accepted, target, target, shadow_price, link_w, violation_w, *limits)
@@ -433,7 +433,3 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     line_price = solution.shadow_price + from_fixed(partial.added_price(), PRICE_BITS)
     prices = transfer.congestion_prices(line_price) + solution.energy_price[component]
     return replace(partial, angle=to_fixed(angles, ANGLE_BITS), price=to_fixed(prices, PRICE_BITS))
-
-
-def _whole(power_w: FloatArray) -> IntArray:
-    return np.rint(power_w).astype(np.int64)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.market.errors import FixedPointRangeError
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, sums_by
 from topology.units import RATIO_BITS
 
 ANGLE_BITS = 40
@@ -91,11 +91,7 @@ class WideArray:
             raise FixedPointRangeError(
                 f"a sum of {most} products exceeds 2**101; a price or a susceptance is too large"
             )
-        high = np.zeros(size, dtype=np.int64)
-        low = np.zeros(size, dtype=np.int64)
-        np.add.at(high, index, self.high)
-        np.add.at(low, index, self.low)
-        return _normalized(high, low)
+        return _normalized(sums_by(index, self.high, size), sums_by(index, self.low, size))
 
 
 def _check_sum(left: WideArray, right: WideArray) -> None:

@@ -20,7 +20,7 @@ import numpy as np
 from coordinator.market.errors import OfferError
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, dot, exact_sum
 from coordinator.market.quadratic import QuadraticCost
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 
 MICRO = 1_000_000
 CENT_MICRO = MICRO // 100
@@ -429,9 +429,8 @@ class StepTable:
         """The loads. If they are unknown, the demand that has no price limit counts as load."""
         if self.loads is not None:
             return self.loads
-        found = StepLoads(self.width_w * (self.kind == StepKind.SHED), np.zeros_like(self.withdrawal_w))
-        np.add.at(found.withdrawal_w, self.bus, found.width_w)
-        return found
+        width_w = self.width_w * (self.kind == StepKind.SHED)
+        return StepLoads(width_w, sums_by(self.bus, width_w, len(self.withdrawal_w)))
 
     @property
     def count(self) -> int:
@@ -523,8 +522,7 @@ def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
     merged = key[:, order[is_new]]
     step_of_row = np.empty_like(order)
     step_of_row[order] = np.cumsum(is_new) - 1
-    width = np.zeros(merged.shape[1], dtype=np.int64)
-    np.add.at(width, step_of_row, book.width_w)
+    width = sums_by(step_of_row, book.width_w, merged.shape[1])
     shed = np.flatnonzero(book.sheddable_w)
     curtailable = np.flatnonzero(book.injection_w)
     counts = [merged.shape[1], len(shed), len(curtailable)]

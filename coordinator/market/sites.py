@@ -18,7 +18,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.fixed_point import scaled
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, sums_by
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY
 from topology.units import RATIO_BITS
@@ -39,8 +39,7 @@ def price_at_sites(network: DcNetwork, price: IntArray) -> IntArray:
     conversions = network.conversions
     if not conversions.ids:
         return price
-    value = np.zeros(len(conversions.ids), dtype=np.int64)
-    np.add.at(value, conversions.converter, scaled(price[conversions.bus], conversions.ratio))
+    value = sums_by(conversions.converter, scaled(price[conversions.bus], conversions.ratio), len(conversions.ids))
     return np.concatenate([price, value])
 
 
@@ -120,6 +119,4 @@ def rounding_w(components: int, converted: ConvertedSteps) -> IntArray:
     A converter draws whole watts. With a ratio of 3, for example, its output can only change by 3 W at a time.
     Components without converters balance exactly.
     """
-    missed = np.zeros(components, dtype=np.int64)
-    np.add.at(missed, converted.component, (np.abs(converted.ratio) >> RATIO_BITS) + 1)
-    return missed
+    return sums_by(converted.component, (np.abs(converted.ratio) >> RATIO_BITS) + 1, components)

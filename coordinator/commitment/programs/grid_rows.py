@@ -18,7 +18,7 @@ from coordinator.market.direct.program import limits_w
 from coordinator.market.limits import Limits, Operation
 from coordinator.market.offers import MarketRules
 from coordinator.market.sites import site_matrix
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, to_whole
 from topology.dc import DcNetwork, PowerTransferFactors
 
 _OVERLOAD_W = 0.01
@@ -118,7 +118,7 @@ class GridRows:
                 known = kinds[kind]
                 are_losses = known.withdrawal is not None
                 if known.follows_dispatch:
-                    powers_w = _whole(accepted_w[period]), _whole(injection_w[period] + loss_w[period])
+                    powers_w = to_whole(accepted_w[period]), to_whole(injection_w[period] + loss_w[period])
                     known = known.at(Operation(self._periods[period].steps, *powers_w))
                 if (refines_losses or not are_losses) and (better := search(known, flow_w)) is not None:
                     kinds[kind] = better
@@ -136,7 +136,3 @@ class GridRows:
         worst = lines[np.argsort(-excess_w[lines], kind="stable")[:_LINES_AT_ONCE]]
         self._has_row[period][worst] = True
         return worst
-
-
-def _whole(values: FloatArray) -> IntArray:
-    return np.rint(values).astype(np.int64)

@@ -23,7 +23,7 @@ from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepTable
 from coordinator.market.outages import OutageLimits, public_name
 from coordinator.market.sites import site_matrix, values_at_sites
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 from topology.dc import DcNetwork, FlowSum, PowerTransferFactors
 
 _SAME_PRICE_PER_MWH = 1e-7
@@ -174,7 +174,7 @@ class DirectClearing:
             if solved is None:
                 break
             optimum, _, flow_w = solved
-            if rows is None or losses or (better := rows.following(_whole(flow_w), self._rules)) is None:
+            if rows is None or losses or (better := rows.following(to_whole(flow_w), self._rules)) is None:
                 return optimum, rows
             rows = better
         return None
@@ -205,7 +205,7 @@ class DirectClearing:
                 accepted_w[tied] = shared_fairly(steps, self._room(optimum, site_w, site[tied]))
             flow_w = self.flow_w(fixed_w + np.bincount(site, accepted_w, len(fixed_w)), optimum.link_w)
             if problem is not None:
-                operation = problem.operation(_whole(accepted_w), _whole(optimum.link_w))
+                operation = problem.operation(to_whole(accepted_w), to_whole(optimum.link_w))
             if not self.add_reached_limits(flow_w, operation):
                 break
             if problem is not None and number > MAXIMUM_ROUNDS:
@@ -268,7 +268,9 @@ class DirectClearing:
         for kind, first in enumerate(first_limits(self._network)):
             if first.follows_dispatch:
                 self._use(kind, first, 0)
-        steps = StepTable(site, _whole(width_w), _whole(price * MICRO), np.zeros_like(site), -_whole(fixed_w), 0, loads)
+        steps = StepTable(
+            site, to_whole(width_w), to_whole(price * MICRO), np.zeros_like(site), -to_whole(fixed_w), 0, loads
+        )
         return Problem(self._network, steps, self._rules)
 
     def _room(self, optimum: Optimum, site_w: FloatArray, sites: IntArray) -> Room:
@@ -388,13 +390,9 @@ class DirectClearing:
 
         limits = [one.solved(*of_kind(kind, len(one))) for kind, one in enumerate(self._limits)]
         shadow_price, violation_w = of_kind(_LINES, len(flow_w))
-        found = results_of_limits(self._network, _whole(flow_w), shadow_price, violation_w, limits)
+        found = results_of_limits(self._network, to_whole(flow_w), shadow_price, violation_w, limits)
         added = (one.line_price(len(flow_w)) for one in limits if one.shadow_price.any())
         return found, tuple(limits[kind].stated() for kind in self._following), sum(added, shadow_price)
-
-
-def _whole(values: FloatArray) -> IntArray:
-    return np.rint(values).astype(np.int64)
 
 
 def _first_circuit(network: DcNetwork) -> IntArray:
