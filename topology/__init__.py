@@ -3,7 +3,7 @@
 Nothing in this package knows about offers, payments or keys.
 
 codes         the codes of the diagnostics
-arrays        array types
+arrays        array types, rounding, sums by group, and connected components
 units         conversion from megawatts to whole watts
 errors        errors that name the place in the input and the remedy
 account       what became of each kind of record in a file, and of each column

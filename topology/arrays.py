@@ -1,4 +1,4 @@
-"""Array types of the numerical code, and exact sums by group."""
+"""Array types of the numerical code, rounding, exact sums by group, and the connected parts of a graph."""
 
 import numpy as np
 import numpy.typing as npt
@@ -19,3 +19,18 @@ def sums_by(group: IntArray, values: IntArray, size: int) -> IntArray:
 def to_whole(values: FloatArray) -> IntArray:
     """Return the nearest integers, with halves rounded to even."""
     return np.rint(values).astype(np.int64)
+
+
+def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> IntArray:
+    """Return the connected component of each node.
+
+    Components are numbered in the order of their first nodes.
+    """
+    import scipy.sparse as sp  # Imported lazily: the commands of operators start without SciPy.
+
+    edges = sp.csr_matrix((np.ones(len(from_bus)), (from_bus, to_bus)), shape=(bus_count, bus_count))
+    _, labels = sp.csgraph.connected_components(edges, directed=False)
+    _, first, inverse = np.unique(labels, return_index=True, return_inverse=True)
+    rank = np.empty(len(first), dtype=np.int64)
+    rank[np.argsort(first)] = np.arange(len(first))
+    return np.asarray(rank[inverse], dtype=np.int64)

@@ -30,6 +30,7 @@ import scipy.sparse.linalg as spl
 
 from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import component_labels as component_labels
 from topology.composites import BACK
 from topology.errors import GridError
 from topology.grid import (
@@ -626,19 +627,6 @@ def incidence_matrix(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> sp
     return sp.csr_matrix((values, (rows, columns)), shape=(count, bus_count))
 
 
-def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> IntArray:
-    """Return the connected component of each node.
-
-    Components are numbered in the order of their first nodes.
-    """
-    edges = sp.csr_matrix((np.ones(len(from_bus)), (from_bus, to_bus)), shape=(bus_count, bus_count))
-    _, labels = sp.csgraph.connected_components(edges, directed=False)
-    _, first, inverse = np.unique(labels, return_index=True, return_inverse=True)
-    rank = np.empty(len(first), dtype=np.int64)
-    rank[np.argsort(first)] = np.arange(len(first))
-    return np.asarray(rank[inverse], dtype=np.int64)
-
-
 def splitting_branches(network: DcNetwork) -> BoolArray:
     """Return True for each branch whose outage would split the grid."""
     return splitting_lines(network.from_bus, network.to_bus)
@@ -952,7 +940,7 @@ def joint_outage(grid: Grid, outage: NamedOutage, *, has_pickup: bool = False) -
     Only a market with pick-up counts the `varying_demand_mw`, because the grid of chains knows no series.
     """
     place, in_service = grid.bus_position, [one for one in grid.branches if one.in_service]
-    ends = _integers((place[one.from_bus], place[one.to_bus]) for one in in_service).reshape(-1, 2)
+    ends = grid.ends_of(in_service)
     fails = np.array([one.id in outage.branches for one in in_service], dtype=np.bool_)
     part = component_labels(ends[~fails, 0], ends[~fails, 1], len(place))
     used = [bus.id for bus in grid.buses if bus.demand_mw or bus.shunt_mw]

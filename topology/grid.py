@@ -23,7 +23,7 @@ from gridaccord_base.diagnostics import Code, Diagnostic, restored
 from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import Entry, reported
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray, component_labels
 from topology.series import WHOLE_CASE, Actual, Key, Series
 from topology.series import SeriesRow as SeriesRow
 from topology.units import W_PER_MW
@@ -472,6 +472,11 @@ class Grid:
         prefixes |= dict.fromkeys(self.former_parts & prefixes.keys(), PART_OF_LOAD)
         return {unit: resource_name(prefix, unit) for unit, prefix in prefixes.items()}
 
+    def ends_of(self, branches: Sequence[Branch]) -> IntArray:
+        """Return the positions of each branch's two buses; shape (branches, 2)."""
+        pairs = [(self.bus_position[branch.from_bus], self.bus_position[branch.to_bus]) for branch in branches]
+        return np.array(pairs, dtype=np.int64).reshape(-1, 2)
+
     def region_of_site(self, region_of_bus: Sequence[str]) -> dict[str, str]:
         """Return the region of each site, given the region of each bus. A converter belongs where its buses are."""
         regions = dict(zip(self.bus_position, region_of_bus, strict=True))
@@ -492,17 +497,10 @@ class Grid:
     @cached_property
     def islands(self) -> tuple[frozenset[str], ...]:
         """The AC components, largest first. If two have the same size, the one with the earlier bus comes first."""
-        from scipy.sparse import coo_matrix, csgraph
-
-        position = self.bus_position
-        starts = [position[branch.from_bus] for branch in self.branches if branch.in_service]
-        ends = [position[branch.to_bus] for branch in self.branches if branch.in_service]
-        places = np.array(starts, dtype=np.int64), np.array(ends, dtype=np.int64)
-        edges = coo_matrix((np.ones(len(starts)), places), shape=(len(self.buses), len(self.buses)))
-        label = csgraph.connected_components(edges, directed=False)[1].tolist()
-        members = grouped((label[place], bus) for bus, place in position.items())
-        components = [frozenset(buses) for buses in members.values()]
-        return tuple(sorted(components, key=lambda c: (-len(c), min(position[bus] for bus in c))))
+        starts, ends = self.ends_of([branch for branch in self.branches if branch.in_service]).T
+        label = component_labels(starts, ends, len(self.buses)).tolist()
+        members = grouped((label[place], bus) for bus, place in self.bus_position.items())
+        return tuple(sorted(map(frozenset, members.values()), key=len, reverse=True))
 
 
 class CostRow(NamedTuple):

@@ -18,7 +18,6 @@ from pathlib import Path
 import numpy as np
 import pymetis
 import scipy.sparse as sp
-from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
 from topology.composites import BACK
@@ -497,8 +496,7 @@ def _converter_groups(network: DcNetwork) -> IntArray:
     position = {bus: place for place, bus in enumerate(network.bus_ids)}
     pairs = [(position[bus], position[one.bus_ids[1]]) for one in network.feeders for bus in one.bus_ids[2:]]
     near, far = np.c_[[ends.bus, network.bus_count + ends.converter], np.array(pairs, np.int64).reshape(-1, 2).T]
-    joins = sp.csr_matrix((np.ones(len(near)), (near, far)), (sites, sites))
-    return np.asarray(connected_components(joins, directed=False)[1][: network.bus_count], dtype=np.int64)
+    return component_labels(near, far, sites)[: network.bus_count]
 
 
 def _without_empty(parts: IntArray, count: int) -> IntArray:

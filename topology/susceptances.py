@@ -17,7 +17,8 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
-import scipy.sparse as sp
+
+from topology.arrays import component_labels
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -89,8 +90,7 @@ def _is_ordinary(lines: Sequence[Line], bus_count: int) -> bool:
     starts = np.array([line.from_bus for line in lines], dtype=np.int64)
     ends = np.array([line.to_bus for line in lines], dtype=np.int64)
     strengths = np.abs([line.susceptance_w_per_rad for line in lines])
-    edges = sp.coo_matrix((np.ones(len(lines)), (starts, ends)), shape=(bus_count, bus_count))
-    island = sp.csgraph.connected_components(edges, directed=False)[1][starts]
+    island = component_labels(starts, ends, bus_count)[starts]
     is_strong_enough = np.isin(island, island[strengths >= _ORDINARY_W_PER_RAD])
     return bool((is_strong_enough & (strengths <= _STRONG_W_PER_RAD)).all())
 

@@ -69,8 +69,7 @@ def _switching_states(case: Case) -> Iterator[Values]:
 def _any_splits(grid: Grid, outages: Sequence[NamedOutage]) -> bool:
     branches = [branch for branch in grid.branches if branch.in_service]
     ids = [branch.id for branch in branches]
-    from_bus = np.array([grid.bus_position[branch.from_bus] for branch in branches], dtype=np.int64)
-    to_bus = np.array([grid.bus_position[branch.to_bus] for branch in branches], dtype=np.int64)
+    from_bus, to_bus = grid.ends_of(branches).T
     bridges = {(branch,) for branch in compress(ids, splitting_lines(from_bus, to_bus))}
     if any(outage.branches in bridges for outage in outages):
         return True

@@ -204,9 +204,8 @@ def _real_feeders(
     grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData]
 ) -> Iterator[tuple[list[Bus], list[Branch]]]:
     """Yield the buses and branches of each feeder of a grid without terminals, so that `security` moves no head."""
-    position = grid.bus_position
     branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
-    ends = np.array([(position[one.from_bus], position[one.to_bus]) for one in branches], np.int64).reshape(-1, 2)
+    ends = grid.ends_of(branches)
     is_held = np.array([_holds(joined, bus.id) for bus in grid.buses])
     is_firm = is_held & ~_has_small_generators(grid, data, joined)
     for buses, _ in _hanging_parts(ends, is_firm):
