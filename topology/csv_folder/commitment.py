@@ -14,7 +14,7 @@ from topology import codes
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
 from topology.csv_folder.misnamed import OTHER_COMMITMENT_NAMES, file_warning, meant_files
 from topology.csv_folder.reserves import OFFERS, RESERVE_LAYOUTS, RESERVES, offers_of, reserve_rows, reserves_of
-from topology.csv_folder.rows import Folder, Row, rows_of
+from topology.csv_folder.rows import Folder, Row
 from topology.csv_folder.series import series_of
 from topology.errors import GridError
 from topology.grid import MINIMUM, RESERVE, Case, Commitment, ReserveRow, Resource, UnitRules
@@ -54,11 +54,11 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None, *,
         if (name := row.known("id", units)) in found:
             raise row.error(f"unit {name} is given twice", "keep one of the two rows")
         kept = UnitRules(name) if is_before_0_6 else earlier.get(name, UnitRules(name))
-        found[name] = _checked(_rules(row, kept), units[name], row)
+        found[name] = checked_rules(_rules(row, kept), units[name], row)
     for row in sorted(_rows(folder, STARTS, case), key=lambda row: row.number("off_h", 0.0)):
         rules = found.get(name := row.known("unit", units), earlier.get(name, UnitRules(name))._replace(start_costs=()))
         costs = (*rules.start_costs, (row.number("off_h", 0.0), row.number("cost")))
-        found[name] = _checked(rules._replace(start_costs=costs), units[name], row)
+        found[name] = checked_rules(rules._replace(start_costs=costs), units[name], row)
     for name in found.keys() & earlier.keys():
         found[name] = found[name]._replace(start_costs=found[name].start_costs or earlier[name].start_costs)
     reserves, offers = reserves_of(_rows(folder, RESERVES, case), case), offers_of(_rows(folder, OFFERS, case), case)
@@ -76,10 +76,7 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None, *,
 
 
 def _rows(folder: Folder, name: str, case: Case) -> list[Row]:
-    if name not in folder.files:
-        return []
-    table = folder.table(name, COMMITMENT_LAYOUTS[name].columns)
-    return rows_of(table, folder.columns(table, COMMITMENT_LAYOUTS[name]), case.grid.measures)
+    return folder.optional_rows(name, COMMITMENT_LAYOUTS[name], case.grid.measures)
 
 
 def _rules(row: Row, kept: UnitRules) -> UnitRules:
@@ -90,7 +87,8 @@ def _rules(row: Row, kept: UnitRules) -> UnitRules:
     return kept._replace(start_costs=(), **given)
 
 
-def _checked(rules: UnitRules, unit: Resource, row: Row) -> UnitRules:
+def checked_rules(rules: UnitRules, unit: Resource, row: Row) -> UnitRules:
+    """Return the rules of a unit. Raises GridError, which names the row, if they are not valid."""
     for remedy in rules_remedies(rules, unit):
         raise row.error(f"the rules of unit {unit.id} are not valid", remedy)
     return rules

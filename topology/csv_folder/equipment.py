@@ -9,7 +9,7 @@ from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.composites import power_factor_curve
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
-from topology.csv_folder.rows import Folder, Row, rows_of
+from topology.csv_folder.rows import Folder, Row
 from topology.csv_folder.series import series_of
 from topology.grid import (
     DemandPart,
@@ -41,14 +41,6 @@ _IMPOSSIBLE = 100
 """A Q(U) curve with this multiple of its unit's power is in kvar, and may keep the market from settling."""
 
 
-def optional_rows(folder: Folder, file: str, layout: Layout) -> list[Row]:
-    """Return the rows of a file that may be missing."""
-    if file not in folder.files:
-        return []
-    table = folder.table(file, layout.columns)
-    return rows_of(table, folder.columns(table, layout))
-
-
 def by_id(rows: Sequence[Row], known: Container[str] | None) -> Iterator[tuple[str, Row]]:
     """Yield each row with its id. Raises GridError if that is repeated, or not among the `known` ones."""
     seen: set[str] = set()
@@ -63,7 +55,7 @@ def by_id(rows: Sequence[Row], known: Container[str] | None) -> Iterator[tuple[s
 def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], folder: Folder) -> ReactiveData:
     """Return the data with the rows of these files. Each replaces that of its element. Raises GridError."""
     rows = {
-        file: optional_rows(folder, file, layout) for file, layout in EQUIPMENT_LAYOUTS.items() if file != _PART_SERIES
+        file: folder.optional_rows(file, layout) for file, layout in EQUIPMENT_LAYOUTS.items() if file != _PART_SERIES
     }
     for file in ("ranges.csv", "curves.csv"):
         rows[file] = [row for row in rows[file] if row.text("id") not in grid.left_out]
@@ -139,9 +131,7 @@ def _curve(rows: Sequence[Row], max_mw: float) -> ReactiveCurve:
             raise row.error("power_factor is not valid", "give a value such as 0.95, or -0.95 to take reactive power")
     argument, value = filled[0]
     points = tuple(sorted((row.number(argument), row.number(value)) for row in rows))
-    curve = ReactiveCurve("voltage" if argument == "voltage_pu" else "power", points)
-    if problem := curve.problem():
-        raise rows[0].error(*problem)
+    curve = rows[0].checked(ReactiveCurve("voltage" if argument == "voltage_pu" else "power", points))
     most_mvar = max(abs(power_mvar) for _, power_mvar in points)
     if curve.follows == "voltage" and 0 < _IMPOSSIBLE * max_mw < most_mvar:
         raise rows[0].error(f"the curve has {most_mvar:g} Mvar for a unit of {max_mw:g} MW", "give Mvar, not kvar")
@@ -160,16 +150,11 @@ def _tap_changer(row: Row, grid: Grid, to_bus: str) -> TapChanger:
         at_to_bus=row.flag("at_to_bus", False),
         continuous=row.flag("continuous", False),
     )
-    if problem := changer.problem():
-        raise row.error(*problem)
-    return changer
+    return row.checked(changer)
 
 
 def _load_model(row: Row) -> LoadModel:
-    model = LoadModel._make(row.number(column, 0.0) for column in LoadModel._fields)
-    if problem := model.problem():
-        raise row.error(*problem)
-    return model
+    return row.checked(LoadModel._make(row.number(column, 0.0) for column in LoadModel._fields))
 
 
 def _part(row: Row, grid: Grid, taken: Container[str]) -> DemandPart:

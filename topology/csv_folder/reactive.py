@@ -10,7 +10,7 @@ from pathlib import Path
 from gridaccord_base.diagnostics import Diagnostic
 from topology import codes
 from topology.account import Account, Use, beside_model, unmodelled
-from topology.csv_folder.equipment import EQUIPMENT_LAYOUTS, Cells, by_id, equipment_rows, optional_rows, with_equipment
+from topology.csv_folder.equipment import EQUIPMENT_LAYOUTS, Cells, by_id, equipment_rows, with_equipment
 from topology.csv_folder.layout import Layout
 from topology.csv_folder.rows import Folder, Row, csv_files
 from topology.errors import GridError
@@ -86,20 +86,16 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path, stores: Sequence[Store
     with_minimum = set(given.with_minimum)
     charging_pu, conductance_pu = dict(given.charging_pu), dict(given.conductance_pu)
     for name, row in _rows(folder, "buses.csv", grid.bus_position):
-        buses[name] = BusData(**(numbers := _numbers(row)))
+        buses[name] = row.checked(BusData(**(numbers := _numbers(row))))
         (without_limits.discard if numbers.keys() >= _LIMITS else without_limits.add)(name)
         (with_minimum.add if "min_voltage_pu" in numbers else with_minimum.discard)(name)
-        if problem := buses[name].problem():
-            raise row.error(*problem)
     ratios = dict(given.ratios)
     ranges = dict(given.ranges)
     curves = dict(given.curves)
     for name, row in _rows(folder, "units.csv", {*grid.resource_names, *(store.id for store in stores)}):
         ranges.pop(name, None)
         curves.pop(name, None)
-        units[name] = UnitData(**_numbers(row))
-        if problem := units[name].problem():
-            raise row.error(*problem)
+        units[name] = row.checked(UnitData(**_numbers(row)))
         if units[name].regulates and name not in grid.resource_names:
             raise row.error(f"store {name} cannot hold a voltage", "give it equal min_mvar and max_mvar")
     for name, row in _rows(folder, "branches.csv", {branch.id for branch in grid.branches}):
@@ -137,7 +133,7 @@ def _misplaced(path: Path, files: Iterable[str]) -> Iterator[Diagnostic]:
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:
-    return by_id(optional_rows(folder, file, Layout(("id", *_COLUMNS[file]), frozenset({"id"}), ("ratio",))), known)
+    return by_id(folder.optional_rows(file, Layout(("id", *_COLUMNS[file]), frozenset({"id"}), ("ratio",))), known)
 
 
 def _numbers(row: Row) -> dict[str, float]:

@@ -25,16 +25,14 @@ from topology.csv_folder.layout import (
 )
 from topology.csv_folder.misnamed import meant_column
 from topology.errors import GridError
-from topology.grid import (
-    Case,
-    Measure,
-)
+from topology.grid import BusData, Case, LoadModel, Measure, ReactiveCurve, TapChanger, UnitData
 from topology.tables.numbers import CellError, NumberReader, meanings
 from topology.tables.table import Table, header_with, is_notes, read_table
 from topology.tables.text import Notation, keyword
 
 FLAGS = {"true": True, "1": True, "yes": True, "wahr": True, "false": False, "0": False, "no": False, "falsch": False}
 Choice = TypeVar("Choice", bound=str)
+_Record = TypeVar("_Record", BusData, UnitData, TapChanger, ReactiveCurve, LoadModel)
 
 
 def csv_files(folder: Path) -> dict[str, Path]:
@@ -87,6 +85,12 @@ class Row:
 
     def error(self, problem: str, remedy: str) -> GridError:
         return GridError(*self.place, problem, remedy)
+
+    def checked(self, record: _Record) -> _Record:
+        """Return a record that was read from this line, unless the record has a problem."""
+        if problem := record.problem():
+            raise self.error(*problem)
+        return record
 
     def text(self, column: str, default: str | None = None) -> str:
         cell = self.cells.get(column) or default
@@ -183,6 +187,13 @@ class Folder:
         rows = rows_of(table, self.columns(table, layout), measures)
         self.warnings += _names_that_look_alike(rows, sorted(TEXT_COLUMNS.intersection(layout.columns) - {"name"}))
         return rows
+
+    def optional_rows(self, name: str, layout: Layout, measures: Sequence[Measure] = ()) -> list[Row]:
+        """Return the rows of a file that may be missing."""
+        if name not in self.files:
+            return []
+        table = self.table(name, layout.columns)
+        return rows_of(table, self.columns(table, layout), measures)
 
     def columns(self, table: Table, layout: Layout) -> dict[str, int]:
         """Return the positions of the known columns. Others are ignored, unless they look like a misspelling."""

@@ -25,7 +25,7 @@ from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import OTHER_FILES, Account, Known, Use
 from topology.arrays import FloatArray
-from topology.csv_folder.commitment import rules_remedies
+from topology.csv_folder.commitment import checked_rules
 from topology.csv_folder.rows import Folder, Row, csv_files, rows_of
 from topology.errors import GridError
 from topology.grid import (
@@ -337,9 +337,7 @@ def _rules(row: Row, unit: Resource, reserves: Sequence[Row]) -> UnitRules:
         max_reserve_mw=reserve_mw if reserves and reserve_mw < unit.max_mw else None,
         start_costs=tuple(starts.items()) if any(starts.values()) else (),
     )
-    for remedy in rules_remedies(rules, unit) if rules != UnitRules(unit.id) else ():
-        raise row.error(f"the rules of unit {unit.id} are not valid", remedy)
-    return rules
+    return rules if rules == UnitRules(unit.id) else checked_rules(rules, unit, row)
 
 
 def _requirement_mw(folder: Folder, pointer: Row, series: Series) -> FloatArray | None:
