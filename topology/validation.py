@@ -33,26 +33,26 @@ from topology.units import LARGEST_WEIGHT
 
 Element = Bus | Branch | Resource | ControllableLink | Converter | Interface | NamedOutage
 
-_TEXTS: Mapping[type, tuple[str, ...]] = {
-    Bus: ("id", "area", "name", "carrier"),
-    Branch: ("id",),
-    Resource: ("id", "carrier", "kind"),
-    ControllableLink: ("id", "owner"),
-    Converter: ("id",),
-    Interface: ("id",),
-    NamedOutage: ("id",),
+
+class _Kind(NamedTuple):
+    """What errors call a kind of element, and its fields with texts and with numbers."""
+
+    word: str
+    texts: str = "id"
+    numbers: str = ""
+
+
+_KINDS: Mapping[type, _Kind] = {
+    Bus: _Kind("bus", "id area name carrier", "demand_mw shunt_mw base_kv latitude_deg longitude_deg"),
+    Branch: _Kind("branch", "id", "resistance_pu reactance_pu tap shift_deg angle_min_deg angle_max_deg"),
+    Resource: _Kind("unit", "id carrier kind", "min_mw max_mw ramp_mw_per_h"),
+    ControllableLink: _Kind("link", "id owner", "min_mw max_mw"),
+    Converter: _Kind("converter"),
+    Interface: _Kind("interface", "id", "min_mw max_mw"),
+    NamedOutage: _Kind("outage"),
 }
 SHORTEST_REPAIR_H = 0.1
 _MAY_BE_EMPTY = frozenset({"name", "owner"})
-_NUMBERS: Mapping[type, tuple[str, ...]] = {
-    Bus: ("demand_mw", "shunt_mw", "base_kv", "latitude_deg", "longitude_deg"),
-    Branch: ("resistance_pu", "reactance_pu", "tap", "shift_deg", "angle_min_deg", "angle_max_deg"),
-    Resource: ("min_mw", "max_mw", "ramp_mw_per_h"),
-    ControllableLink: ("min_mw", "max_mw"),
-    Converter: (),
-    Interface: ("min_mw", "max_mw"),
-    NamedOutage: (),
-}
 
 
 class _Problem(NamedTuple):
@@ -116,21 +116,7 @@ def has_unusual_converter(grid: Grid) -> bool:
 
 def label(element: Element) -> str:
     """Return the name of an element in errors, such as `bus 101` or `branch 7 (101-102)`."""
-    match element:
-        case Branch():
-            return element.label
-        case Bus():
-            return f"bus {element.id}"
-        case Resource():
-            return f"unit {element.id}"
-        case ControllableLink():
-            return f"link {element.id}"
-        case Converter():
-            return f"converter {element.id}"
-        case Interface():
-            return f"interface {element.id}"
-        case NamedOutage():
-            return f"outage {element.id}"
+    return element.label if isinstance(element, Branch) else f"{_KINDS[type(element)].word} {element.id}"
 
 
 def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
@@ -211,7 +197,7 @@ def _outage_problems(grid: Grid) -> Iterator[_Problem]:
 
 def _text_problems(elements: Iterable[Element]) -> Iterator[_Problem]:
     for element in elements:
-        for field in _TEXTS[type(element)]:
+        for field in _KINDS[type(element)].texts.split():
             value: str = getattr(element, field)
             if not _is_line(value) and not (value == "" and field in _MAY_BE_EMPTY):
                 where = f"{type(element).__name__} {element.id!r}"
@@ -232,7 +218,7 @@ def _duplicates(elements: Iterable[Element]) -> Iterator[_Problem]:
 
 def _number_problems(elements: Iterable[Element]) -> Iterator[_Problem]:
     for element in elements:
-        numbers = [(field, getattr(element, field)) for field in _NUMBERS[type(element)]]
+        numbers = [(field, getattr(element, field)) for field in _KINDS[type(element)].numbers.split()]
         if isinstance(element, Branch):
             numbers += _ratings(element)
         for field, value in numbers:
@@ -252,22 +238,14 @@ def _position_problems(bus: Bus) -> Iterator[_Problem]:
 
 
 def _unknown_buses(grid: Grid) -> Iterator[_Problem]:
-    def missing(element: Element, bus: str) -> _Problem:
-        return _Problem(label(element), f"bus {bus!r} does not exist", "add the bus or correct the id")
-
-    known = grid.bus_position
     connections: tuple[Branch | ControllableLink, ...] = (*grid.branches, *grid.links)
-    for element in connections:
-        for bus in (element.from_bus, element.to_bus):
-            if bus not in known:
-                yield missing(element, bus)
+    ends: list[tuple[Element, str]] = [(line, bus) for line in connections for bus in (line.from_bus, line.to_bus)]
     for converter in grid.converters:
-        for bus in (converter.from_bus, *(output.bus for output in converter.outputs)):
-            if bus not in known:
-                yield missing(converter, bus)
-    for unit in grid.resources:
-        if unit.bus not in grid.site_position:
-            yield missing(unit, unit.bus)
+        ends += ((converter, bus) for bus in (converter.from_bus, *(output.bus for output in converter.outputs)))
+    ends += ((unit, unit.bus) for unit in grid.resources)
+    for element, bus in ends:
+        if bus not in (grid.site_position if isinstance(element, Resource) else grid.bus_position):
+            yield _Problem(label(element), f"bus {bus!r} does not exist", "add the bus or correct the id")
 
 
 def _carrier_problems(grid: Grid) -> Iterator[_Problem]:
