@@ -13,7 +13,7 @@ import numpy as np
 
 from topology.arrays import FloatArray
 from topology.grid import Budget
-from topology.pypsa.elements import Element, Elements, compact
+from topology.pypsa.elements import Element, Elements, compact, divided
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import is_cyclic
 
@@ -36,7 +36,7 @@ class BudgetReader:
         self._stores = stores
         self._store_hours = snapshots.store_hours
         self._hours = np.resize(network.snapshot_weightings["generators"].to_numpy(dtype=np.float64), count)
-        self._order = sorted(range(count), key=snapshots.times.__getitem__) if snapshots.times else [0]
+        self._order = snapshots.order or [0]
         self._weights_h = snapshots.series().weights_h if snapshots.times else np.ones(1)
 
     def of_units(self) -> Iterator[Budget]:
@@ -45,7 +45,7 @@ class BudgetReader:
             for first, counts in self._scenarios() if unit.is_set("e_sum_min", "e_sum_max") else ():
                 lowest = float(np.fmax(_at(unit.optional("e_sum_min"), first), -inf))
                 highest = float(np.fmin(_at(unit.optional("e_sum_max"), first), inf))
-                per_mwh = {name: self._per_weighted_h(_ratio(counts * self._hours, unit["sign"]))}
+                per_mwh = {name: self._per_weighted_h(divided(counts * self._hours, unit["sign"]))}
                 yield Budget(name, lowest, highest, self._weights_h, per_mwh, {}, is_of_unit=True)
 
     def of_limits(self, limits: Iterable[Element]) -> Iterator[Budget]:
@@ -67,7 +67,7 @@ class BudgetReader:
             unit = self._units[name]
             if "efficiency" in unit.curves:
                 return True
-            used_mw = _ratio(unit.result("p"), unit["efficiency"]) if is_primary else unit.result("p")
+            used_mw = divided(unit.result("p"), unit["efficiency"]) if is_primary else unit.result("p")
             uses.append(content[unit.text("carrier")] * (used_mw * hours).sum())
         for name in _members(self._stores, content):
             store = self._stores[name]
@@ -85,7 +85,7 @@ class BudgetReader:
         """Return what one MW of a generator costs in each snapshot, at the saved price of a global constraint."""
         use = self._content(limit, 0)[unit.text("carrier")] * self._hours * self._years(limit, 0)
         if limit.text("type") == "primary_energy":
-            use = _ratio(use, unit["efficiency"])
+            use = divided(use, unit["efficiency"])
         # The releases of PyPSA differ in the sign of this price.
         mu = _at(limit.result("mu"), 0)
         return use * {"<=": abs(mu), ">=": -abs(mu)}.get(limit.text("sense"), -mu)
@@ -111,7 +111,7 @@ class BudgetReader:
                 per_mwh[name] = self._per_weighted_h(factor * counts * self._store_hours)
             elif not limits_co2:  # CO2 counts by the emissions of the units, which a scenario may change.
                 efficiency = unit["efficiency"] if is_primary else np.ones(1)
-                per_mwh[name] = self._per_weighted_h(_ratio(factor * counts * self._hours, efficiency))
+                per_mwh[name] = self._per_weighted_h(divided(factor * counts * self._hours, efficiency))
         constant = _at(limit["constant"], first)
         lowest = -inf if limit.text("sense") == "<=" else constant
         highest = inf if limit.text("sense") == ">=" else constant
@@ -136,7 +136,7 @@ class BudgetReader:
         return np.resize(years * (np.isnan(chosen) | (periods == chosen)), len(self._hours))
 
     def _per_weighted_h(self, per_snapshot: FloatArray) -> FloatArray:
-        return compact(_ratio(per_snapshot[self._order], self._weights_h)).copy()
+        return compact(divided(per_snapshot[self._order], self._weights_h)).copy()
 
 
 def _members(elements: Mapping[str, Element], content: Mapping[str, float]) -> dict[str, float]:
@@ -150,7 +150,3 @@ def _members(elements: Mapping[str, Element], content: Mapping[str, float]) -> d
 
 def _at(values: FloatArray, snapshot: int) -> float:
     return float(values[snapshot % len(values)])
-
-
-def _ratio(dividend: FloatArray, divisor: FloatArray) -> FloatArray:
-    return np.asarray(dividend / np.where(divisor == 0, inf, divisor))

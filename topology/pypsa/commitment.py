@@ -32,7 +32,7 @@ class CommitmentReader:
     """Collects the rules of generators. PyPSA counts times and ramps in snapshots."""
 
     def __init__(self, snapshots: Snapshots, *, is_before_0_6: bool = False) -> None:
-        self._order = sorted(range(len(snapshots.times)), key=snapshots.times.__getitem__)
+        self._order = snapshots.order
         self._rules: list[UnitRules] = []
         self._series: dict[Key, tuple[float, ...]] = {}
         self._hours = min(snapshots.series().durations_s, default=SECONDS_PER_HOUR) / SECONDS_PER_HOUR

@@ -48,7 +48,7 @@ def has_edited_costs(elements: Elements, snapshots: Snapshots, stores: Stores, *
     if "slack" in network.meta:
         return not is_whole_plan
     forgone = dict(_forgone_profits(elements, snapshots, stores))
-    turnover = sum(float(np.abs(_worth(unit, elements) * unit.result("p")).sum()) for unit in elements.of("generators"))
+    turnover = sum(float(np.abs(elements.worth(unit) * unit.result("p")).sum()) for unit in elements.of("generators"))
     accepted = _FORGONE_SHARE * turnover + _TOLERANCE
     if sum(profit for element, profit in forgone.items() if np.abs(saved_power(element)).max() < _TOLERANCE) > accepted:
         return True
@@ -99,11 +99,6 @@ def _forgone_profits(elements: Elements, snapshots: Snapshots, stores: Stores) -
         power_mw = saved_power(element)
         cost_per_mwh = operation.linear + 2 * operation.quadratic * power_mw
         shadow_per_mwh = sum(budgets.shadow_cost(limit, element) for limit in limits) / hours
-        margin = (_worth(element, elements) - cost_per_mwh - shadow_per_mwh).round(2) * np.isfinite(hours)
+        margin = (elements.worth(element) - cost_per_mwh - shadow_per_mwh).round(2) * np.isfinite(hours)
         best_mw = np.select([margin > 0, margin < 0], [operation.high, operation.low], power_mw)
         yield element, float((margin * (best_mw - power_mw).clip(-most_mw, most_mw)).sum())
-
-
-def _worth(element: Element, elements: Elements) -> FloatArray:
-    """Return what an element earns for a MWh at the saved prices of its buses."""
-    return sum((ratio * elements.buses[bus].result("marginal_price") for bus, ratio in element.ports), np.zeros(1))

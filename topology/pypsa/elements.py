@@ -32,6 +32,11 @@ def compact(values: FloatArray) -> FloatArray:
     return values[:1] if (values == values[0]).all() else values
 
 
+def divided(dividend: FloatArray, divisor: FloatArray) -> FloatArray:
+    """Return the quotients, with 0 where the divisor is 0 or not set."""
+    return np.asarray(dividend / np.where(np.abs(divisor) > 0, divisor, np.inf))
+
+
 class _Table:
     """The elements of one kind in one scenario."""
 
@@ -182,6 +187,10 @@ class Elements:
 
     def of(self, *kinds: str) -> list[Element]:
         return [element for kind in kinds for element in self._kinds[kind]]
+
+    def worth(self, element: Element) -> FloatArray:
+        """Return what an element earns for a MWh at the saved prices of its buses."""
+        return sum((ratio * self.buses[bus].result("marginal_price") for bus, ratio in element.ports), np.zeros(1))
 
     def _detach_auxiliary(self) -> None:
         """Let each branch end at its real bus, and turn each link's port for CO2 into a rate of emission."""

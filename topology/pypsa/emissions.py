@@ -14,7 +14,7 @@ import numpy as np
 from gridaccord_base.diagnostics import Diagnostic
 from topology import codes
 from topology.arrays import FloatArray
-from topology.pypsa.elements import STORES, Element, Elements
+from topology.pypsa.elements import STORES, Element, Elements, divided
 from topology.pypsa.operation import Operation
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores, is_cyclic
@@ -55,7 +55,7 @@ class EmissionReader:
 
     def of_content(self, store: Element) -> FloatArray:
         """Return the tonnes in each MWh of a store that bids."""
-        return _ratio(self._of_fuel(store), store["sign"])
+        return divided(self._of_fuel(store), store["sign"])
 
     def of_unit(self, element: Element, operation: Operation, *, is_planned: bool) -> Emission:
         """Return the emission of an element that becomes a unit. Its `operation` is in terms of PyPSA's `p`."""
@@ -75,10 +75,10 @@ class EmissionReader:
         if (~(np.abs(efficiency) > 0) & ((operation.low != 0) | (operation.high != 0))).any():
             self._without_efficiency.append(element.name)
         if sign.any():
-            return Emission(_ratio(of_fuel, efficiency * sign))
+            return Emission(divided(of_fuel, efficiency * sign))
         # An element that injects nothing runs at its cheaper limit (see `Operation.scaled`).
         power = np.where(operation.cost(operation.high) < operation.cost(operation.low), operation.high, operation.low)
-        return Emission(t_per_h=_ratio(of_fuel * power, efficiency))
+        return Emission(t_per_h=divided(of_fuel * power, efficiency))
 
     def _of_fuel(self, element: Element) -> FloatArray:
         carrier = self._carriers.get(element.text("carrier"))
@@ -90,7 +90,7 @@ class EmissionReader:
         power = curve["p_pu"].to_numpy() * generator.capacity[0]
         if not curve["efficiency"].all():
             self._without_efficiency.append(generator.name)
-        t_per_h = _ratio(of_fuel * power, curve["efficiency"].to_numpy())
+        t_per_h = divided(of_fuel * power, curve["efficiency"].to_numpy())
         power_mw = power * generator["sign"][0]
         t_per_mwh = t_per_h[-1:] / power_mw[-1]
         points = zip(power_mw.tolist(), (t_per_h - t_per_mwh * power_mw).round(9).tolist(), strict=True)
@@ -102,7 +102,7 @@ class EmissionReader:
         level = "e" if store.kind == "stores" else "state_of_charge"
         power = store.result("p_set")
         gain_mw = store["inflow"] - power.clip(max=0) * store.optional("efficiency_store", 1.0)
-        gain_mw = gain_mw - _ratio(power.clip(min=0), store.optional("efficiency_dispatch", 1.0))
+        gain_mw = gain_mw - divided(power.clip(min=0), store.optional("efficiency_dispatch", 1.0))
         first_mwh, planned_mwh, gain_mwh, kept, most_mwh, active = np.broadcast_arrays(
             store[f"{level}_initial"],
             store.result(level),
@@ -123,8 +123,4 @@ class EmissionReader:
             left_mwh = before_mwh if begins[number] else before_mwh * kept[number]
             after_mwh = planned_mwh[number] if is_planned else min(left_mwh + gain_mwh[number], most_mwh[number])
             lost_mwh[number] = before_mwh - after_mwh
-        return _ratio(lost_mwh, hours)
-
-
-def _ratio(dividend: FloatArray, divisor: FloatArray) -> FloatArray:
-    return np.asarray(dividend / np.where(np.abs(divisor) > 0, divisor, np.inf))
+        return divided(lost_mwh, hours)

@@ -242,7 +242,7 @@ class Plan:
     """The results of a solved network. `cost_hours` are the weights of its snapshots."""
 
     def __init__(self, elements: Elements, cost_hours: FloatArray) -> None:
-        self._prices = {name: bus.result("marginal_price") for name, bus in elements.buses.items()}
+        self._elements = elements
         self._hours = np.where(cost_hours > 0, cost_hours, np.inf)
 
     def operation(self, element: Element, reason: str) -> Operation:
@@ -262,8 +262,7 @@ class Plan:
         power = saved_power(element)
         cost = saved_cost_per_h(element, operation)
         size = float(np.abs(element.ports[0][1]).max()) or 1.0
-        worth = sum((ratio * self._prices[bus] for bus, ratio in element.ports), np.zeros(1))
-        price = np.clip(worth, -_HIGHEST_PRICE * size, _HIGHEST_PRICE * size).round(6)
+        price = np.clip(self._elements.worth(element), -_HIGHEST_PRICE * size, _HIGHEST_PRICE * size).round(6)
         leeway = max(_LEEWAY_MW / size, _LEEWAY_SHARE * float(np.abs(power).max()))
         low, high = np.maximum(power - leeway, operation.low), np.minimum(power + leeway, operation.high)
         # Limits in whole watts keep the cost exact, even if the price is far above it.

@@ -48,6 +48,8 @@ class Snapshots:
         self._weights_h = self.cost_hours * np.repeat(list(chances.values()), len(weights))
         is_undated = len(self._weights_h) == 1 and not isinstance(network.snapshots[0], datetime)
         self.times = [] if is_undated and not needs_times else self._time_line(network, list(chances))
+        self.order = sorted(range(len(self.times)), key=self.times.__getitem__)
+        """The numbers of the snapshots in order of time."""
         self._columns: dict[Key, FloatArray] = {}
         # Costs that count for fewer hours than energy are discounted. A snapshot without weight counts in no total.
         is_discounted = (cost_hours > 0) & (cost_hours < energy_hours)
@@ -74,23 +76,21 @@ class Snapshots:
         """Return series that are not among those of the case."""
         if not (self.times and columns):
             return Series()
-        order = sorted(range(len(self.times)), key=self.times.__getitem__)
-        times = tuple(self.times[place].isoformat() for place in order)
-        return Series(times, {key: np.resize(values, len(order))[order] for key, values in columns.items()})
+        times = tuple(self.times[place].isoformat() for place in self.order)
+        return Series(times, {key: np.resize(values, len(times))[self.order] for key, values in columns.items()})
 
     def series(self) -> Series:
         """Return all series in order of time. Lengths and weights are stated unless they follow from the times."""
         if not self.times:
             return Series()
-        order = sorted(range(len(self.times)), key=self.times.__getitem__)
-        bare = Series(tuple(self.times[place].isoformat() for place in order))
-        columns = {key: values[order] for key, values in self._columns.items()}
-        hours, lengths_h = self.store_hours[order], bare.weights_h
+        bare = Series(tuple(self.times[place].isoformat() for place in self.order))
+        columns = {key: values[self.order] for key, values in self._columns.items()}
+        hours, lengths_h = self.store_hours[self.order], bare.weights_h
         is_gapless = np.allclose(hours[:-1] * SECONDS_PER_HOUR, bare.steps_s, rtol=0, atol=0.1)
         if is_gapless and hours[-1] > 0 and len(set(bare.steps_s)) > 1:
             columns[DURATION] = lengths_h = hours
-        if not columns or not np.allclose(self._weights_h[order], lengths_h, rtol=1e-9):
-            columns[WEIGHT] = self._weights_h[order]
+        if not columns or not np.allclose(self._weights_h[self.order], lengths_h, rtol=1e-9):
+            columns[WEIGHT] = self._weights_h[self.order]
         if not (self.is_before_0_6 or np.allclose(hours, lengths_h, rtol=0, atol=0.5 / SECONDS_PER_HOUR)):
             columns[STORE_HOURS] = hours
         return Series(bare.times, columns)

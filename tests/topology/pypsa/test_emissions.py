@@ -1,5 +1,6 @@
 """Emissions that are not in proportion to power count as in PyPSA, and pay the price of CO2."""
 
+import numpy as np
 import pandas as pd
 import pytest
 
@@ -7,6 +8,7 @@ import gridaccord as ga
 from tests.support.diagnostics import raised
 from tests.topology.pypsa.support import HOURS, WITHOUT_ADVICE, network_at
 from topology.plausibility import copy_warnings
+from topology.pypsa.elements import divided
 
 pytestmark = [pytest.mark.slow, WITHOUT_ADVICE, pytest.mark.filterwarnings("ignore::gridaccord.StudyWarning")]
 
@@ -89,3 +91,7 @@ def test_a_unit_has_its_fixed_emission_only_while_it_runs():
         "series": pd.DataFrame(series, index=pd.DatetimeIndex(HOURS[:3], tz="UTC")),
     }
     assert tonnes_and_cost(frames, co2_price=30) == [2, 200 + 2 * 30 + 2000]
+
+
+def test_a_divisor_that_is_zero_or_not_set_gives_nothing():
+    assert divided(np.array([6.0]), np.array([2, -3, 0, np.nan])).tolist() == [3, -2, 0, 0]
