@@ -13,6 +13,7 @@ from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.errors import GridError, counted
 
@@ -95,11 +96,7 @@ class Account:
 
     def add_rows(self, kind: str, rows: Mapping[str, Mapping[str, object]], known: Known | None) -> None:
         """Count a table that has the cells of each record by its id. Blank cells and zeros say nothing."""
-        given: dict[str, list[str]] = {}
-        for name, cells in rows.items():
-            for column, cell in cells.items():
-                if cell:
-                    given.setdefault(column, []).append(name)
+        given = grouped((column, name) for name, cells in rows.items() for column, cell in cells.items() if cell)
         self.add_table(kind, [*rows], given, known)
 
     @property

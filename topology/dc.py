@@ -28,6 +28,7 @@ import numpy as np
 import scipy.sparse as sp
 import scipy.sparse.linalg as spl
 
+from gridaccord_base.grouping import grouped
 from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.arrays import component_labels as component_labels
@@ -893,9 +894,7 @@ def selected_outages(grid: Grid) -> list[NamedOutage]:
         return []
     added = {terminal.id for terminal in grid.terminals}
     electric = [one for one in grid.branches if grid.carrier_of[one.from_bus] == ELECTRICITY and one.id not in added]
-    members: dict[str, list[str]] = {}
-    for branch in electric:
-        members.setdefault(branch.outage_group, []).append(branch.id)
+    members = grouped((branch.outage_group, branch.id) for branch in electric)
     known = {group: NamedOutage(group, tuple(ids)) for group, ids in members.items() if group}
     known |= {one.id: known.get(one.outage_group) or NamedOutage(one.id, (one.id,)) for one in electric}
     for named in grid.named_outages:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import Use
 from topology.arrays import FloatArray
@@ -99,15 +99,13 @@ class _Net:
 
     def case(self) -> Case:
         self._account_for_tables()
-        generators_at = defaultdict(list)
-        for row in self._rows("gen"):
-            if row.in_service and not self._draft.is_before_0_6:
-                generators_at[row.text("bus")].append(row)
+        generators = (row for row in self._rows("gen") if row.in_service and not self._draft.is_before_0_6)
+        generators_at = grouped((row.text("bus"), row) for row in generators)
         for row in self._rows("bus"):
             if row.in_service:
                 area = row.text("zone") or "1"
                 self._draft.add_bus(Bus(row.index, area=area, base_kv=row.positive("vn_kv"), name=row.text("name")))
-                self._draft.limit_voltage(row.index, *_voltage_limits_pu([row, *generators_at[row.index]]))
+                self._draft.limit_voltage(row.index, *_voltage_limits_pu([row, *generators_at.get(row.index, ())]))
             else:
                 self._draft.note("buses out of service, left out with their elements", row.index, codes.OUT_OF_SERVICE)
         self._add_units()

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Container, Iterable
 
 import numpy as np
 
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import Use
 from topology.grid import LoadModel
@@ -19,10 +19,7 @@ POWER_KINDS = ("load", "sgen", "storage", "motor", "ward", "xward", "asymmetric_
 
 def add_load_models(draft: Draft, elements: Iterable[Element], varying_buses: Container[str]) -> None:
     """Add the models to a draft that has all its demand. `elements` are those of `POWER_KINDS` in service."""
-    at_bus = defaultdict(list)
-    for row in elements:
-        at_bus[row.text("bus")].append(row)
-    for bus, rows in at_bus.items():
+    for bus, rows in grouped((row.text("bus"), row) for row in elements).items():
         model_of = {row.id: _model(row) for row in rows}
         dependent = [row for row in rows if any(model_of[row.id])]
         bidding = [row.id for row in dependent if row.id in draft.units]

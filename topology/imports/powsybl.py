@@ -13,6 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import Known, Use
 from topology.errors import GridError
@@ -161,10 +162,8 @@ class _Conversion:
 
     def _shares(self) -> dict[str, float]:
         """The library gives each machine the limits of its whole unit. They are shared by rated power, or equally."""
-        machines: dict[str, list[_Row]] = {}
-        for row in () if self._draft.as_before else rows(self._network, "generators"):
-            if unit := row.get("CGMES.GeneratingUnit"):
-                machines.setdefault(unit, []).append(row)
+        generators = () if self._draft.as_before else rows(self._network, "generators")
+        machines = grouped((unit, row) for row in generators if (unit := row.get("CGMES.GeneratingUnit")))
         shares: dict[str, float] = {}
         for unit, own in machines.items():
             if len(own) > 1:
@@ -222,10 +221,8 @@ class _Conversion:
     @cached_property
     def _tap_shifts_deg(self) -> dict[tuple[str, str], list[float]]:
         """The shift at each step of each phase tap changer, by its transformer and the side of three windings."""
-        shifts_deg: dict[tuple[str, str], list[float]] = {}
-        for step in rows(self._network, "phase_tap_changer_steps"):
-            shifts_deg.setdefault((step["id"], step.get("side", "")), []).append(0.0 - step["alpha"])
-        return shifts_deg
+        steps = rows(self._network, "phase_tap_changer_steps")
+        return grouped(((step["id"], step.get("side", "")), 0.0 - step["alpha"]) for step in steps)
 
     def _add_winding(self, row: _Row, leg: str, tail: Bus, head: Bus, ratings: Ratings) -> None:
         """Add a transformer. Its ratio `rho` and angle `alpha` lead from the tail to the impedance at the head."""
@@ -278,10 +275,8 @@ class _Conversion:
 
 def _limits(network: Any, *, of_all_sets: bool) -> dict[tuple[str, str], list[_Row]]:
     """Return the limits of each side that has a permanent one."""
-    limits: dict[tuple[str, str], list[_Row]] = {}
-    for row in rows(network, "loading_limits", show_inactive_sets=of_all_sets):
-        if 0 < row["value"] < _NO_RATING:
-            limits.setdefault((row["element_id"], row["side"]), []).append(row)
+    stated = rows(network, "loading_limits", show_inactive_sets=of_all_sets)
+    limits = grouped(((row["element_id"], row["side"]), row) for row in stated if 0 < row["value"] < _NO_RATING)
     return {side: own for side, own in limits.items() if any(row["acceptable_duration"] == _PERMANENT for row in own)}
 
 
