@@ -238,10 +238,6 @@ class LazyProgram:
         """Return the upper bounds of the balance slacks: first those that add injection, then those that absorb it."""
         return np.where(self._is_callable | self._is_capped, np.inf, 0.0)
 
-    @property
-    def _line_price(self) -> float:
-        return self._program.line_violation_micro_per_mwh / MICRO
-
     def _balance_bounds(self, shift: FloatArray) -> tuple[FloatArray, FloatArray]:
         right_hand_side = (shift[: self._program.component_count] - self._program.base_w) / POWER_UNIT_W
         easing = self.balance_easing_w / POWER_UNIT_W
@@ -254,10 +250,15 @@ class LazyProgram:
             program.gate_max_w[gates] + wider - base
         ) / POWER_UNIT_W
 
+    def _row_bounds(self, shift: FloatArray) -> FloatArray:
+        """Return the lower and the upper bounds of all rows that the solver has."""
+        return np.hstack([self._balance_bounds(shift), self._gate_bounds(self._rows, shift)])
+
     def _append(self, gates: IntArray, shift: FloatArray) -> None:
         lower, upper = self._gate_bounds(gates, shift)
         names = self._program.row_names[self._program.component_count :]
-        penalty = self._line_price * np.where([names[gate].startswith(BUS_ROW) for gate in gates], _BUS_PRICE_FACTOR, 1)
+        line_price = self._program.line_violation_micro_per_mwh / MICRO
+        penalty = line_price * np.where([names[gate].startswith(BUS_ROW) for gate in gates], _BUS_PRICE_FACTOR, 1)
         factors, width = self._program.factors, self._model.column_count
         rows: FloatArray | sp.csr_matrix
         places = None
@@ -340,9 +341,7 @@ class LazyProgram:
 
     def solve(self, shift: FloatArray) -> LazySolution:
         """Solve with the right-hand sides displaced by `shift` (W). `shift` lists the balances, then the gates."""
-        lower, upper = self._balance_bounds(shift)
-        gate_lower, gate_upper = self._gate_bounds(self._rows, shift)
-        self._model.set_row_bounds(np.concatenate([lower, gate_lower]), np.concatenate([upper, gate_upper]))
+        self._model.set_row_bounds(*self._row_bounds(shift))
         while True:
             solution, quantity_w, flow_w = self._solve_accurately(shift)
             solved, new = self._with_all_gates(solution, quantity_w), self._violated(flow_w, shift)
@@ -382,22 +381,15 @@ class LazyProgram:
 
         A row with a price must be at its limit.
         """
-        lower, upper = self._balance_bounds(shift)
-        gate_lower, gate_upper = self._gate_bounds(self._rows, shift)
-        activity = np.concatenate([self._program.balance.sums(quantity_w), flow_w[self._rows]]) - self._stretch(
-            solution
-        )
-        below = np.concatenate([lower, gate_lower]) * POWER_UNIT_W - activity
-        above = activity - np.concatenate([upper, gate_upper]) * POWER_UNIT_W
-        excess_w = np.maximum(below, above)
+        lower_w, upper_w = self._row_bounds(shift) * POWER_UNIT_W
+        activity = np.append(self._program.balance.sums(quantity_w), flow_w[self._rows]) - self._stretch(solution)
+        excess_w = np.maximum(lower_w - activity, activity - upper_w)
         is_priced = np.abs(solution.duals) * MICRO > DUAL_NOISE_MICRO
         return float(np.where(is_priced, np.abs(excess_w), excess_w).max(initial=0.0))
 
     def _violated(self, flow_w: FloatArray, shift: FloatArray) -> IntArray:
         """Return the flowgates that are overloaded but have not been added to the solver yet."""
-        outside = np.ones(len(flow_w), dtype=np.bool_)
-        outside[self._rows] = False
-        gates = np.flatnonzero(outside)
+        gates = np.delete(np.arange(len(flow_w)), self._rows)
         lower, upper = self._gate_bounds(gates, shift)
         excess = np.maximum(flow_w[gates] - upper * POWER_UNIT_W, lower * POWER_UNIT_W - flow_w[gates])
         is_violated = excess > LAZY_TOLERANCE_W
