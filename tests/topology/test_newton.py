@@ -34,7 +34,6 @@ def test_slopes_equal_differences_of_solutions(direction):
     for slopes, value in (
         (flow.voltage_slopes(np.arange(len(power_mva))), lambda one: abs(one.voltage_pu)),
         (flow.current_slopes(ends, branches), lambda one: abs(one.current_mva[ends, branches])),
-        (flow.balance_slopes(), lambda one: one.balance_mw),
     ):
         expected = (value(more) - value(less)) / 2
         assert (slopes.conj() @ change_mva).real == pytest.approx(expected, abs=1e-5 * np.abs(expected).max())

@@ -57,11 +57,8 @@ class Solution:
 
     def voltage_slopes(self, buses: IntArray) -> ComplexArray:
         """Return a row of slopes for the size of the voltage at each of these buses."""
-        return self._slopes_of_unknowns(len(self.voltage_pu) + np.asarray(buses, dtype=np.int64))
-
-    def balance_slopes(self) -> ComplexArray:
-        """Return the slopes of `balance_mw`. Without losses, each real part is -1."""
-        return self._slopes_of_unknowns(np.array([2 * len(self.voltage_pu)])).ravel()
+        unknowns = len(self.voltage_pu) + np.asarray(buses, dtype=np.int64)
+        return self._slopes((unknowns[:, None] == np.arange(2 * len(self.voltage_pu) + 1)).astype(float))
 
     def current_slopes(self, ends: IntArray, branches: IntArray) -> ComplexArray:
         """Return a row of slopes for the size of the current at each of these ends: 0 is a tail, and 1 a head."""
@@ -73,9 +70,6 @@ class Solution:
             gradients[rows, buses] -= part_mva.imag
             gradients[rows, size + buses] += part_mva.real / np.abs(self.voltage_pu[buses])
         return self._slopes(gradients)
-
-    def _slopes_of_unknowns(self, unknowns: IntArray) -> ComplexArray:
-        return self._slopes((unknowns[:, None] == np.arange(2 * len(self.voltage_pu) + 1)).astype(float))
 
     def _slopes(self, gradients: FloatArray) -> ComplexArray:
         """Return the slopes of functions that have these gradients by the unknowns."""
