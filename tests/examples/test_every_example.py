@@ -87,6 +87,7 @@ def test_an_alert_is_judged_alike_in_a_log_and_in_status(tmp_path: Path, monkeyp
     monkeypatch.setattr(alerts, "FREE_BYTES", 2**70)
     monkeypatch.setattr(alerts, "_departed_regions", lambda *_: set())
     monkeypatch.setattr(alerts, "_of_chain", lambda *_: ())
+    monkeypatch.setattr(alerts, "_lagging_versions", lambda *_: ())
     late = SimpleNamespace(clock_ahead_s=-9.0, genesis=SimpleNamespace(name="hub"))
     raised = [*peers.alerts(["beta"], now), *alerts.alerts([late], [], now, tmp_path, "it has no grid")]
     assert [alert.kind for alert in raised] == ["peer", "disk", "clock", "statements"]
