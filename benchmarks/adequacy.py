@@ -28,6 +28,7 @@ from benchmarks.cases import Column, Criterion, conclude, print_table, progress
 from benchmarks.process_clocks import peak_mb
 from gridaccord.api.studies import Study
 from gridaccord.studies.adequacy.sampling import assess
+from gridaccord.studies.tasks.options import TaskOptions
 from topology.arrays import FloatArray
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
@@ -127,7 +128,7 @@ def measured(system: System, samples: int) -> dict[str, Any]:
     """Draw the samples in this process, and return the result with the CPU time and the peak of memory."""
     study = Study(reliability_test_system(system))
     started_s = time.process_time()
-    result = assess(study.scenario, study.case, samples, address="local", workers=1, say=progress)
+    result = assess(study.scenario, study.case, samples, TaskOptions(progress, "local", workers=1))
     sample_s = (time.process_time() - started_s) / samples
     return result.summary() | {"sample_s": sample_s, "memory_mb": peak_mb(os.getpid())}
 

@@ -37,6 +37,7 @@ from gridaccord.studies.adequacy.inputs import WeatherSource
 from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.parts.inputs import Inputs, SentScenario
 from gridaccord.studies.study_folder.folder import StudyFolder
+from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import (
     Diagnostic,
@@ -144,7 +145,7 @@ class Study:
             scenario = _validated(self._document_with(given)).holding(self.scenario)
             rule = None if pricing is None else self._rule(pricing)
             inputs = Inputs(SentScenario(scenario), rule, groups, coupled=coupled, ac=ac)
-            result = self._as_tasks(scenario, inputs, output, address, workers, resume=resume)
+            result = self._as_tasks(scenario, inputs, output, TaskOptions(_say_in_terminal, address, workers, resume))
         else:
             units = units_of(given)
             setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
@@ -180,18 +181,9 @@ class Study:
         """
         from gridaccord.studies.adequacy.sampling import assess
 
-        result = assess(
-            self.scenario,
-            self.case,
-            samples,
-            weather=weather,
-            screen=screen,
-            output=None if output is None else Path(output),
-            resume=resume,
-            address=address,
-            workers=workers,
-            say=_say_in_terminal,
-        )
+        tasks = TaskOptions(_say_in_terminal, address, workers, resume)
+        folder = None if output is None else Path(output)
+        result = assess(self.scenario, self.case, samples, tasks, weather=weather, screen=screen, output=folder)
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
         return result
@@ -228,18 +220,10 @@ class Study:
                 f"{self.scenario.name}: its files have changed since they were read; make a new Study"
             )
         costs = costs_of(investment, life_years, discount_rate, yearly_cost)
+        tasks = TaskOptions(_say_in_terminal, address, workers, resume)
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
             result = value_changes(
-                self.scenario,
-                self.case,
-                Path(path),
-                weather=weather,
-                costs=costs,
-                take_out=take_out,
-                resume=resume,
-                address=address,
-                workers=workers,
-                say=_say_in_terminal,
+                self.scenario, self.case, Path(path), tasks, weather=weather, costs=costs, take_out=take_out
             )
         if output is not None:
             write_benefit(result, Path(output))
@@ -320,32 +304,13 @@ class Study:
         ]
         return document | {"strategies": [*(entry for entry in document["strategies"] if entry["units"]), *added]}
 
-    def _as_tasks(
-        self,
-        scenario: Scenario,
-        inputs: Inputs,
-        output: AnyPath | None,
-        address: str | None,
-        workers: int | None,
-        *,
-        resume: bool,
-    ) -> StudyResult:
+    def _as_tasks(self, scenario: Scenario, inputs: Inputs, output: AnyPath | None, tasks: TaskOptions) -> StudyResult:
         from gridaccord.studies.parts.jobs import run_study  # Ray takes a second to import.
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
             folder = StudyFolder(Path(path))
-            run_study(
-                scenario,
-                self.case,
-                folder,
-                inputs,
-                made_from,
-                resume=resume,
-                address=address,
-                workers=workers,
-                say=_say_in_terminal,
-            )
+            run_study(scenario, self.case, folder, inputs, made_from, tasks)
             return folder.result()
 
     @cached_property

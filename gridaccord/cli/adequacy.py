@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, TaskOptions, Workers
 from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ def adequacy(
     from gridaccord.api.studies import Study
     from gridaccord.studies.adequacy.sampling import assess
 
-    say = progress_printer(quiet)
+    tasks = TaskOptions(progress_printer(quiet), address, workers, resume)
     keys: dict[str, Any] = {"seed": seed, "allow_unread": allow_unread or None}
     study = Study(case, **{key: value for key, value in keys.items() if value is not None})
     scenario = study.scenario.with_strictness(strict, accept)
@@ -64,13 +64,10 @@ def adequacy(
             scenario,
             study.case,
             samples,
+            tasks,
             weather=weather,
             screen=not no_screen,
             output=output,
-            resume=resume,
-            address=address,
-            workers=workers,
-            say=say,
             warn=show_diagnostics,
         )
     except KeyboardInterrupt:

@@ -8,11 +8,11 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, TaskOptions, Workers
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     diagnostics_json,
@@ -86,23 +86,21 @@ def study(
     source = Study(scenario, part_days=part_days) if part_days else Study(scenario)
     settings = source.scenario.with_strictness(strict, accept)
     path = output or new_results_folder(settings.name)
-    tasks: dict[str, Any] = {"resume": resume, "address": address, "workers": workers, "say": say}
+    tasks = TaskOptions(say, address, workers, resume)
     if benefit:
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
         costs = costs_of(*money)
         with _writing(path, say):
-            result = value_changes(
-                settings, source.case, path, weather=weather, costs=costs, take_out=take_out, **tasks
-            )
+            result = value_changes(settings, source.case, path, tasks, weather=weather, costs=costs, take_out=take_out)
         _show_benefit(result, path, as_json=as_json)
         settings.strictness.check(result.diagnostics, result)
         return
     folder = StudyFolder(path)
     inputs = Inputs(SentScenario(settings))
     with _writing(path, say):
-        spans = run_study(settings, source.case, folder, inputs, inputs.identity(settings), **tasks)
+        spans = run_study(settings, source.case, folder, inputs, inputs.identity(settings), tasks)
     totals = folder.totals()
     summary = {
         "study": settings.name,

@@ -11,7 +11,7 @@ from statistics import fmean
 import numpy as np
 
 from actors.cluster.sources import code_versions
-from coordinator.commitment.stage import Say, quiet
+from coordinator.commitment.stage import Say
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
@@ -20,6 +20,7 @@ from gridaccord.studies.adequacy.inputs import WeatherSource, inputs_of
 from gridaccord.studies.adequacy.result import Adequacy, Records, empty_records
 from gridaccord.studies.adequacy.sample import sampled
 from gridaccord.studies.adequacy.year import Year
+from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import Crash, TaskPool
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord_base.diagnostics import Diagnostic
@@ -35,20 +36,18 @@ def assess(
     scenario: Scenario,
     case: Case,
     samples: int,
+    tasks: TaskOptions,
     *,
     weather: WeatherSource | None = None,
     screen: bool = True,
     output: Path | None = None,
-    resume: bool = False,
-    address: str | None = None,
-    workers: int | None = None,
-    say: Say = quiet,
     warn: Callable[[Sequence[Diagnostic]], None] = lambda _: None,
 ) -> Adequacy:
     """Return the adequacy of a scenario. `Study.adequacy` explains the options. Raises GridAccordError.
 
-    `say` gets the progress, and `warn` the warnings about the input before the long work begins.
+    `warn` gets the warnings about the input before the long work begins.
     """
+    say, address, workers, resume = tasks
     if not (isinstance(samples, Integral) and 2 <= samples <= _MOST_SAMPLES):
         raise ConfigurationError(f"samples: {samples!r} is not possible; give 2 to {_MOST_SAMPLES:,}")
     if resume and output is None:
@@ -84,10 +83,6 @@ def _filled(
     total = result.sample_count
     missing = []
     shortages: dict[int, Records] = {}
-
-    def completed() -> Adequacy:
-        return replace(result, shortage_records=np.concatenate([shortages[first] for first in sorted(shortages)]))
-
     for first in range(0, total, _SAMPLES_IN_TASK):
         samples = range(first, min(first + _SAMPLES_IN_TASK, total))
         if folder and (kept := folder.kept(samples)) is not None:
@@ -96,10 +91,8 @@ def _filled(
             missing.append(samples)
     done = total - sum(map(len, missing))
     say(f"drawing {total - done:,} samples" + (f"; {done:,} are kept from before" if done else ""))
-    if not missing:
-        return completed()
     with pool:
-        shared = pool.shared(years)
+        shared = pool.shared(years) if missing else None  # Sharing starts Ray.
         progress = Progress(total, "samples", say, done)
         for samples in missing:
             pool.submit(samples, _task_name(samples), sampled, shared, result.seed, samples, screen)
@@ -111,7 +104,7 @@ def _filled(
                 folder.keep(samples, *records)
             done += len(samples)
             progress.show(done)
-    return completed()
+    return replace(result, shortage_records=np.concatenate([shortages[first] for first in sorted(shortages)]))
 
 
 def _task_name(samples: range) -> str:

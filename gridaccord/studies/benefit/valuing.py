@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from coordinator.commitment.stage import Say, quiet
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.adequacy.inputs import WeatherSource
@@ -15,6 +14,7 @@ from gridaccord.studies.benefit.variants import Pair, Variant, pairs_of
 from gridaccord.studies.parts.inputs import Inputs, SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
 from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
+from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import TaskPool
 from topology.grid import Case
 
@@ -23,14 +23,11 @@ def value_changes(
     scenario: Scenario,
     case: Case,
     output: Path,
+    tasks: TaskOptions,
     *,
     weather: WeatherSource | None = None,
     costs: Costs | None = None,
     take_out: bool = False,
-    resume: bool = False,
-    address: str | None = None,
-    workers: int | None = None,
-    say: Say = quiet,
 ) -> Benefit:
     """Complete the folders of all studies in `output`. `case` has the scenario's series and changes.
 
@@ -38,13 +35,13 @@ def value_changes(
     """
     with TemporaryDirectory() as scratch:
         pairs = pairs_of(scenario, case, weather, output, Path(scratch), take_out=take_out)
-        jobs = [_job(pair, variant, resume=resume) for pair in pairs for variant in (pair.base, pair.project)]
-    with locked_folder(output, create=True), TaskPool(address, workers, say) as pool:
+        jobs = [_job(pair, variant, resume=tasks.resume) for pair in pairs for variant in (pair.base, pair.project)]
+    with locked_folder(output, create=True), TaskPool(tasks.address, tasks.workers, tasks.say) as pool:
         if StudyFolder(output).exists():
             raise StudyFolderError(f"{output}: this folder has a single study; give a new folder")
-        if not resume and any(output.iterdir()):
+        if not tasks.resume and any(output.iterdir()):
             raise FileExistsError(f"{output}: not empty; give a new folder, or --resume to continue its studies")
-        for job in JobRunner(jobs, pool, say).finished():
+        for job in JobRunner(jobs, pool, tasks.say).finished():
             if error := job.error:
                 error.args = (f"{job.folder.path.relative_to(output)}: {error}",)
                 raise error

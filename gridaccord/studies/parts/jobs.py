@@ -22,6 +22,7 @@ from gridaccord.studies.parts.spans import Span, divide
 from gridaccord.studies.parts.worker import Notes, Observe, run_part
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.part import Part
+from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import Crash, TaskPool
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord_base.errors import GridAccordError
@@ -192,16 +193,13 @@ def run_study(
     folder: StudyFolder,
     inputs: Inputs,
     made_from: Mapping[str, Any],
-    *,
-    resume: bool,
-    address: str | None,
-    workers: int | None,
-    say: Say = quiet,
+    tasks: TaskOptions,
 ) -> Sequence[Span]:
     """Complete the folder of a single study, and return its parts. Raises the errors of these and of `JobRunner`."""
-    job = Job(scenario.name, inputs, sent_case(scenario, case), folder, made_from, resume)
-    with locked_folder(folder.path, create=True), TaskPool(address, workers if scenario.part_days else 1, say) as pool:
-        for finished in JobRunner([job], pool, say).finished():
+    job = Job(scenario.name, inputs, sent_case(scenario, case), folder, made_from, tasks.resume)
+    workers = tasks.workers if scenario.part_days else 1
+    with locked_folder(folder.path, create=True), TaskPool(tasks.address, workers, tasks.say) as pool:
+        for finished in JobRunner([job], pool, tasks.say).finished():
             if finished.error:
                 raise finished.error
     return job.spans

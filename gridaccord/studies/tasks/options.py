@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Callable
+from typing import Annotated, NamedTuple
 
 import typer
 
@@ -18,3 +19,12 @@ Address = Annotated[
 Workers = Annotated[
     int | None, typer.Option(min=1, help="The most tasks that run at a time. Default: one on each core.")
 ]
+
+
+class TaskOptions(NamedTuple):
+    """Where the tasks of a study run, and whether they continue in its folder. `say` gets their progress."""
+
+    say: Callable[[str], None]
+    address: str | None = None
+    workers: int | None = None
+    resume: bool = False

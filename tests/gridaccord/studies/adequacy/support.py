@@ -2,8 +2,10 @@
 
 import pandas as pd
 
+from coordinator.commitment.stage import quiet
 from gridaccord import Study
 from gridaccord.studies.adequacy.sampling import assess
+from gridaccord.studies.tasks.options import TaskOptions
 
 COLUMNS = {
     "buses": "id area",
@@ -28,9 +30,9 @@ def frames(series, step="h", buses=("aa",), **tables):
     return case | {"series": table.set_axis(pd.date_range("2030-01-01", periods=len(table), freq=step, tz="UTC"))}
 
 
-def adequacy(source, samples=2, **options):
+def adequacy(source, samples=2, *, say=quiet, resume=False, **options):
     study = source if isinstance(source, Study) else Study(source)
-    return assess(study.scenario, study.case, samples, workers=1, **options)
+    return assess(study.scenario, study.case, samples, TaskOptions(say, workers=1, resume=resume), **options)
 
 
 def figures(result):
