@@ -127,10 +127,15 @@ def read_settings(
         raise ConfigurationError(f"{path}: {line}is not YAML; check indentation, brackets and quotes") from None
     except ValueError as error:
         raise ConfigurationError(f"{path}: has a number that cannot be read: {error}") from None
-    try:
-        settings = kind.model_validate(content)
-    except ValidationError as error:
-        raise ConfigurationError(f"{path}: {explain(error, kind, content)}") from None
+    settings = validated(kind, content, f"{path}: ")
     if cached:
         _IN_USE[kind, text] = settings
     return settings
+
+
+def validated(kind: type[_Settings], content: object, prefix: str = "") -> _Settings:
+    """Check the values of settings. Raises ConfigurationError with the `prefix` and the name of the faulty setting."""
+    try:
+        return kind.model_validate(content)
+    except ValidationError as error:
+        raise ConfigurationError(prefix + explain(error, kind, content)) from None

@@ -15,8 +15,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from pydantic import ValidationError
-
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
 from gridaccord.api.examples import EXAMPLES, example_folder
@@ -43,7 +41,7 @@ from gridaccord_base.diagnostics import (
     Diagnostic,
 )
 from gridaccord_base.errors import ConfigurationError, GridAccordError
-from gridaccord_base.setting_errors import explain
+from gridaccord_base.settings import validated
 from gridaccord_base.text import suggestion
 from gridaccord_base.verdicts import DiagnosticWarning, diagnostic_lines
 from topology.csv_folder import write_csv_folder
@@ -99,7 +97,7 @@ class Study:
         for store in stores:
             key, entry = _store_entry(store)
             document[key] = [*document.get(key, ()), entry]
-        scenario = resolved_paths(_validated(document), Path(), keys).holding(held)
+        scenario = resolved_paths(validated(Scenario, document), Path(), keys).holding(held)
         self.case = scenario.completed(case, hours)
         self.scenario = _for_hours(scenario, self.case, hours)
         self._files_as_read = scenario.file_states
@@ -142,7 +140,7 @@ class Study:
         for line in diagnostic_lines(self.scenario.devices.notes_on_defaults):
             _say_in_terminal(line)
         if self.scenario.part_days or (output, address, workers) != (None, None, None):
-            scenario = _validated(self._document_with(given)).holding(self.scenario)
+            scenario = validated(Scenario, self._document_with(given)).holding(self.scenario)
             rule = None if pricing is None else self._rule(pricing)
             inputs = Inputs(SentScenario(scenario), rule, groups, coupled=coupled, ac=ac)
             result = self._as_tasks(scenario, inputs, output, TaskOptions(_say_in_terminal, address, workers, resume))
@@ -282,7 +280,7 @@ class Study:
         document = self._document_with(given) | {"pricing": "nodal"}
         if address is not None and not in_process:
             document["cluster"]["address"] = _reachable(address)
-        scenario = _validated(document)
+        scenario = validated(Scenario, document)
         folder = new_results_folder(scenario.name) if output is None else Path(output)
         held = self.scenario.held_case or self.case
         held = _with_actual_file(held) if scenario.day_ahead else held
@@ -353,13 +351,6 @@ def _store_entry(store: Store) -> tuple[str, dict[str, object]]:
     if type(store) in _KEY_OF_STORE:
         return _KEY_OF_STORE[type(store)], store.model_dump(mode="json")
     return _KEY_OF_STORE[OwnStore], {**store.model_dump(include={*Store.model_fields}), "class": store}
-
-
-def _validated(document: Mapping[str, object]) -> Scenario:
-    try:
-        return Scenario.model_validate(document)
-    except ValidationError as error:
-        raise ConfigurationError(explain(error, Scenario, document)) from None
 
 
 def _for_hours(scenario: Scenario, case: Case, hours: float | None) -> Scenario:

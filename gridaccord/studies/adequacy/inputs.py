@@ -10,7 +10,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Annotated, Any
 
-from pydantic import Field, JsonValue, ValidationError
+from pydantic import Field, JsonValue
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.inputs.series_files.codes import SERIES_IN_OTHER_CURRENCY
@@ -28,8 +28,7 @@ from gridaccord_base.diagnostics import (
     without,
 )
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.setting_errors import explain
-from gridaccord_base.settings import Strict, read_settings
+from gridaccord_base.settings import Strict, read_settings, validated
 from topology import codes as grid_codes
 from topology.csv_folder.reading import with_files_used
 from topology.errors import GridError
@@ -226,10 +225,7 @@ def _read_weather(source: WeatherSource) -> dict[str, list[SeriesFile]]:
         weather = read_settings(Path(source), Weather, refuse_repeats=True)
         folder = Path(source).parent
     else:
-        try:
-            weather = Weather.model_validate({"years": source})
-        except ValidationError as error:
-            raise ConfigurationError(f"weather: {explain(error, Weather, {'years': source})}") from None
+        weather = validated(Weather, {"years": source}, "weather: ")
         folder = Path()
     return {
         name: [entry.model_copy(update={"file": folder / entry.file}) for entry in entries]

@@ -6,12 +6,11 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Annotated
 
-from pydantic import Field, ValidationError
+from pydantic import Field
 
 from gridaccord.studies.adequacy.inputs import LONGEST_YEAR_H, SHORTEST_YEAR_H
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.setting_errors import explain
-from gridaccord_base.settings import Strict
+from gridaccord_base.settings import Strict, validated
 
 HOURS_PER_YEAR = 8760
 
@@ -59,10 +58,7 @@ def costs_of(
         raise ConfigurationError(f"{next(iter(given))} needs an investment; give the cost of building the project")
     if isinstance(discount_rate, float | int) and discount_rate >= 1:
         raise ConfigurationError("discount_rate: this is a share and no percentage; give 0.04 for 4 %")
-    try:
-        return Costs.model_validate(given)
-    except ValidationError as error:
-        raise ConfigurationError(explain(error, Costs, given)) from None
+    return validated(Costs, given)
 
 
 def periods_per_year(hours: float) -> float:
