@@ -20,8 +20,9 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
+from gridaccord.studies.tasks.options import INTERRUPTED, NewFolder
 from gridaccord.studies.tasks.progress import Progress
-from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
+from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts
 from gridaccord_base.verdicts import StrictError
 
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from gridaccord.runs.runner.driver import Run
     from gridaccord.runs.runner.events import Value
 
-_INTERRUPTED = 130
 _FAULT_VERBS = {"fault": "begins", "recovered": "ends"}
 _CLAIM_WIDTH = 100
 _SMALL_MW = 10
@@ -40,16 +40,13 @@ def run(
     scenario: Annotated[
         Path, typer.Argument(metavar="SCENARIO", help="A YAML file. `gridaccord example` lists some to begin with.")
     ],
-    output: Annotated[
-        Path | None,
-        typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/."),
-    ] = None,
+    output: NewFolder = None,
     resume: Annotated[bool, typer.Option("--resume", help="Continue the run in --output.")] = False,
     in_process: Annotated[
         bool, typer.Option("--in-process", help="Run everything in this process, without Ray. For small scenarios.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     ac: Annotated[bool, typer.Option("--ac", help="Also check the schedules with an AC power flow.")] = False,
     strict: Strict = False,
     accept: Accept = None,
@@ -66,7 +63,7 @@ def run(
         result = running.run(given, folder, resume=resume, in_process=in_process, listener=progress, ac=ac)
     except (KeyboardInterrupt, asyncio.CancelledError):
         echo(f"interrupted; continue with: {again}", err=True)
-        raise typer.Exit(_INTERRUPTED) from None
+        raise typer.Exit(INTERRUPTED) from None
     except StrictError as error:
         if isinstance(error.result, running.RunResult):
             _show(error.result, as_json, _commitment_note(given, RunFolder(folder)))
@@ -117,7 +114,7 @@ class _Progress(running.RunListener):
     """Prints the progress of the run on standard error."""
 
     def __init__(self, quiet: bool) -> None:
-        self._quiet = quiet
+        self._print = progress_printer(quiet)
         self._columns = ""
         self._unit_of_time = "s"
         self._done = 0
@@ -135,8 +132,7 @@ class _Progress(running.RunListener):
 
     def say(self, line: str) -> None:
         """Print a line, unless progress output is turned off."""
-        if not self._quiet:
-            echo(line, err=True)
+        self._print(line)
 
     def heading(self, prepared: Run) -> None:
         """Print the size of the run and the warnings about its case."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, TaskOptions, Workers
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, TaskOptions, Workers
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     diagnostics_json,
@@ -37,9 +37,7 @@ _SHOWN = (
 
 def study(
     scenario: Annotated[Path, typer.Argument(metavar="SCENARIO", help="A scenario, or a case in any format.")],
-    output: Annotated[
-        Path | None, typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/.")
-    ] = None,
+    output: NewFolder = None,
     part_days: Annotated[
         int | None, typer.Option(min=1, help="Run parts of this many days side by side. Default: the key `part_days`.")
     ] = None,

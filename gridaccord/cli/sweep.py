@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, Workers
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     note_texts,
@@ -53,10 +53,7 @@ GAP_MOST = 1e-6
 
 def sweep(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="A YAML file; see docs/reference/scenario.md.")],
-    output: Annotated[
-        Path | None,
-        typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/."),
-    ] = None,
+    output: NewFolder = None,
     resume: Annotated[bool, typer.Option("--resume", help="Continue the sweep in --output.")] = False,
     address: Address = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,

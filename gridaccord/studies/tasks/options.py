@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Annotated, NamedTuple
 
 import typer
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C."""
+NewFolder = Annotated[
+    Path | None, typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/.")
+]
 Address = Annotated[
     str | None,
     typer.Option(
