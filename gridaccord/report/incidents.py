@@ -98,9 +98,7 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
-    counts = write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows})
-    complete_manifest(run, counts)
-    return counts
+    return complete_manifest(run, write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows}))
 
 
 def read_diagnostics(run: Path) -> list[Diagnostic]:

@@ -191,9 +191,7 @@ def write_performance(run: Path) -> dict[str, int]:
         MESSAGES.name: list(measured.message_rows()),
         LATENCIES.name: list(measured.latency_rows()),
     }
-    counts = write_tables(run / FOLDER, (PERFORMANCE, MESSAGES, LATENCIES), rows)
-    complete_manifest(run, counts)
-    return counts
+    return complete_manifest(run, write_tables(run / FOLDER, (PERFORMANCE, MESSAGES, LATENCIES), rows))
 
 
 def _with_stored_disk_use(run: Path, rows: Iterable[Row]) -> list[Row]:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from types import TracebackType
 from typing import Self, TextIO
 
+from coordinator.ledger.storage.files import ClosableFile
 from coordinator.runtime import runtime
 
 Value = str | int | float | bool | None | Mapping[str, object] | list[object]
 
 
-class Events:
+class Events(ClosableFile):
     """Appends each event to a file as soon as it happens. `listener` gets the kind and the fields of the event."""
 
     def __init__(self, path: Path, listener: Callable[[str, Mapping[str, Value]], None]) -> None:
@@ -26,9 +26,7 @@ class Events:
         self._file = self._path.open("a", encoding="utf-8")
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def close(self) -> None:
         self._file.close()
 
     @property

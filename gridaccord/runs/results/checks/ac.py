@@ -64,8 +64,7 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
     rows["ac_assumptions"] += check.assumptions.items()
     counts = write_tables(run / FOLDER, (*AC_TABLES, AC_OUTAGES) if security else AC_TABLES, rows)
     store_diagnostics(run, Origin.AC_CHECK, check.assumptions)
-    complete_manifest(run, counts)
-    return counts
+    return complete_manifest(run, counts)
 
 
 def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:

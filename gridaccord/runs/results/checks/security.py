@@ -69,8 +69,7 @@ def write_security_check(record: RunRecord) -> dict[str, int]:
     if (security := RunSecurity.of(record)) is None:
         return {}
     counts = write_rows(record.folder.path / FOLDER, SECURITY_TABLES, _named_rows(record, security))
-    complete_manifest(record.folder.path, counts)
-    return counts
+    return complete_manifest(record.folder.path, counts)
 
 
 def _named_rows(record: RunRecord, security: RunSecurity) -> Iterator[tuple[str, Row]]:

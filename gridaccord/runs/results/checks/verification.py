@@ -118,6 +118,4 @@ def write_verification(run: Path, verification: Verification) -> dict[str, int]:
         "outages": list(verification.outages),
         "limits": list(verification.limits),
     }  # fmt: skip
-    counts = write_tables(run / FOLDER, PROOFS, rows)
-    complete_manifest(run, counts)
-    return counts
+    return complete_manifest(run, write_tables(run / FOLDER, PROOFS, rows))

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.storage.files import replace_file
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import is_home
 from gridaccord.runs.results.events import Event, read_events
@@ -92,13 +93,12 @@ def _add_suspended(hub: HubHistory, regions: Sequence[RegionHistory]) -> None:
         hub.ended.insert(place, ended)
 
 
-def complete_manifest(run: Path, counts: dict[str, int]) -> None:
-    """Add row counts to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
+def complete_manifest(run: Path, counts: dict[str, int]) -> dict[str, int]:
+    """Add row counts to manifest.json, under `tables`, and return them. Raises RunError if the file is not JSON."""
     path, manifest = run / MANIFEST, FORMAT.stamped(_manifest(run))
     manifest["tables"] = {**manifest.get("tables", {}), **counts}
-    partial = path.with_name(f"{MANIFEST}.partial")
-    partial.write_text(json.dumps(manifest, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    partial.replace(path)
+    replace_file(path, json.dumps(manifest, indent=2, ensure_ascii=False).encode() + b"\n")
+    return counts
 
 
 def price_reference(run: Path) -> str:

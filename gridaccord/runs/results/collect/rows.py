@@ -88,8 +88,7 @@ def write_record(record: RunRecord) -> dict[str, int]:
     run = record.folder.path
     planned = DAY_AHEAD_TABLES if any(region.day_ahead.days for region in record.regions) else ()
     counts = write_rows(run / FOLDER, (*TABLES, *planned), _named_rows(record), unless_empty=OPTIONAL_TABLES)
-    complete_manifest(run, counts)
-    return counts
+    return complete_manifest(run, counts)
 
 
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:
