@@ -13,7 +13,7 @@ from math import nan
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
-from gridaccord.studies.clearing.coupled import IntervalResult, NamedPower, Penalties, UnitDispatch
+from gridaccord.studies.clearing.coupled import IntervalResult, Penalties, UnitDispatch
 from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport
 from topology.grid import Resource
 from topology.series import SECONDS_PER_HOUR
@@ -102,26 +102,29 @@ class RunSummary:
         )
 
 
-@dataclass(frozen=True, slots=True)
 class _IntervalFigures:
     """The figures of one interval for the totals, with the costs of all its hours. Energies are added up separately."""
 
-    hours: float
-    objective: float
-    production_cost: float
-    rounds: int
-    bytes_sent: int
-    seconds: float
-    disclosed_share: float
-    gap: float
-    gap_relative: float
-    lmp_min: float
-    lmp_max: float
-    real_range: tuple[float, float]
-    region_prices: tuple[PricedDemand, ...]
-    region_lmp_mean: tuple[float, ...]
-    tie_bound: bool
-    commitment: CommitmentReport
+    def __init__(self, result: IntervalResult, commitment: CommitmentReport) -> None:
+        self.hours = result.interval.energy_hours
+        self.objective = result.objective * result.interval.hours
+        self.production_cost = result.production_cost * result.interval.hours
+        self.rounds = result.rounds
+        self.bytes_sent = result.bytes_sent
+        self.seconds = result.seconds
+        self.disclosed_share = result.disclosed_share
+        self.gap = result.gap
+        self.gap_relative = result.gap_relative or 0.0
+        self.lmp_min = result.lmp_min
+        self.lmp_max = result.lmp_max
+        self.real_range = result.real_range()
+        self.region_prices = tuple(
+            PricedDemand(region.lmp_weighted, region.priced_mw * result.interval.energy_hours)
+            for region in result.regions
+        )
+        self.region_lmp_mean = tuple(region.lmp_mean for region in result.regions)
+        self.tie_bound = bool(result.congested_ties)
+        self.commitment = commitment
 
 
 def commitment_note(relaxed_minimum: bool) -> str:
@@ -145,7 +148,7 @@ def summarize(
     for result in results:
         hours = result.interval.energy_hours
         names = tuple(region.label for region in result.regions)
-        figures.append(_figures(result, _commitment(unit_of, previous, result)))
+        figures.append(_IntervalFigures(result, _commitment(unit_of, previous, result)))
         for tie in result.congested_ties:
             tie_hours[tie.name] += hours
         for limit in (*result.outages, *result.unpriced_outages):
@@ -157,7 +160,8 @@ def summarize(
         penalties = penalties.plus(result.penalties, result.interval.hours)
         co2_t += result.co2_t_per_h * hours
         for energy, powers in ((curtailed, result.curtailed), (shed, result.shed), (violations, result.violations)):
-            _add_energy(energy, powers, hours)
+            for power in powers:
+                energy[power.name] += power.mw * hours
         previous = result
     prices = zip(*(one.region_prices for one in figures), strict=True)
     means = zip(*(one.region_lmp_mean for one in figures), strict=True)
@@ -198,35 +202,6 @@ def summarize(
             note=commitment_note(relaxed_minimum),
         ),
     )
-
-
-def _figures(result: IntervalResult, commitment: CommitmentReport) -> _IntervalFigures:
-    return _IntervalFigures(
-        hours=result.interval.energy_hours,
-        objective=result.objective * result.interval.hours,
-        production_cost=result.production_cost * result.interval.hours,
-        rounds=result.rounds,
-        bytes_sent=result.bytes_sent,
-        seconds=result.seconds,
-        disclosed_share=result.disclosed_share,
-        gap=result.gap,
-        gap_relative=result.gap_relative or 0.0,
-        lmp_min=result.lmp_min,
-        lmp_max=result.lmp_max,
-        real_range=result.real_range(),
-        region_prices=tuple(
-            PricedDemand(region.lmp_weighted, region.priced_mw * result.interval.energy_hours)
-            for region in result.regions
-        ),
-        region_lmp_mean=tuple(region.lmp_mean for region in result.regions),
-        tie_bound=bool(result.congested_ties),
-        commitment=commitment,
-    )
-
-
-def _add_energy(energy_mwh: defaultdict[str, float], powers: Iterable[NamedPower], hours: float) -> None:
-    for power in powers:
-        energy_mwh[power.name] += power.mw * hours
 
 
 def _commitment(
