@@ -28,6 +28,7 @@ from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.runs.runner.daily_plans import DailyPlans, NextDay, PlanningThread
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.network import Network
+from gridaccord.runs.runner.partitions import silent_in
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
 from gridaccord_base.diagnostics import Diagnostic
@@ -251,11 +252,7 @@ class Driver:
         Their gateways start only after those of the other regions have finished. By then the hub has excluded the
         silent regions, so each of them clears its own market.
         """
-        named = {
-            fault.region
-            for fault in self._run.scenario.faults
-            if fault.kind is FaultKind.SILENT and fault.lasts(number)
-        }
+        named = silent_in(self._run.scenario.faults, number)
         return [region for region in self._regions if region in named]
 
     async def _announce(self, number: int, heights: Mapping[str, int]) -> None:

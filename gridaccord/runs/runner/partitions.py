@@ -57,6 +57,11 @@ class Partition:
         return ""
 
 
+def silent_in(faults: Sequence[Fault], number: int) -> set[str]:
+    """Return the regions that are silent in an interval."""
+    return {str(fault.region) for fault in faults if fault.kind is FaultKind.SILENT and fault.lasts(number)}
+
+
 def cut_off_in(committees: Committees, faults: Sequence[Fault], number: int) -> set[str]:
     """Return the regions that lose their hub for some time of an interval. Timed partitions end one after another."""
     lasting = [fault for fault in faults if fault.kind is FaultKind.PARTITION and fault.lasts(number)]

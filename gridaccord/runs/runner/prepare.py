@@ -35,6 +35,7 @@ from gridaccord.runs.runner.driver import Run
 from gridaccord.runs.runner.grid_changes import feeder_changes, grid_changes
 from gridaccord.runs.runner.groups import can_begin, check_fits, groups_of, runs_as_tree
 from gridaccord.runs.runner.network import check_network_faults, network_warnings
+from gridaccord.runs.runner.partitions import silent_in
 from gridaccord.runs.runner.real_time import (
     anchor_ratings_w,
     one_stage_of,
@@ -130,7 +131,8 @@ def prepare(
     if scenario.commitment and case is None and not is_daily:
         days, market = stored_plans(folder, market), as_planned(folder, market)
     elif case is not None and _needs_rehearsal(scenario, market):
-        rehearsal = rehearse(scenario, case, begin_planning(), about_rehearsal.extend)
+        rehearsal = rehearse(scenario, case, begin_planning())
+        about_rehearsal += rehearsal.planning_warnings
         if scenario.day_ahead:
             days, courses, targets = two_stages_of(rehearsal)
             store_real_time(folder, courses)
@@ -317,9 +319,8 @@ def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: 
     The hub begins an interval once two regions have sent it a hash of their offers. If only one of several regions took
     part, the interval would never begin.
     """
-    silences = [fault for fault in scenario.faults if fault.kind is FaultKind.SILENT]
     for number in range(intervals):
-        silent = {fault.region for fault in silences if fault.lasts(number)}
+        silent = silent_in(scenario.faults, number)
         if silent and regions - len(silent) < MEMBERS_TO_BEGIN:
             problem = (
                 f"only {regions - len(silent)} of {regions} regions take part in interval {number}, and two are needed"

@@ -6,7 +6,6 @@ A run in one stage is rehearsed too if it has strategies, because its plans depe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from pydantic import TypeAdapter, ValidationError
@@ -26,13 +25,10 @@ from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
-from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
 _FILE = "real_time.json"
-_Warn = Callable[[Iterable[Diagnostic]], None]
-"""Gets what the plans of a rehearsal could not achieve."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,12 +80,11 @@ def one_stage_of(rehearsal: Simulation) -> tuple[list[PlannedDay], dict[str, lis
     return days, rehearsal.setting.tables.outlook.targets()
 
 
-def rehearse(scenario: Scenario, case: Case, say: Say, warn: _Warn) -> Simulation:
+def rehearse(scenario: Scenario, case: Case, say: Say) -> Simulation:
     """Simulate all days. Raises as `Simulation.step`."""
     simulation = Simulation(Setting(scenario, case, say=say), coupled=True, say=say)
     while not simulation.is_over:
         simulation.step()
-    warn(simulation.planning_warnings)
     return simulation
 
 
