@@ -7,7 +7,6 @@ inputs     turns a scenario into weather years
 networks   the network that remains after outages
 screen     proves for most intervals that all demand can be served
 shedding   the linear program for the least unserved power, and its shares
-shortage   clears an interval, in which each region serves its own demand first
 result     the estimates with their standard errors, and the differences between variants
 sample     goes through the intervals of a sample, with and without tie-lines
 folder     keeps the samples in a folder

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 
 import numpy as np
 
 from gridaccord.studies.adequacy.draws import weather_year
-from gridaccord.studies.adequacy.networks import Networks, NetworkState
+from gridaccord.studies.adequacy.networks import KEPT_NETWORKS, Networks, NetworkState
 from gridaccord.studies.adequacy.result import SHORTAGE, Records, empty_records
 from gridaccord.studies.adequacy.screen import Screen
-from gridaccord.studies.adequacy.shedding import Shortage
-from gridaccord.studies.adequacy.shortage import ShortageClearing
+from gridaccord.studies.adequacy.shedding import SheddingProgram, Shortage
+from gridaccord.studies.adequacy.stores import Room
 from gridaccord.studies.adequacy.year import Year
 from topology.arrays import BoolArray, FloatArray
 from topology.series import Key
@@ -35,7 +36,7 @@ class _Sampler:
         networks = Networks(year)
         self._year = year
         self._screen = Screen(year, networks) if screen else None
-        self._clearing = ShortageClearing(year, networks)
+        self._program = lru_cache(KEPT_NETWORKS)(lambda state: SheddingProgram(year, networks.in_state(state)))
 
     def fill(self, record: Records, seed: int, sample: int) -> Records:
         """Draw a sample, write its figures into an empty record, and return its shortages."""
@@ -76,11 +77,25 @@ class _Sampler:
                 taken_w = room.charge_w
                 if not is_served[number] or (taken_w != stores.usual_charge_w[number]).any():
                     state = NetworkState.at(number, year.network_series.values(), outages)
-                    cleared[number] = self._clearing.clear(state, supply_w[:, number], year.demand_w[:, number], room)
+                    cleared[number] = self._clear(state, supply_w[:, number], year.demand_w[:, number], room)
                     taken_w = cleared[number].taken_w
                 level_wh = stores.level_after(number, level_wh, taken_w)
                 number += 1
         return cleared
+
+    def _clear(self, state: NetworkState, supply_w: FloatArray, demand_w: FloatArray, room: Room) -> Shortage:
+        """Clear an interval for the least unserved power, and let each region serve its own demand first.
+
+        As in Antares' adequacy patch, what a region lacks by itself is both its limit and the key by which regions
+        share. Each site has a supply, and each bus a demand. Raises SolverError.
+        """
+        together = self._program(state)
+        shortage = together.least(supply_w, demand_w, room)
+        if not shortage.unserved_w.any() or self._year.ties <= state.outages:
+            return shortage
+        alone = self._program(state._replace(outages=state.outages | self._year.ties))
+        alone.least(supply_w, demand_w, room)
+        return together.shared(alone.shed_mw)
 
     def _totals(self, cleared: Mapping[int, Shortage]) -> tuple[FloatArray, FloatArray]:
         """Return the hours with a shortage and the unserved MWh: of the whole grid, and then of each region."""
