@@ -123,12 +123,8 @@ def _seconds(before: datetime | None, after: datetime | None) -> float | None:
 
 def _by_interval(rows: Sequence[Mapping[str, object]], place: Place, value: str) -> list[object]:
     """Return one column as a list by interval."""
-    found: list[object] = [None] * len(place)
-    for row in rows:
-        number = place.get(cast(datetime, row["interval"]))
-        if number is not None:
-            found[number] = row[value]
-    return found
+    values = {row["interval"]: row[value] for row in rows}
+    return [values.get(start) for start in place]
 
 
 def _areas(table: pa.Table, prices: pa.Table, regions: Sequence[str], place: Place) -> Json:
@@ -142,10 +138,8 @@ def _areas(table: pa.Table, prices: pa.Table, regions: Sequence[str], place: Pla
         for row in extremes.to_pylist()
     }
     columns = [name for name in table.column_names if name not in ("interval", "region")]
-    found: dict[str, list[Mapping[str, object]]] = {region: [] for region in regions}
-    for row in table.to_pylist():
-        found[row["region"]].append(row | range_of.get((row["interval"], row["region"]), {}))
-    return {region: {name: _by_interval(rows, place, name) for name in columns} for region, rows in found.items()}
+    rows = grouped((row["region"], row | range_of.get((row["interval"], row["region"]), {})) for row in each_row(table))
+    return {region: {name: _by_interval(rows.get(region, ()), place, name) for name in columns} for region in regions}
 
 
 def _buses(table: pa.Table, regions: Sequence[str], place: Place) -> list[Json]:
@@ -162,15 +156,11 @@ def _buses(table: pa.Table, regions: Sequence[str], place: Place) -> list[Json]:
 def _mix(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
     """Return the scheduled injection by region and kind. Withdrawal is negative."""
     rows = table.group_by(["interval", "region", "kind"]).aggregate([("power_mw", "sum")]).to_pylist()
-    kinds = sorted({row["kind"] for row in rows})
-    found = {}
-    for region in regions:
-        own = [row for row in rows if row["region"] == region]
-        present = [kind for kind in kinds if any(row["kind"] == kind for row in own)]
-        found[region] = {
-            kind: _by_interval([row for row in own if row["kind"] == kind], place, "power_mw_sum") for kind in present
-        }
-    return cast(Json, found)
+    mix: dict[str, Json] = {region: {} for region in regions}
+    for (region, kind), own in sorted(grouped(((row["region"], row["kind"]), row) for row in rows).items()):
+        if region in mix:
+            mix[region][kind] = _by_interval(own, place, "power_mw_sum")
+    return cast(Json, mix)
 
 
 def _series(table: pa.Table, names: Sequence[str], value: str, place: Place) -> list[dict[str, Any]]:
@@ -271,13 +261,9 @@ def _lines(flows: pa.Table, ties: pa.Table, place: Place) -> Json:
 
 def _congested(table: pa.Table, place: Place) -> list[list[Json]]:
     """Return the congested branches inside regions, by interval. The highest shadow price comes first."""
-    found: list[list[Json]] = [[] for _ in place]
-    for row in table.filter(table["binding"]).to_pylist():
-        if row["region"] is not None and row["interval"] in place:
-            found[place[row["interval"]]].append(_plain(row))
-    for rows in found:
-        rows.sort(key=lambda row: -cast(float, row["shadow_price_eur_per_mwh"]))
-    return found
+    rows = sorted(table.filter(table["binding"]).to_pylist(), key=lambda row: -row["shadow_price_eur_per_mwh"])
+    inner = grouped((row["interval"], _plain(row)) for row in rows if row["region"] is not None)
+    return [inner.get(start, []) for start in place]
 
 
 def _transfers(table: pa.Table, regions: Sequence[str]) -> Json:
@@ -395,10 +381,7 @@ def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
     the validator never signed again.
     """
     name, when = validator_of(str(fault["target"])), cast(datetime, fault["time"])
-    signed: dict[str, list[datetime]] = {}
-    for row in blocks.to_pylist():
-        if row["signers"] is not None and name in row["signers"]:
-            signed.setdefault(row["chain"], []).append(row["time"])
+    signed = grouped((row["chain"], row["time"]) for row in blocks.to_pylist() if name in (row["signers"] or ()))
     until = when + timedelta(seconds=_STRIKES_WITHIN_S)
     gaps = [
         (after - before).total_seconds()

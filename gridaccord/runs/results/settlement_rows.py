@@ -13,6 +13,7 @@ from coordinator.market.offers import MICRO
 from gridaccord.runs.results.hub_history import Agreement, EndedInterval, HubHistory, Netting, Purpose
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import Row
+from gridaccord_base.grouping import grouped
 
 INTERCONNECTION, NETTING, NEUTRAL, ROUNDING = "interconnection", "netting", "neutral", "rounding"
 _OUTCOMES = {None: "open", Outcome.COMMIT: "commit", Outcome.ABORT: "abort"}
@@ -87,12 +88,9 @@ def _owner_rows(interval: Interval, region: RegionHistory) -> Iterator[Row]:
     """Yield a row with each owner's total credit, by the latest version of each bill, and one for its positions."""
     day_ahead = {line.resource: line.total for line in region.settled_positions(interval)}
     for reason, amounts in (("bills", credits(region, interval)), ("day_ahead", day_ahead)):
-        sums: dict[str, int] = {}
-        for name, amount in amounts.items():
-            owner = region.resources[name].owner
-            sums[owner] = sums.get(owner, 0) + amount
-        for owner, amount in sorted(sums.items()):
-            yield _row(interval, reason, (owner, region.name, NEUTRAL), amount)
+        by_owner = grouped((region.resources[name].owner, amount) for name, amount in amounts.items())
+        for owner, own in sorted(by_owner.items()):
+            yield _row(interval, reason, (owner, region.name, NEUTRAL), sum(own))
 
 
 def credits(region: RegionHistory, interval: Interval) -> dict[str, int]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -40,7 +39,7 @@ from gridaccord.runs.results.economy_rows import (
     side_payment_rows,
 )
 from gridaccord.runs.results.events import PHASES, case_times, fault_rows, phase_seconds
-from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, Message
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory
 from gridaccord.runs.results.interval_outcome import IntervalOutcome, flow_columns, stated_voltages
 from gridaccord.runs.results.production import (
     Costs,
@@ -65,6 +64,7 @@ from gridaccord.runs.results.tables import (
     write_rows,
 )
 from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord_base.grouping import grouped
 from topology.ac.feeder_flow import ONE_PU
 from topology.arrays import FloatArray
 from topology.dc import Control
@@ -452,12 +452,10 @@ def _score_rows(region: RegionHistory) -> Iterator[Row]:
 
 def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Iterator[Row]:
     phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
-    messages_in = defaultdict[Interval, list[Message]](list)
-    for message in record.hub.messages:
-        messages_in[message.topic.interval].append(message)
+    messages_in = grouped((message.topic.interval, message) for message in record.hub.messages)
     for ended in record.hub.ended:
         interval, start = ended.interval, _start_ms(ended.interval)
-        messages = messages_in[interval]
+        messages = messages_in.get(interval, [])
         attempts = max((message.topic.attempt for message in messages), default=-1)
         rounds = max((message.topic.round for message in messages if message.topic.attempt == attempts), default=0)
         counts = (attempts + 1, rounds, sum(message.size_bytes for message in messages))
