@@ -358,22 +358,17 @@ def _variants(folder: Path) -> list[tuple[Path, Path]]:
 def _read(folder: Path, name: str) -> RunFigures:
     adequacy, warnings = adequacy_with_warnings(folder)
     if StudyFolder(folder).exists():
-        return _with_adequacy(_study_figures(StoredStudy.read(folder), name), adequacy, warnings)
-    if adequacy and not (folder / FOLDER).exists():
+        run = _study_figures(StoredStudy.read(folder), name)
+    elif adequacy and not (folder / FOLDER).exists():
         intervals = pd.DataFrame(columns=["hours", "price", "cost", "total_cost"], dtype=float)
         inputs = AdequacyFolder(folder).inputs()
-        figures = RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name, inputs=inputs)
-        return _with_adequacy(figures, adequacy, warnings)
-    try:
-        return _with_adequacy(_figures(folder, name), adequacy, warnings)
-    except (OSError, KeyError, pa.ArrowException):
-        remedy = "give the folder of a study, or write the tables of a run with `gridaccord report`"
-        raise RunError(f"{folder}: tables are missing, damaged or of an earlier release; {remedy}") from None
-
-
-def _with_adequacy(run: RunFigures, adequacy: Adequacy | None, warnings: Sequence[Diagnostic]) -> RunFigures:
-    if adequacy is None:
-        return run
+        run = RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name, inputs=inputs)
+    else:
+        try:
+            run = _figures(folder, name)
+        except (OSError, KeyError, pa.ArrowException):
+            remedy = "give the folder of a study, or write the tables of a run with `gridaccord report`"
+            raise RunError(f"{folder}: tables are missing, damaged or of an earlier release; {remedy}") from None
     values = {**run.values, **adequacy_values(adequacy)}
     return replace(run, values=values, adequacy=adequacy, diagnostics=(*run.diagnostics, *warnings))
 

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from math import ceil, floor, isclose, log10
 
 from gridaccord.figures.gains import GROUPS, Gains, RegionTotals
-from gridaccord.figures.gains import gains as gains
 
 _ROUNDING_SHARE = 1e-6
 _WITH_CENTS = 100
