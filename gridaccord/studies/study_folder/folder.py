@@ -13,7 +13,6 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from itertools import count
 from os import PathLike
 from pathlib import Path
@@ -33,7 +32,7 @@ from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
 from gridaccord.studies.study_folder.cost_errors import CostErrors
 from gridaccord.studies.study_folder.parquet import FrameWriter, frames_of
-from gridaccord.studies.study_folder.part import Part, Seam, joined, joined_table, stored_security
+from gridaccord.studies.study_folder.part import Part, Seam, joined_table, result_of, stored_security
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.stamps import Format, FormatError
@@ -150,13 +149,6 @@ class StudyFolder:
     def notes(self, number: int) -> dict[str, Any]:
         return dict(self._record(number)["notes"])
 
-    def part(self, number: int, *, with_tables: bool = True) -> Part:
-        record = self._record(number)
-        record["tables"] = {name: self._read_table(name, {number: record}) for name in record["tables"] if with_tables}
-        record["diagnostics"] = _stored_diagnostics(record)
-        del record["warnings"]
-        return Part(**record | {"currency": self.currency(number)})
-
     def table(self, name: str, numbers: Iterable[int] | None = None) -> pd.DataFrame:
         """Return a frame of some parts, by default of all that are stored. It is empty if the study has none."""
         records = {number: self._record(number) for number in (self.kept() if numbers is None else numbers)}
@@ -200,9 +192,11 @@ class StudyFolder:
         self.check()
         records = {number: self._record(number) for number in self.kept()}
         names = dict.fromkeys(name for record in records.values() for name in record["tables"])
-        first, *others = (self.part(number, with_tables=False) for number in records)
         tables = {name: self._read_table(name, records) for name in names}
-        return joined([replace(first, tables=tables), *others], self.seams(), self.diagnostics())
+        stated = [record["ac_assumptions"] for record in records.values() if record["ac_assumptions"] is not None]
+        assumptions = {text: is_guess for of_part in stated for text, is_guess in of_part.items()} if stated else None
+        whole = Part(tables, self.totals(), self.diagnostics(), {}, assumptions, self.currency(0))
+        return result_of(whole, self.seams())
 
     def _align_columns(self, name: str, records: Mapping[int, dict[str, Any]]) -> None:
         """Give all files of a table the same columns, because pandas reads only those of the first file."""

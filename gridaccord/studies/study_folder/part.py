@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
-from gridaccord.figures.totals import joined_totals
 from gridaccord.simulation.result import AcResult, StudyResult
 from gridaccord.simulation.security.frames import SecurityResult
 from gridaccord_base.diagnostics import (
@@ -60,22 +59,21 @@ class Part:
         return Part(tables, totals, tuple(diagnostics), notes or {}, assumptions, result.currency)
 
 
-def joined(parts: Sequence[Part], seams: Iterable[Seam] = (), diagnostics: Sequence[Diagnostic] = ()) -> StudyResult:
-    """Return the result of all parts, which are in order of time. It has no `strategies`."""
-    names = dict.fromkeys(name for part in parts for name in part.tables)
-    tables = {name: joined_table(name, [part.tables[name] for part in parts if name in part.tables]) for name in names}
+def result_of(whole: Part, seams: Iterable[Seam] = ()) -> StudyResult:
+    """Return the result of a part that has all intervals. It has no `strategies`."""
+    tables = whole.tables
     index = tables["intervals"].index
     frames: dict[str, Any] = {name: tables.get(name, pd.DataFrame(index=index)) for name in _FRAMES}
     return StudyResult(
-        totals=pd.Series(joined_totals(part.totals for part in parts), dtype=float),
+        totals=pd.Series(whole.totals, dtype=float),
         strategies={},
         seams=seam_table(seams),
-        ac=_ac_result(parts, tables, diagnostics),
+        ac=_ac_result(whole),
         security=stored_security(lambda name: tables.get(name, pd.DataFrame())),
         _parts=tables["price_parts"].copy,
-        currency=parts[0].currency,
-        notes=tuple(note_texts(without(diagnostics, AC_ASSUMPTION))),
-        diagnostics=tuple(diagnostics),
+        currency=whole.currency,
+        notes=tuple(note_texts(without(whole.diagnostics, AC_ASSUMPTION))),
+        diagnostics=tuple(whole.diagnostics),
         **frames,
     )
 
@@ -110,17 +108,13 @@ def _records(frame: pd.DataFrame) -> list[Any]:
     return cells.where(cells.notna(), None).to_dict("records")
 
 
-def _ac_result(
-    parts: Sequence[Part], tables: Mapping[str, pd.DataFrame], diagnostics: Iterable[Diagnostic]
-) -> AcResult | None:
-    if parts[0].ac_assumptions is None:
+def _ac_result(whole: Part) -> AcResult | None:
+    if whole.ac_assumptions is None:
         return None
-    frames = {name: tables.get(f"ac_{name}", pd.DataFrame()) for name in _AC_FRAMES}
-    hours: dict[Any, float] = tables["intervals"]["hours"].to_dict()
-    with_codes = {str(diagnostic): diagnostic for diagnostic in diagnostics}
-    assumptions = {
-        with_codes.get(text, text): is_guess for part in parts for text, is_guess in (part.ac_assumptions or {}).items()
-    }
+    frames = {name: whole.tables.get(f"ac_{name}", pd.DataFrame()) for name in _AC_FRAMES}
+    hours: dict[Any, float] = whole.tables["intervals"]["hours"].to_dict()
+    with_codes = {str(diagnostic): diagnostic for diagnostic in whole.diagnostics}
+    assumptions = {with_codes.get(text, text): is_guess for text, is_guess in whole.ac_assumptions.items()}
     violations = Violations()
     for frame in (frames["buses"], frames["branches"]):
         if not frame.empty:

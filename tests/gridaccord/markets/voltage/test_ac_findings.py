@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from gridaccord.studies.study_folder.part import Part, joined
+from gridaccord.studies.study_folder.part import Part, result_of
 
 CASE = """function mpc = line
 mpc.version = '2';
@@ -24,4 +24,4 @@ def test_each_element_is_named_once_with_its_worst_value(tmp_path):
     result = ga.Study(tmp_path / "line.m", load_profile=profile).simulate(ac=True)
     assert result.ac.findings[1].endswith("in 2 of 3 intervals: bus 2 (0.960 pu)")
     assert result.ac.findings[2].endswith("in 2 of 3 intervals: branch 1 (102.0 %)")
-    assert joined([Part.of(result)]).ac.findings == result.ac.findings
+    assert result_of(Part.of(result)).ac.findings == result.ac.findings
