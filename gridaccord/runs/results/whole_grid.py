@@ -56,19 +56,19 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         region_of_branch[region.branches] = region.index
     boundary = np.concatenate([region.buses[region.boundary] for region in regions])
     ties = np.flatnonzero(region_of_branch == TIE)
+    bus_order = np.argsort(np.concatenate([region.buses for region in regions]))
+    order = np.argsort(np.concatenate([*(region.branches for region in regions), ties]))
     network = DcNetwork(
         name="whole grid",
-        bus_ids=_texts(buses, regions, "bus_ids"),
-        branch_ids=_texts(branches, regions, "branch_ids", ties, public.tie_ids),
-        branch_labels=_texts(branches, regions, "branch_labels", ties, public.tie_labels),
-        from_bus=_numbers(branches, regions, "from_bus", ties, boundary[public.tie_from]),
-        to_bus=_numbers(branches, regions, "to_bus", ties, boundary[public.tie_to]),
-        susceptance_w_per_rad=_numbers(
-            branches, regions, "susceptance_w_per_rad", ties, public.tie_susceptance_w_per_rad
-        ),
-        shift_flow_w=_numbers(branches, regions, "shift_flow_w", ties, public.tie_shift_flow_w),
-        flow_min_w=_numbers(branches, regions, "flow_min_w", ties, public.tie_flow_min_w),
-        flow_max_w=_numbers(branches, regions, "flow_max_w", ties, public.tie_flow_max_w),
+        bus_ids=_texts(bus_order, regions, "bus_ids"),
+        branch_ids=_texts(order, regions, "branch_ids", public.tie_ids),
+        branch_labels=_texts(order, regions, "branch_labels", public.tie_labels),
+        from_bus=_numbers(order, regions, "from_bus", boundary[public.tie_from]),
+        to_bus=_numbers(order, regions, "to_bus", boundary[public.tie_to]),
+        susceptance_w_per_rad=_numbers(order, regions, "susceptance_w_per_rad", public.tie_susceptance_w_per_rad),
+        shift_flow_w=_numbers(order, regions, "shift_flow_w", public.tie_shift_flow_w),
+        flow_min_w=_numbers(order, regions, "flow_min_w", public.tie_flow_min_w),
+        flow_max_w=_numbers(order, regions, "flow_max_w", public.tie_flow_max_w),
         link_ids=public.link_ids,
         link_owners=public.link_owners,
         link_from=_link_buses(public, regions, -1),
@@ -76,12 +76,12 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         link_min_w=public.link_min_w,
         link_max_w=public.link_max_w,
         conversions=_conversions(regions),
-        carriers=_texts(buses, regions, "carriers"),
+        carriers=_texts(bus_order, regions, "carriers"),
         measures=regions[0].network.measures,
-        security=_security(public, regions, ties),
+        security=_security(public, regions, order),
         resistance=None
         if public.tie_resistance is None
-        else _numbers(branches, regions, "resistance", ties, public.tie_resistance),
+        else _numbers(order, regions, "resistance", public.tie_resistance),
         sums=public.sums,
         joint_outages=(*public.joint_outages, *(one for region in regions for one in region.network.joint_outages)),
         feeders=tuple(one for region in regions for one in region.network.feeders),
@@ -161,38 +161,24 @@ def as_published(region: RegionGrid, public: PublicNetwork) -> RegionGrid:
     return replace(region, network=network, boundary=boundary, buses=buses, branches=none + NEW)
 
 
-def _texts(
-    count: int,
-    regions: Sequence[RegionGrid],
-    name: str,
-    ties: IntArray | None = None,
-    of_ties: Sequence[str] = (),
-) -> tuple[str, ...]:
-    values = [""] * count
-    for region in regions:
-        places = region.buses if name in ("bus_ids", "carriers") else region.branches
-        for place, value in zip(places.tolist(), getattr(region.network, name), strict=True):
-            values[place] = value
-    for place, value in zip([] if ties is None else ties.tolist(), of_ties, strict=True):
-        values[place] = value
-    return tuple(values)
+def _texts(order: IntArray, regions: Sequence[RegionGrid], name: str, of_ties: Sequence[str] = ()) -> tuple[str, ...]:
+    """Return the texts of all regions and tie-lines. `order` sorts them by their positions in the whole grid."""
+    values = [*(value for region in regions for value in getattr(region.network, name)), *of_ties]
+    return tuple(values[place] for place in order.tolist())
 
 
-def _numbers(count: int, regions: Sequence[RegionGrid], name: str, ties: IntArray, of_ties: IntArray) -> IntArray:
+def _numbers(order: IntArray, regions: Sequence[RegionGrid], name: str, of_ties: IntArray) -> IntArray:
     """Return one column of values for all branches. Bus positions in a region become positions in the whole grid."""
-    values = np.zeros(count, dtype=np.int64)
-    for region in regions:
-        own = getattr(region.network, name)
-        values[region.branches] = region.buses[own] if name in ("from_bus", "to_bus") else own
-    values[ties] = of_ties
-    return values
+    parts = [getattr(region.network, name) for region in regions]
+    if name in ("from_bus", "to_bus"):
+        parts = [region.buses[own] for region, own in zip(regions, parts, strict=True)]
+    return np.asarray(np.concatenate([*parts, of_ties])[order], dtype=np.int64)
 
 
-def _security(public: Interconnection, regions: Sequence[RegionGrid], ties: IntArray) -> Security | None:
+def _security(public: Interconnection, regions: Sequence[RegionGrid], order: IntArray) -> Security | None:
     parts = [one for one in (*(region.network.security for region in regions), public.tie_security) if one is not None]
     if not parts:
         return None
-    order = np.argsort(np.concatenate([*(region.branches for region in regions), ties]))
     return Security(*(np.concatenate([getattr(one, field.name) for one in parts]) for field in fields(Security)))[order]
 
 
