@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from math import isnan
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
 from coordinator.market.direct.refinement import focused, refined, true_optimum
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book, tabulate
-from coordinator.settings.security import SECURITY_KEYS, PriceReference
+from coordinator.settings.security import PriceReference
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
@@ -77,20 +77,8 @@ class Settings:
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
-        same = ("regions", "convention", "segments", "seed", "security", "losses", "voltage", "commitment", "day_ahead")
-        of_plans = ("look_ahead_h", "plan_gap", "plan_nodes")
-        keys = {
-            key: getattr(self, key)
-            for key in (
-                *same,
-                *of_plans,
-                *SECURITY_KEYS,
-                "price_reference",
-                "real_time_minutes",
-                "saved",
-                "co2_price",
-            )
-        } | {
+        same = {key: value for key, value in asdict(self).items() if key in Scenario.model_fields}
+        keys = same | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "idle_stores": bool(self.idle_stores),
             "groups": self.group_size,
