@@ -8,7 +8,6 @@ import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -67,6 +66,7 @@ def sweep(
     """Run a scenario's market or chains for every combination of parameters and seeds, and write one table."""
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the sweep to continue")
+    from gridaccord.api.files import new_results_folder
     from gridaccord.api.sweeping import runs_of
     from gridaccord.studies.clearing.study import commitment_notes
     from gridaccord.studies.sweep import sweeping
@@ -75,7 +75,7 @@ def sweep(
 
     plan = read_sweep(file).with_strictness(strict, accept)
     plan = replace(plan, hourly=plan.hourly or hourly)
-    folder = output or Path("results") / f"{file.stem}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    folder = output or new_results_folder(file.stem)
     progress = _Progress(plan, quiet)
     started = time.monotonic()
     refusal = None

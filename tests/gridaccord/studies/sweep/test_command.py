@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+from pathlib import Path
+from unittest.mock import Mock
+
 import pytest
+from typer import Exit
 
 import gridaccord as ga
-from gridaccord.cli.sweep import comparison
+from gridaccord.api.examples import example_folder
+from gridaccord.cli.sweep import comparison, sweep
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.markets.support.markets import market_of
 
@@ -55,3 +61,14 @@ def test_shedding_demand_instead_of_burning_diesel_is_no_saving() -> None:
         ["0", "10,800.00", "0.00", "0.00"],
         ["1", "207,800.00", "-197,000.00", "20.00"],
     ]
+
+
+def test_two_sweeps_of_the_same_second_get_their_own_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("gridaccord.api.files.datetime", Mock(now=lambda _: datetime(2030, 1, 1, tzinfo=UTC)))
+    interrupted = Mock(side_effect=KeyboardInterrupt)
+    monkeypatch.setattr("gridaccord.studies.sweep.sweeping.sweep", interrupted)
+    Path("results/sweep-20300101T000000Z").mkdir(parents=True)
+    with pytest.raises(Exit):
+        sweep(example_folder("rts_gmlc") / "sweep.yaml")
+    assert interrupted.call_args.args[1] == Path("results/sweep-20300101T000000Z-2")
