@@ -48,11 +48,8 @@ from coordinator.market.coupling.wire import (
     FINE_BITS,
     HUB,
     expect,
-    expect_scope,
     from_fine,
     integers,
-    only,
-    parse,
     parse_interval,
 )
 from coordinator.market.errors import CertificateError, ProtocolError
@@ -98,9 +95,9 @@ class Hub:
         """Prepare a new hub: activate the flowgates that earlier intervals announced. Raises ProtocolError."""
         assert not self._rows.position, "a hub resumes before its first interval"
         for message in openings:
-            parsed = parse(pb.RoundOpening, message, HUB)
-            expect_scope(parsed.scope, self._scope, HUB)
-            self._rows = self._rows.opened(only(parsed.intervals, HUB), with_losses=False)
+            self._rows = self._rows.opened(
+                parse_interval(pb.RoundOpening, message, self._scope, None), with_losses=False
+            )
 
     def _regions(self) -> range:
         return range(self._public.interconnection.region_count)
@@ -135,11 +132,7 @@ class Hub:
 
     def _parsed(self, kind: type[Any], messages: Sequence[bytes]) -> list[Any]:
         """Parse one message from each region, all of them about the current interval."""
-        parsed = []
-        for region, data in enumerate(messages):
-            message = parse(kind, data, region)
-            expect_scope(message.scope, self._scope, region)
-            parsed.append(only(message.intervals, region))
+        parsed = [parse_interval(kind, data, self._scope, None, region) for region, data in enumerate(messages)]
         expect(len(parsed) == len(self._regions()), -1, f"{len(parsed)} messages for {len(self._regions())} regions")
         for region, message in enumerate(parsed):
             expect(message.interval == self._interval, region, "it sent a message for another interval")

@@ -47,13 +47,10 @@ from coordinator.market.coupling.wire import (
     FINE_BITS,
     HUB,
     expect,
-    expect_scope,
     from_bitmap,
     from_fine,
     integers,
-    only,
     overwritten,
-    parse,
     parse_interval,
     runs,
     scattered,
@@ -405,9 +402,7 @@ class RegionAgent(OfferingRegion):
         self._factors.send_all_again()
 
     def _put_in_force(self, message: bytes, *, with_losses: bool) -> None:
-        parsed = parse(pb.RoundOpening, message, HUB)
-        expect_scope(parsed.scope, self._scope, HUB)
-        opening = only(parsed.intervals, HUB)
+        opening = parse_interval(pb.RoundOpening, message, self._scope, None)
         rows = self._rows.opened(opening, with_losses=with_losses)
         if with_losses:
             self._stated.adopt(opening.stated_rows, rows)
@@ -518,7 +513,6 @@ class RegionAgent(OfferingRegion):
 
     def _check_result(self, result: pb.IntervalResult, state: IntervalState) -> None:
         public = self._public.interconnection
-        expect(result.interval == state.interval, HUB, "the result is for another interval")
         expect(result.round == state.round, HUB, f"the result is for round {result.round}, not {state.round}")
         expect(len(result.acceptances) == public.region_count, HUB, "the result does not cover every region")
         expect(len(result.link_w) == len(public.link_ids), HUB, "the result does not cover every link")
@@ -545,11 +539,7 @@ class RegionAgent(OfferingRegion):
         public = parse_interval(pb.BoundaryState, message, self._scope, self._current.interval)
         size = len(self._public.interconnection.boundary_ids)
         covered = len(public.angle) == size and len(public.price_difference) == size
-        expect(
-            covered and public.interval == state.interval,
-            HUB,
-            "the boundary state is incomplete or belongs to another interval",
-        )
+        expect(covered, HUB, "the boundary state is incomplete or belongs to another interval")
         angle, difference = integers(public.angle), integers(public.price_difference)
         expect(largest(angle) < ANGLE_LIMIT, HUB, "an angle is out of range")
         expect(largest(difference) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)

@@ -58,12 +58,12 @@ def expect_scope(scope: _Scope, expected: _Scope, sender: int) -> None:
     expect(sender < 0 or scope.region == sender, sender, f"the message gives its sender as region {scope.region}")
 
 
-def parse_interval(kind: type[Any], data: bytes, scope: _Scope, interval: Message, sender: int = HUB) -> Any:
-    """Return the content of a message. Raises ProtocolError unless the message is about this scope and interval."""
+def parse_interval(kind: type[Any], data: bytes, scope: _Scope, interval: Message | None, sender: int = HUB) -> Any:
+    """Return the content of a message. Raises ProtocolError unless it has this scope and any given interval."""
     message = parse(kind, data, sender)
     expect_scope(message.scope, scope, sender)
     content = only(message.intervals, sender)
-    expect(content.interval == interval, sender, "it sent a message for another interval")
+    expect(interval is None or content.interval == interval, sender, "it sent a message for another interval")
     return content
 
 
@@ -78,27 +78,21 @@ def scattered(size: int, index: Sequence[int], values: Sequence[int], sender: in
 
     Raises ProtocolError if a position is invalid or the lengths differ.
     """
-    result = np.zeros(size, dtype=np.int64)
-    _overwrite(result, index, values, sender, subject)
-    return result
+    return overwritten(np.zeros(size, dtype=np.int64), index, values, sender, subject)
 
 
 def overwritten(base: IntArray, index: Sequence[int], values: Sequence[int], sender: int, subject: str) -> IntArray:
     """Return a copy of `base` with `values` at the positions `index`. Raises ProtocolError as `scattered` does."""
     result = base.copy()
-    _overwrite(result, index, values, sender, subject)
-    return result
-
-
-def _overwrite(target: IntArray, index: Sequence[int], values: Sequence[int], sender: int, subject: str) -> None:
     positions = integers(index)
     expect(len(positions) == len(values), sender, f"{subject}: each position needs exactly one value")
     if not positions.size:
-        return
+        return result
     ascending = bool((positions[:-1] < positions[1:]).all())
-    in_range = positions[0] >= 0 and positions[-1] < len(target)
-    expect(ascending and in_range, sender, f"{subject}: positions must ascend and be less than {len(target)}")
-    target[positions] = integers(values)
+    in_range = positions[0] >= 0 and positions[-1] < len(base)
+    expect(ascending and in_range, sender, f"{subject}: positions must ascend and be less than {len(base)}")
+    result[positions] = integers(values)
+    return result
 
 
 def integers(values: Iterable[int], sender: int = -1) -> IntArray:
