@@ -113,6 +113,11 @@ class MarketRules:
             return max(self.value_of_lost_load_micro_per_mwh, USUAL_VIOLATION_PER_MWH * MICRO)
         return self.line_violation_micro_per_mwh
 
+    def capped(self, price_micro_per_mwh: int, margin_micro: int = 0) -> int:
+        """Return the nearest price that lies between the floor and the cap, and keeps a margin to both."""
+        lowest = self.price_floor_micro_per_mwh + margin_micro
+        return min(max(price_micro_per_mwh, lowest), self.price_cap_micro_per_mwh - margin_micro)
+
     def is_scarcity(self, price_micro_per_mwh: int) -> bool:
         """Return whether a price is beyond all possible offers."""
         return not self.price_floor_micro_per_mwh <= price_micro_per_mwh <= self.price_cap_micro_per_mwh
