@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from itertools import groupby, pairwise
+from itertools import groupby
 from math import gcd, isclose
 
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
@@ -51,6 +51,11 @@ def of_one_length(intervals: Sequence[MarketInterval], source: str) -> Iterator[
         yield from (_moved(part, number * length_s) for number in range(parts))
 
 
+def gaps(intervals: Sequence[MarketInterval]) -> list[int]:
+    """Return the number of each interval that follows a gap."""
+    return [number for number in range(1, len(intervals)) if intervals[number - 1].end_s != intervals[number].start_s]
+
+
 def without_gaps(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, ...]:
     """Move intervals of one length together, such as those of several typical days."""
     first_s = intervals[0].start_s
@@ -66,10 +71,9 @@ def _moved(interval: MarketInterval, later_s: int) -> MarketInterval:
 
 def check_gapless(intervals: Sequence[MarketInterval], source: str) -> None:
     """Raise ConfigurationError if there is a gap between two intervals."""
-    for count, (one, later) in enumerate(pairwise(intervals), start=1):
-        if one.end_s != later.start_s:
-            problem = f"chains and households need intervals without gaps, but there is one before {later.time}"
-            raise ConfigurationError(f"{source}: {problem}; fill it, set `intervals: {count}`, or use `couple`")
+    for count in gaps(intervals):
+        problem = f"chains and households need intervals without gaps, but there is one before {intervals[count].time}"
+        raise ConfigurationError(f"{source}: {problem}; fill it, set `intervals: {count}`, or use `couple`")
 
 
 def check_devices(case: Case, source: str) -> None:

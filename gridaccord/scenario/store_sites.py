@@ -10,6 +10,7 @@ import numpy as np
 from actors.fleet.plan import PlannedStore
 from coordinator.commitment.model import Kinks
 from coordinator.commitment.programs.periods import StoreLimits
+from topology.arrays import FloatArray
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +29,10 @@ def store_limits(stores: Sequence[PlannedStore], numbers: Sequence[int]) -> Stor
     """Return the limits in the intervals with these numbers."""
     table = np.array([_row(store, number) for number in numbers for store in stores], dtype=np.float64)
     return StoreLimits.of_table(table.reshape(len(numbers), len(stores), len(StoreLimits._fields)))
+
+
+def first_energies_wh(sites: Sequence[StoreSite]) -> FloatArray:
+    return np.array([site.store.stored_wh for site in sites], dtype=np.float64)
 
 
 def planned_prices(store: PlannedStore, number: int) -> tuple[int, int, int, int]:

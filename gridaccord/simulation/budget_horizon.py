@@ -27,10 +27,11 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, idle_offers, units_at_sites
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import recorded_worth
+from gridaccord.scenario.horizon import gaps
 from gridaccord.scenario.look_ahead.coarse import columns_of
 from gridaccord.scenario.look_ahead.outlook import EXACT_COLUMNS
 from gridaccord.scenario.market_model import ScenarioMarket
-from gridaccord.scenario.store_sites import store_limits
+from gridaccord.scenario.store_sites import first_energies_wh, store_limits
 from gridaccord.simulation.offers import OfferTables
 from topology.arrays import FloatArray, IntArray
 from topology.budgets import can_be_broken, has_users, in_intervals, use_per_mwh
@@ -84,7 +85,7 @@ class BudgetHorizon:
         if not self.is_exact:
             limits = StoreLimits.joined([limits.merged(group) for group in self._groups])
         rules = self._market.parameters.rules
-        first_wh = np.array([site.store.stored_wh for site in self.sites], dtype=np.float64)
+        first_wh = first_energies_wh(self.sites)
         return BudgetProgram(
             self._periods, self._rows, self.sites, limits, first_wh, self._is_cyclic, rules, self._units
         )
@@ -218,7 +219,5 @@ def searched_program(
 
 def _groups(intervals: Sequence[MarketInterval], length: int) -> Iterator[IntArray]:
     """Yield the numbers of up to `length` intervals without a gap."""
-    pairs = enumerate(pairwise(intervals), start=1)
-    gaps = [number for number, (earlier, later) in pairs if earlier.end_s != later.start_s]
-    for start, stop in pairwise([0, *gaps, len(intervals)]):
+    for start, stop in pairwise([0, *gaps(intervals), len(intervals)]):
         yield from (np.arange(first, min(first + length, stop)) for first in range(start, stop, length))

@@ -23,7 +23,6 @@ from gridaccord.scenario.codes import PLAN_GAP
 from gridaccord.scenario.day_ahead.bound import excess_cost
 from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.scenario.look_ahead.outlook import state_of_cycle
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
@@ -72,7 +71,7 @@ def planned_period(
         bound = plan.cost
     if not (horizon.is_exact or plan.prices.any()):
         return cheapest_cycles(scenario, case, intervals, is_exact), None
-    cycles = cycles_of(market, state_of_cycle(horizon.sites, plan.stores.initial_wh, plan.closing_values_per_mwh))
+    cycles = cycles_of(market, plan.stores.initial_wh, plan.closing_values_per_mwh)
     if not (scenario.commitment and committed_units(market.case)):
         return cycles, horizon.allotment(plan)
     market = market_with(with_cycles(case, cycles)).focused()

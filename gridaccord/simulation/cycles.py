@@ -4,21 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from itertools import pairwise
+from math import floor
 from typing import NamedTuple
 
 import numpy as np
 
 from actors.fleet.plan import MILLION
+from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.look_ahead import LookAhead
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.look_ahead.outlook import SeamState, cycle_state, state_of_cycle
+from gridaccord.scenario.horizon import gaps
+from gridaccord.scenario.look_ahead.coarse import coarse_program, columns_of
+from gridaccord.scenario.look_ahead.outlook import most_columns
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.scenario.store_sites import followers
+from gridaccord.scenario.store_sites import first_energies_wh, followers, store_limits
 from gridaccord.simulation.budget_horizon import searched_program
 from gridaccord.simulation.offers import OfferTables
+from topology.arrays import FloatArray
 from topology.grid import Case
+
+_SHORT_CYCLE = 500
+_NOISE_WH = 0.01
 
 
 class Cycles(NamedTuple):
@@ -31,14 +39,12 @@ class Cycles(NamedTuple):
 NO_CYCLES = Cycles({}, {})
 
 
-def with_closed_cycles(
-    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = (), *, for_chains: bool = False
-) -> Case:
+def with_closed_cycles(scenario: Scenario, case: Case, *, for_chains: bool = False) -> Case:
     """Return the case in which each cyclic store has the cheapest first energy, and must end with it.
 
-    The cycle is the studied period, or these `intervals`. Raises the errors of `market_of`, and SolverError.
+    The cycle is the studied period. Raises the errors of `market_of`, and SolverError.
     """
-    return with_cycles(case, cheapest_cycles(scenario, case, intervals, for_chains=for_chains))
+    return with_cycles(case, cheapest_cycles(scenario, case, for_chains=for_chains))
 
 
 def cheapest_cycles(
@@ -61,36 +67,39 @@ def cheapest_cycles(
         return NO_CYCLES
     # A store that begins full enough may save a start.
     if searched := searched_program(replace(market, case=replace(market.case, budgets=())), cyclic):
-        horizon, program, _ = searched
-        return cycles_of(market, state_of_cycle(horizon.sites, *program.cycle(is_cyclic, leaves_room=True)))
+        return cycles_of(market, *searched[1].cycle(is_cyclic, leaves_room=True))
+    program, needs_room = _linear_program(market, is_exact=is_exact(market))
+    return cycles_of(market, *program.cycle(is_cyclic, leaves_room=needs_room))
+
+
+def _linear_program(market: ScenarioMarket, *, is_exact: bool) -> tuple[LookAhead, bool]:
+    """Return the look-ahead of all intervals, and whether its cycle must leave room to a plan with more detail."""
     outlook = OfferTables(market, ()).outlook
+    sites = outlook.followers
     numbers = range(len(market.intervals))
-    state = cycle_state(
-        numbers,
-        outlook.period,
-        outlook.followers,
-        outlook.rules,
-        is_cyclic,
-        is_exact=is_exact(market),
-        is_as_planned=market.is_as_planned,
-    )
-    return cycles_of(market, state)
+    terminal = [Worth(site.store.limits_in(numbers[-1]).least_wh) for site in sites]
+    if len(numbers) * columns_of(outlook.period(0), sites) > most_columns(sites, is_exact=is_exact):
+        return coarse_program(numbers, outlook.period, sites, terminal, outlook.rules)[0], True
+    periods = [*map(outlook.period, numbers)]
+    limits = store_limits([site.store for site in sites], numbers)
+    # In a long cycle, room takes as long to find as the optimum. A market that clears as planned needs none.
+    needs_room = not (is_exact or (market.is_as_planned and len(numbers) > _SHORT_CYCLE))
+    return LookAhead(periods, sites, limits, first_energies_wh(sites), terminal, outlook.rules), needs_room
 
 
-def cycles_of(market: ScenarioMarket, state: SeamState) -> Cycles:
-    """Return the cycles, given the state of all stores that follow the look-ahead."""
+def cycles_of(market: ScenarioMarket, levels_wh: FloatArray, values_per_mwh: FloatArray) -> Cycles:
+    """Return the cycles, given the first levels and the last water values of all stores that follow the look-ahead."""
     cyclic = {row.resource: row for row in market.case.stores if row.cyclic}
-    names = [site.store.name for site in followers(market.parameters.stores)]
-    levels_mwh = {
-        cyclic[name].id: min(level_wh / MILLION, cyclic[name].max_mwh)
-        for name, level_wh in zip(names, state.levels_wh, strict=True)
-        if name in cyclic
-    }
+    levels_mwh = {}
+    values = {}
+    for site, level_wh, value in zip(followers(market.parameters.stores), levels_wh, values_per_mwh, strict=True):
+        if row := cyclic.get(site.store.name):
+            # The last level is a lower limit. Rounded up, it would bind, and the water value could not set prices.
+            levels_mwh[row.id] = min(floor(level_wh + _NOISE_WH) / MILLION, row.max_mwh)
+            # Only a sealed store would pay to get rid of energy.
+            values[row.resource] = float(value if site.store.limits_in(0).is_sealed else np.maximum(value, 0.0))
     # Stores return to their first energy at each gap, so the two ends then share no water value.
-    if any(earlier.end_s != later.start_s for earlier, later in pairwise(market.intervals)):
-        return Cycles(levels_mwh, {})
-    values = {name: value for name, value in zip(names, state.values_per_mwh, strict=True) if name in cyclic}
-    return Cycles(levels_mwh, values)
+    return Cycles(levels_mwh, {} if gaps(market.intervals) else values)
 
 
 def with_cycles(case: Case, cycles: Cycles) -> Case:

@@ -26,6 +26,7 @@ from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, days
 from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.scenario.day_ahead.stores import ending_at, energy_per_recorded, is_plain, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
+from gridaccord.scenario.horizon import gaps
 from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
 from gridaccord.scenario.store_sites import StoreSite, followers, store_limits
 from topology.dc import DcNetwork
@@ -388,11 +389,8 @@ class StoreOutlook:
     @cached_property
     def _ends(self) -> list[int]:
         """The number after each stretch of intervals without a gap or fixed levels."""
-        pairs = enumerate(pairwise(self.intervals), start=1)
-        ends = (
-            at for at, (earlier, later) in pairs if earlier.end_s != later.start_s or later.start_s in self.levels_wh
-        )
-        return [*ends, len(self.intervals)]
+        fixed = (number for number, timed in enumerate(self.intervals) if number and timed.start_s in self.levels_wh)
+        return sorted({*gaps(self.intervals), *fixed, len(self.intervals)})
 
     @cached_property
     def _outlooks(self) -> list[Outlook]:

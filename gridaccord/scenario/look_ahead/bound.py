@@ -16,7 +16,7 @@ from coordinator.commitment.model import Worth
 from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
-from gridaccord.scenario.store_sites import StoreSite, store_limits
+from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
@@ -53,13 +53,12 @@ def stage_cost(
     A store that does not trade begins with its own energy, and its entry of `unsold` constrains its last energy.
     """
     stores = [site.store for site in sites]
-    initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
     terminal = selling_at(last_values, sites, numbers.stop, unsold)
     limits = store_limits(stores, numbers)
     # The last limit of a cyclic store is the level that was chosen for it, and the optimum may have another one.
     is_sold = ~np.isnan(last_values)
     limits.least_wh[-1, is_sold] = limits.least_wh[-2:, is_sold].min(axis=0)
-    program = LookAhead(periods, sites, limits, initial_wh, terminal, rules, repetitions)
+    program = LookAhead(periods, sites, limits, first_energies_wh(sites), terminal, rules, repetitions)
     buy_first_energy(program, first_values, sites, numbers.start)
     if spreads:
         program.settle_with(spreads)

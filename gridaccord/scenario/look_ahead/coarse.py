@@ -16,7 +16,7 @@ from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MarketRules, StepKind, StepLoads, StepTable
 from gridaccord.scenario.look_ahead.bound import buy_first_energy
-from gridaccord.scenario.store_sites import StoreSite, store_limits
+from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray, IntArray
 
 _MOST_BLOCKS = 52
@@ -44,7 +44,7 @@ class CoarsePlan:
     ) -> None:
         """With `first_values` per MWh, the stores may buy any first energy. Raises SolverError."""
         program, self._ends, lasts = coarse_program(numbers, period_of, sites, terminal, rules)
-        initial_wh = np.array([site.store.stored_wh for site in sites], dtype=np.float64)
+        initial_wh = first_energies_wh(sites)
         if first_values is not None:
             buy_first_energy(program, first_values, sites, numbers.start)
         plan = program.plan()
@@ -87,8 +87,7 @@ def coarse_program(
         periods += (_merged([fine[place] for place in group]) for group in groups)
         limits.append(_limits_of_block(store_limits(stores, range(start, stop)), groups, len(fine) / per_day))
         lasts.append(len(periods) - 1)
-    initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
-    return LookAhead(periods, sites, StoreLimits.joined(limits), initial_wh, terminal, rules), ends, lasts
+    return LookAhead(periods, sites, StoreLimits.joined(limits), first_energies_wh(sites), terminal, rules), ends, lasts
 
 
 def columns_of(period: Period, sites: Sequence[StoreSite]) -> int:

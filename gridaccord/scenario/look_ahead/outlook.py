@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
-from math import ceil, floor
+from math import ceil
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -23,10 +23,10 @@ from coordinator.commitment.programs.look_ahead import LookAhead, Plan
 from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.scenario.look_ahead.bound import selling_at, stage_cost
-from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
+from gridaccord.scenario.look_ahead.coarse import CoarsePlan, columns_of, lasts_a_day
 from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
 from gridaccord.scenario.look_ahead.terminal import probed_values, steering_value
-from gridaccord.scenario.store_sites import StoreSite, store_limits
+from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import BoolArray, FloatArray
 from topology.units import W_PER_MW
 
@@ -41,9 +41,7 @@ _PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
 """A store that ends a window this many days of full power below the coarse level values its energy twice as much."""
 _MOST_PASSES = 8
-_SHORT_CYCLE = 500
 _SAME_PER_MWH = 0.005
-_NOISE_WH = 0.01
 SpreadsOf = Callable[[range, Plan | None], Spreads]
 """Returns the spreads of some intervals: those of a small trade, or of a plan's. NaN means that a store has none."""
 
@@ -70,40 +68,7 @@ class Excerpt(NamedTuple):
     is_optimal: bool
 
 
-def cycle_state(
-    numbers: range,
-    period_of: Callable[[int], Period],
-    sites: Sequence[StoreSite],
-    rules: MarketRules,
-    is_cyclic: BoolArray,
-    *,
-    is_exact: bool = False,
-    is_as_planned: bool = False,
-) -> SeamState:
-    """Return the state in which the marked stores begin and end, if they may choose it. Raises SolverError."""
-    stores = [site.store for site in sites]
-    terminal = [Worth(store.limits_in(numbers[-1]).least_wh) for store in stores]
-    is_coarse = len(numbers) * columns_of(period_of(numbers.start), sites) > _most_columns(sites, is_exact=is_exact)
-    if is_coarse:
-        program = coarse_program(numbers, period_of, sites, terminal, rules)[0]
-    else:
-        initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
-        limits = store_limits(stores, numbers)
-        program = LookAhead([*map(period_of, numbers)], sites, limits, initial_wh, terminal, rules)
-    # In a long cycle, room takes as long to find as the optimum. A market that clears as planned needs none.
-    needs_room = not (is_exact or (is_as_planned and len(numbers) > _SHORT_CYCLE))
-    return state_of_cycle(sites, *program.cycle(is_cyclic, leaves_room=is_coarse or needs_room))
-
-
-def state_of_cycle(sites: Sequence[StoreSite], levels_wh: FloatArray, values_per_mwh: FloatArray) -> SeamState:
-    """Return a state with whole levels. Only a sealed store would pay to get rid of energy."""
-    least_per_mwh = [-np.inf if site.store.limits_in(0).is_sealed else 0.0 for site in sites]
-    values = np.maximum(values_per_mwh, least_per_mwh).tolist()
-    # The last level is a lower limit. If it were rounded up, it would bind, and the water value could not set prices.
-    return SeamState([floor(level_wh + _NOISE_WH) for level_wh in levels_wh], values)
-
-
-def _most_columns(sites: Sequence[StoreSite], *, is_exact: bool) -> int:
+def most_columns(sites: Sequence[StoreSite], *, is_exact: bool) -> int:
     """Return the size up to which one program covers a whole horizon."""
     return EXACT_COLUMNS if is_exact and any(map(lasts_a_day, sites)) else _WHOLE_COLUMNS
 
@@ -116,7 +81,7 @@ class Outlook:
     A plan that revises an `earlier` one has short windows, and keeps its coarse pass.
     With `spreads_of`, stores plan for the prices of a pricing rule.
     At a seam of a longer horizon, `first_values` and `final_values` have its water values per MWh.
-    The ends of a horizon that `is_undivided` are such a seam for cyclic stores, with the values of `cycle_state`.
+    The ends of a horizon that `is_undivided` are such a seam for cyclic stores, with the values of their cycles.
     With an `excerpt` of that horizon's plan, nothing is planned again.
     Windows keep the cost near the optimum, but not each price. So a plan that `is_exact` avoids them for longer.
     If the market `is_certain` to clear as planned, stores need not reserve energy against surprises.
@@ -149,6 +114,7 @@ class Outlook:
         self._period_of = period_of
         self._sites = sites
         self._stores = [site.store for site in sites]
+        self._first_wh = first_energies_wh(sites)
         self._rules = rules
         self._guide_from = guide_from
         self._final = [
@@ -330,10 +296,6 @@ class Outlook:
         capacity_wh = store.physics_in(stop - 1).capacity_wh
         return steering_value(round(level_wh), value_micro, least_wh, capacity_wh, scale_wh, self._rules)
 
-    @property
-    def _first_wh(self) -> FloatArray:
-        return np.array([store.stored_wh for store in self._stores], dtype=np.float64)
-
     @cached_property
     def _is_large(self) -> BoolArray:
         return np.array([*map(lasts_a_day, self._sites)])
@@ -366,7 +328,7 @@ class Outlook:
 
     @cached_property
     def _fits_one_program(self) -> bool:
-        return self._all_columns <= _most_columns(self._sites, is_exact=self._is_exact)
+        return self._all_columns <= most_columns(self._sites, is_exact=self._is_exact)
 
     @property
     def _is_optimal(self) -> bool:

@@ -70,7 +70,7 @@ def test_a_cyclic_reservoir_has_one_water_value_at_both_ends(order, size, part_d
 @pytest.mark.parametrize(("level_wh", "excess"), [(360e6, 120 * (100 - 70)), (540e6, 60 * (70 - 50))])
 def test_the_error_covers_a_poor_level_of_a_cycle(level_wh, excess, part_days, monkeypatch, tmp_path):
     """The best level is 480 MWh. A coarse pass may miss it, so that oil runs, or water replaces gas."""
-    monkeypatch.setattr(cycles, "cycle_state", lambda *_, **__: outlook.SeamState([level_wh], [70.0]))
+    monkeypatch.setattr(cycles.LookAhead, "cycle", lambda *_, **__: ([level_wh], [70.0]))
     result = ga.Study(dam_between_two_dry_steps(), part_days=part_days).simulate(output=tmp_path, workers=1)
     assert result.totals["total_cost"] == pytest.approx(12 * 6700 + excess, abs=0.02)
     assert StudyFolder(tmp_path).cost_errors()["stores"] == pytest.approx(excess, abs=0.02)
