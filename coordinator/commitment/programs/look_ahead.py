@@ -67,7 +67,7 @@ class Plan(NamedTuple):
     accepted_w: Sequence[FloatArray]
     initial_wh: FloatArray
     cost: FloatArray
-    spilled_wh: FloatArray | None = None
+    spilled_wh: FloatArray
 
 
 class SoftRows(NamedTuple):

@@ -15,7 +15,6 @@ from coordinator.commitment.model import Worth
 from coordinator.commitment.programs.look_ahead import LookAhead
 from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MarketRules, StepKind, StepLoads, StepTable
-from gridaccord.scenario.look_ahead.bound import buy_first_energy
 from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
 from topology.arrays import FloatArray, IntArray
 
@@ -33,20 +32,9 @@ _HOURS_PER_DAY = 24
 class CoarsePlan:
     """The levels and water values of some stores at the end of each block."""
 
-    def __init__(
-        self,
-        numbers: range,
-        period_of: Callable[[int], Period],
-        sites: Sequence[StoreSite],
-        terminal: Sequence[Worth],
-        rules: MarketRules,
-        first_values: FloatArray | None = None,
-    ) -> None:
-        """With `first_values` per MWh, the stores may buy any first energy. Raises SolverError."""
-        program, self._ends, lasts = coarse_program(numbers, period_of, sites, terminal, rules)
-        initial_wh = first_energies_wh(sites)
-        if first_values is not None:
-            buy_first_energy(program, first_values, sites, numbers.start)
+    def __init__(self, program: LookAhead, ends: Sequence[int], lasts: list[int], initial_wh: FloatArray) -> None:
+        """Solve a `coarse_program`. Raises SolverError."""
+        self._ends = ends
         plan = program.plan()
         reserved_wh = program.reserved_wh(plan)
         self._level_wh = np.vstack([initial_wh, plan.level_wh[lasts]])

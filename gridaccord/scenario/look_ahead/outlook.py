@@ -22,8 +22,8 @@ from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
 from coordinator.commitment.programs.look_ahead import LookAhead, Plan
 from coordinator.commitment.programs.periods import Period, Spreads
 from coordinator.market.offers import MICRO, MarketRules
-from gridaccord.scenario.look_ahead.bound import selling_at, stage_cost
-from gridaccord.scenario.look_ahead.coarse import CoarsePlan, columns_of, lasts_a_day
+from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at, stage_cost
+from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
 from gridaccord.scenario.look_ahead.targets import Trajectory, targets_of
 from gridaccord.scenario.look_ahead.terminal import probed_values, steering_value
 from gridaccord.scenario.store_sites import StoreSite, first_energies_wh, store_limits
@@ -215,7 +215,7 @@ class Outlook:
                 coarse_wh = np.array([self._coarse.before(window.start, at)[0] for at in range(len(self._stores))])
                 initial_wh = np.array(self._allowed_wh(window.start, coarse_wh), dtype=np.float64)
             limits = store_limits(self._stores, window)
-            terminal = self._towards_coarse(self._coarse, window.stop)
+            terminal = self._towards(window.stop, self._coarse)
             periods = [*map(self._period_of, window)]
             plan = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules).plan()
             if window.start != self.numbers.start:
@@ -233,12 +233,7 @@ class Outlook:
 
     def _values_per_mwh(self, stop: int, coarse: CoarsePlan | None) -> FloatArray:
         """Return the water values before an interval. Only the coarse ones of a large store agree across windows."""
-        values = [
-            coarse.before(stop, column)[2]
-            if coarse and is_large
-            else self.target(column, stop - 1).value_micro_per_mwh / MICRO
-            for column, is_large in enumerate(self._is_large)
-        ]
+        values = [self._before(stop, at, coarse if is_large else None)[2] for at, is_large in enumerate(self._is_large)]
         return self._within_cap(np.array(values))
 
     def _within_cap(self, values_per_mwh: FloatArray) -> FloatArray:
@@ -246,7 +241,9 @@ class Outlook:
 
     def _trading_coarse(self) -> CoarsePlan:
         terminal = selling_at(self._final_values, self._sites, self.numbers.stop, self._final)
-        return CoarsePlan(self.numbers, self._period_of, self._sites, terminal, self._rules, self._first_values)
+        program, ends, lasts = coarse_program(self.numbers, self._period_of, self._sites, terminal, self._rules)
+        buy_first_energy(program, self._first_values, self._sites, self.numbers.start)
+        return CoarsePlan(program, ends, lasts, self._first_wh)
 
     def _by_column(self, by_name: Mapping[str, float]) -> FloatArray:
         return np.array([by_name.get(store.name, np.nan) for store in self._stores])
@@ -262,30 +259,27 @@ class Outlook:
             min(max(round(level), least), most) for level, least, most in zip(levels_wh, least_wh, most_wh, strict=True)
         ]
 
-    def _towards_coarse(self, coarse: CoarsePlan, stop: int) -> list[Worth]:
+    def _towards(self, stop: int, coarse: CoarsePlan | None = None) -> list[Worth]:
         if stop == self.numbers.stop:
             return self._final
-        return [self._steering(at, stop, *coarse.before(stop, at)) for at in range(len(self._stores))]
+        return [self._steering(at, stop, *self._before(stop, at, coarse)) for at in range(len(self._stores))]
 
     def _probe(self, first: int) -> list[Worth]:
         later = range(first, self.numbers.stop)[: ceil(_PROBED_DAYS * _SECONDS_PER_DAY / self._duration_s)]
         limits = store_limits(self._stores, later)
         level_wh = self._levels_wh(first)
-        least_wh = np.array([float(worth.least_wh) for worth in self._towards_targets(first)])
+        least_wh = np.array([float(worth.least_wh) for worth in self._towards(first)])
         reach_wh = np.array([_PROBED_DAYS * daily_energy(store, first) / UNITS_PER_WH for store in self._stores])
-        terminal = self._towards_targets(later.stop)
+        terminal = self._towards(later.stop)
         program = LookAhead([*map(self._period_of, later)], self._sites, limits, level_wh, terminal, self._rules)
         return probed_values(program, level_wh, least_wh, limits.most_wh[0], reach_wh, self._rules)
 
-    def _towards_targets(self, stop: int) -> list[Worth]:
-        if stop == self.numbers.stop:
-            return self._final
-        values = []
-        for column in range(len(self._stores)):
-            target = self.target(column, stop - 1)
-            levels_wh = target.level / UNITS_PER_WH, target.reserved_level / UNITS_PER_WH
-            values.append(self._steering(column, stop, *levels_wh, target.value_micro_per_mwh / MICRO))
-        return values
+    def _before(self, stop: int, column: int, coarse: CoarsePlan | None) -> tuple[float, float, float]:
+        """Return the figures of `CoarsePlan.before`. Without a coarse plan, they are those of the store's target."""
+        if coarse:
+            return coarse.before(stop, column)
+        target = self.target(column, stop - 1)
+        return target.level / UNITS_PER_WH, target.reserved_level / UNITS_PER_WH, target.value_micro_per_mwh / MICRO
 
     def _steering(self, column: int, stop: int, level_wh: float, reserved_wh: float, value_per_mwh: float) -> Worth:
         store = self._stores[column]
@@ -347,7 +341,8 @@ class Outlook:
     def _coarse(self) -> CoarsePlan:
         if self._earlier:
             return self._earlier._coarse
-        return CoarsePlan(self.numbers, self._period_of, self._sites, self._final, self._rules)
+        merged = coarse_program(self.numbers, self._period_of, self._sites, self._final, self._rules)
+        return CoarsePlan(*merged, self._first_wh)
 
     def _plan_window(self) -> None:
         done = len(self._targets[0])
@@ -399,7 +394,7 @@ class Outlook:
         length = self._window_length
         if self._is_one_window or len(rest) <= length + self._overlap:
             return rest, len(rest), self._final
-        return rest[:length], length - self._overlap, self._towards_coarse(self._coarse, rest[length])
+        return rest[:length], length - self._overlap, self._towards(rest[length], self._coarse)
 
     def _guided_window(self, rest: range, levels: Sequence[int], guide: Guide) -> tuple[range, int, list[Worth]]:
         window = rest[: len(guide.powers_w[0])]

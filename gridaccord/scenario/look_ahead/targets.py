@@ -32,7 +32,7 @@ class Trajectory(NamedTuple):
         power_w, price, reserved = (
             table[:, column].tolist() for table in (plan.power_w, plan.price_per_mwh, reserved_wh)
         )
-        spilled_wh = () if plan.spilled_wh is None else plan.spilled_wh[:, column].tolist()
+        spilled_wh = plan.spilled_wh[:, column].tolist()
         return Trajectory(power_w, price, reserved, float(plan.value_per_mwh[-1, column]), spilled_wh=spilled_wh)
 
 
