@@ -29,7 +29,7 @@ from coordinator.commitment.pricing.refinement import (
 from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
 from coordinator.commitment.pricing.sharing import Sharing, planned_uplift_micro
 from coordinator.commitment.pricing.sold_losses import sold_losses
-from coordinator.commitment.pricing.step import Grid, bids_of, price_day, price_day_with_uplift
+from coordinator.commitment.pricing.step import Grid, bids_of, price_day
 from coordinator.commitment.programs.day_program import LIMIT_DOUBT, is_in_doubt
 from coordinator.commitment.programs.feasibility import check_possible, is_possible
 from coordinator.commitment.programs.unit_rows import can_follow
@@ -133,7 +133,7 @@ def region_stage(
         plan = own_plan(day, turn.encode())
         if has_feeders and day.reserves is not None:
             # Positions may differ from the plan, and a tangent is true only near what has been rehearsed.
-            sold = yield from price_day(
+            sold, _ = yield from price_day(
                 day, order[0], disclosures, turn.plans, (known.networks, known.states), rules, checks
             )
             plan = with_positions(plan, sold.positions)
@@ -185,15 +185,13 @@ def region_stage(
         return planned._replace(turn=turn, sharing=checks.run(_sharing_without_prices, disclosures, turn.plans))
     if has_loss_rows:
         disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
-    priced, uplift_micro = yield from price_day_with_uplift(day, leader, disclosures, turn.plans, grid, rules, checks)
+    priced, uplift_micro = yield from price_day(day, leader, disclosures, turn.plans, grid, rules, checks)
     if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
         registered = priced.book.bids
         numbers = missed if day.may_shed else ()
         day = with_last_resort(day, numbers, rules)
         disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
-        priced, uplift_micro = yield from price_day_with_uplift(
-            day, leader, disclosures, turn.plans, grid, rules, checks
-        )
+        priced, uplift_micro = yield from price_day(day, leader, disclosures, turn.plans, grid, rules, checks)
         priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
     if has_loss_rows:
         flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())

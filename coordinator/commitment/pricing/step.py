@@ -40,7 +40,7 @@ from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.commitment.pricing.solving import Market, Region, solve
 from coordinator.commitment.reserves import Reserves, total_requirements
 from coordinator.commitment.storage import last_energies_wh
-from coordinator.commitment.turn import OWN_CHECKS, Checks, MessageError
+from coordinator.commitment.turn import Checks, MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record
 from coordinator.market.last_mw import MOST_GRAIN_W
@@ -126,23 +126,12 @@ def price_day(
     plans: Sequence[Plan],
     grid: Grid,
     rules: MarketRules,
-    checks: Checks = OWN_CHECKS,
-) -> Generator[bytes, Mapping[str, bytes], Priced]:
-    """Take a region through the round. `plans` are those of the last turn. Raises MessageError, SolverError."""
-    priced, _ = yield from price_day_with_uplift(day, leader, disclosures, plans, grid, rules, checks)
-    return priced
-
-
-def price_day_with_uplift(
-    day: RegionDay,
-    leader: str,
-    disclosures: Sequence[Disclosure],
-    plans: Sequence[Plan],
-    grid: Grid,
-    rules: MarketRules,
     checks: Checks,
 ) -> Generator[bytes, Mapping[str, bytes], tuple[Priced, int]]:
-    """Like `price_day`, but also return the sum of all regions' `planned_uplift_micro`."""
+    """Take a region through the round. Return its result, and the sum of all regions' `planned_uplift_micro`.
+
+    `plans` are those of the last turn. Raises MessageError, SolverError.
+    """
     heard = yield solution(disclosures, plans, rules) if day.region == leader else b""
     try:
         found = checks.run(checked, heard[leader], disclosures, plans, rules)
