@@ -39,7 +39,6 @@ from coordinator.commitment.reserves import check_reserves
 from coordinator.commitment.turn import (
     OWN_CHECKS,
     Checks,
-    MessageError,
     dispatch_again,
     effort_for,
     headed,
@@ -51,7 +50,7 @@ from coordinator.commitment.turn import (
 )
 from coordinator.commitment.turn import Say as Say
 from coordinator.commitment.turn import quiet as quiet
-from coordinator.consensus.errors import DecodeError
+from coordinator.commitment.turn.reading import blaming
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
 from topology.dc import Feeder
@@ -283,7 +282,7 @@ def _checked_turn(
     region: str, data: bytes, disclosures: Sequence[Disclosure], before: Turn | None, deciding: Sequence[str]
 ) -> Turn:
     """Return a turn. Raises MessageError if it changes the decision of another region, or if a plan breaks a limit."""
-    try:
+    with blaming(region):
         turn = Turn.decode(data)
         assets, on = {one.region: one.assets for one in disclosures}, {one.region: one.on for one in turn.decisions}
         expected = {one.region: one.on for one in before.decisions} if before else {}
@@ -303,8 +302,6 @@ def _checked_turn(
         if turn.plans:
             held_w = [[plan.reserve_w(number) for number in range(assets[region].count)] for plan in turn.plans]
             check_reserve([least_w - turn.missing_w for least_w in required_reserve_w(disclosures)], held_w)
-    except (DecodeError, CommitmentError) as error:
-        raise MessageError(region, str(error)) from None
     return turn
 
 

@@ -17,8 +17,7 @@ from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.result import Border, Cleared, Flows, Numbers, Priced, Terms
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsed
 from coordinator.commitment.rehearsal.coupling import site_position
-from coordinator.commitment.turn import Checks, MessageError
-from coordinator.consensus.errors import DecodeError
+from coordinator.commitment.turn.reading import Checks, MessageError, blaming
 from coordinator.ledger.formats.codec import Int128, Record
 from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.coupling.public import SHARED, TIE
@@ -64,10 +63,8 @@ def with_borders(
         return priced
     borders = checks.run(_borders, terms, known, heard, checks.are_shared)
     heard = yield _Borders(tuple(map(_values, borders))).encode() if priced.book.region == leader else b""
-    try:
+    with blaming(leader):
         stated = _Borders.decode(heard[leader]).values
-    except DecodeError as error:
-        raise MessageError(leader, str(error)) from None
     if len(stated) != len(borders) or not all(map(_is_close, stated, borders, terms.intervals)):
         raise MessageError(leader, "its flows between regions, or their worth, do not follow from the positions")
     return replace(priced, terms=replace(terms, borders=tuple(map(_with_values, borders, stated))))
@@ -143,10 +140,8 @@ def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_
     """Return the border of each interval. Messages that `are_own`, from the same process, need no check."""
     stated = {}
     for region in terms.regions:
-        try:
+        with blaming(region):
             stated[region] = _Injections.decode(messages[region]).injections_w
-        except DecodeError as error:
-            raise MessageError(region, str(error)) from None
         if len(stated[region]) != len(terms.intervals):
             raise MessageError(region, "it must state its injections at the boundary for each interval")
     borders = []

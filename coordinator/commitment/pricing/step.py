@@ -40,8 +40,7 @@ from coordinator.commitment.pricing.sharing import planned_uplift_micro
 from coordinator.commitment.pricing.solving import Market, Region, solve
 from coordinator.commitment.reserves import Reserves, total_requirements
 from coordinator.commitment.storage import last_energies_wh
-from coordinator.commitment.turn import Checks, MessageError
-from coordinator.consensus.errors import DecodeError
+from coordinator.commitment.turn.reading import Checks, blaming
 from coordinator.ledger.formats.codec import Record
 from coordinator.market.last_mw import MOST_GRAIN_W
 from coordinator.market.offers import MarketRules
@@ -133,10 +132,8 @@ def price_day(
     `plans` are those of the last turn. Raises MessageError, SolverError.
     """
     heard = yield solution(disclosures, plans, rules) if day.region == leader else b""
-    try:
+    with blaming(leader):
         found = checks.run(checked, heard[leader], disclosures, plans, rules)
-    except (CommitmentError, DecodeError) as error:
-        raise MessageError(leader, str(error)) from None
     place = found.terms.regions.index(day.region)
     priced = _own_result(day, disclosures[place], found.terms, found.positions[place], *grid)
     return priced, checks.run(_uplift_micro, found, disclosures, plans)

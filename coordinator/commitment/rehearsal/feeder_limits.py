@@ -15,8 +15,7 @@ import numpy as np
 
 from coordinator.commitment.disclosure import Bounds
 from coordinator.commitment.model import NO_LIMIT_W
-from coordinator.commitment.turn import MessageError
-from coordinator.consensus.errors import DecodeError
+from coordinator.commitment.turn.reading import MessageError, blaming
 from coordinator.ledger.formats.codec import Record, Uint32
 from coordinator.market.coupling.rows.table import MOST_STATED_ROWS
 from coordinator.market.voltages import Voltages
@@ -119,10 +118,8 @@ class FeederLimits:
         """Take in the news of all regions, and return whether any rows have changed. Raises MessageError."""
         self._has_changed = False
         for region in sorted(messages):
-            try:
+            with blaming(region):
                 self._news[region] = news = FeederNews.decode(messages[region])
-            except DecodeError as error:
-                raise MessageError(region, str(error)) from None
             if len(news.counts) != count or max(news.counts) > MOST_STATED_ROWS:
                 raise MessageError(
                     region, f"its feeders need up to {MOST_STATED_ROWS} rows in each of {count} intervals"

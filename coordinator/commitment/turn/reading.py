@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, TypeVar, TypeVarTuple
 
 from coordinator.commitment.check import check_assets
@@ -47,19 +48,26 @@ class MessageError(CommitmentError):
         super().__init__(f"the day-ahead message of region {region} is not valid: {problem}")
 
 
+@contextmanager
+def blaming(region: str) -> Iterator[None]:
+    """Turn a failure to decode or check a region's message into a MessageError."""
+    try:
+        yield
+    except (DecodeError, CommitmentError) as error:
+        raise MessageError(region, str(error)) from None
+
+
 def read_disclosures(messages: Mapping[str, bytes], own: str, rules: MarketRules) -> list[Disclosure]:
     """Return the disclosures, sorted by region. Raises MessageError unless they fit that of the region `own`."""
     found = {}
     for region in sorted(messages, key=lambda region: region != own):
-        try:
+        with blaming(region):
             found[region] = one = Disclosure.decode(messages[region])
             for span in one.spans:
                 check_assets(span.assets, rules)
             if one.reserves:
                 holders = {*map(str, range(len(one.sites) + one.site_count))}
                 check_reserves(one.reserves, holders, one.assets.count, rules)
-        except (DecodeError, CommitmentError) as error:
-            raise MessageError(region, str(error)) from None
         if (one.reserves is None) != (found[own].reserves is None):
             raise MessageError(region, f"of this region and {own}, only one wants day-ahead prices")
         if one.region != region or _shared(one) != _shared(found[own]):
