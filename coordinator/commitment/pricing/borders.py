@@ -124,16 +124,9 @@ def sold_loss_w(priced: Priced, number: int, rehearsed: Rehearsed) -> FloatArray
     cleared = priced.terms.intervals[number]
     links = zip(priced.terms.networks[cleared.network].links, cleared.link_w, strict=True)
     more_loss_w = {link.name: power_w for link, power_w in links}
-    zone_w = np.array([more_loss_w.get(name, 0) for name in own_loss_rows(rehearsed)], np.float64)
+    zone_w = np.array([more_loss_w.get(name, 0) for name in rehearsed.own_loss_rows], np.float64)
     own = rehearsed.own_zones
     return np.asarray(rehearsed.loss_w + rehearsed.losses.shares()[:, own] @ zone_w[own])
-
-
-def own_loss_rows(rehearsed: Rehearsed) -> list[str]:
-    """Return the name of the row for each zone of `rehearsed.losses`."""
-    assert rehearsed.loss_rows is not None, "the market has losses"
-    zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
-    return [name for name, zone in zones if zone.region == rehearsed.grid.index]
 
 
 def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_own: bool) -> tuple[Border, ...]:

@@ -9,7 +9,7 @@ import numpy as np
 from scipy import sparse
 from scipy.sparse.linalg import spsolve
 
-from coordinator.commitment.pricing.borders import own_loss_rows, sold_injection_w, sold_loss_w
+from coordinator.commitment.pricing.borders import sold_injection_w, sold_loss_w
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.commitment.rehearsal import Rehearsed
@@ -27,7 +27,7 @@ def sold_losses(priced: Priced, intervals: Sequence[Rehearsed]) -> SoldLosses:
         assert rehearsed.losses is not None, "all intervals of a day have losses, or none"
         rows = zip(terms.networks[cleared.network].rows, cleared.row_prices, strict=True)
         price_of = {row.name: price for row, price in rows}
-        names = own_loss_rows(rehearsed)
+        names = rehearsed.own_loss_rows
         # As in real time, a row earns minus its shadow price times its limit.
         limits_w = rehearsed.losses.limit_w.tolist()
         surplus.append(-sum(price_of[names[zone]] * limits_w[zone] for zone in rehearsed.own_zones))

@@ -80,6 +80,13 @@ class Rehearsed:
         return [self.public.interconnection.region_names[zone.region] for zone in self.public.loss_zones]
 
     @property
+    def own_loss_rows(self) -> list[str]:
+        """The name of the row for each zone of `losses`."""
+        assert self.loss_rows is not None, "the market has losses"
+        zones = zip(self.loss_rows.names, self.public.loss_zones, strict=True)
+        return [name for name, zone in zones if zone.region == self.grid.index]
+
+    @property
     def own_zones(self) -> IntArray:
         """The positions of the region's zones in `losses`. For a joined region, these have the others' zones too."""
         own = np.flatnonzero([owner == self.grid.name for owner in self.zone_owners])

@@ -104,9 +104,7 @@ class KnownGrid:
         for number, rehearsed in enumerate(self._latest):
             losses = rehearsed.losses
             assert losses is not None
-            assert rehearsed.loss_rows is not None
-            zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
-            rows = [name for name, zone in zones if zone.region == rehearsed.grid.index]
+            rows = rehearsed.own_loss_rows
             lines = (*rehearsed.grid.network.branch_ids, *rehearsed.public.interconnection.tie_ids)
             for end in np.flatnonzero(losses.slope * np.isin(losses.zone_of_end, rehearsed.own_zones)):
                 key = rows[losses.zone_of_end[end]], lines[losses.ends.line[end]]
