@@ -26,7 +26,7 @@ from gridaccord.scenario.scenario import (
     DEFAULT_WINDOW_PER_MWH,
     Scenario,
 )
-from gridaccord.scenario.stores import CaseStore, Store
+from gridaccord.scenario.stores import Store
 from gridaccord.scenario.units import dearest_per_mwh, rules_for
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic
@@ -97,7 +97,7 @@ def warnings_about(
 ) -> Iterator[Diagnostic]:
     """Yield the warnings about the case, and about what its market leaves out."""
     rules = parameters.rules
-    of_case = {CaseStore.of(row).resource for row in case.stores}
+    of_case = {row.resource for row in case.stores}
     added = (site.store for site in parameters.stores if site.store.name not in of_case)
     added_w = sum(
         max(limits.charge_w if store.direction > 0 else limits.discharge_w + limits.solar_w for limits in store.limits)

@@ -13,7 +13,6 @@ from coordinator.commitment.stage import Planned
 from coordinator.market.offers import Offer
 from gridaccord.scenario import codes
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.stores import CaseStore
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import some_of
 from topology.grid import ELECTRICITY, RESERVE, Case, ReserveOffer, ReserveRow, Resource, load_name
@@ -72,13 +71,8 @@ def without_reserve(case: Case, holding: Collection[str], *, is_bought: bool) ->
 def shortfall(planned: Planned, days: Iterable[RegionDay]) -> str:
     """Return what a plan misses. If reserve may be short, name the units that hold none."""
     problem = f"the plan misses demand, a limit or the reserve by up to {planned.turn.missing_w / MILLION:,.3f} MW"
-    if planned.priced:
-        totals = map(planned.priced.terms.total, range(len(planned.priced.terms.intervals)))
-        pairs_w = (pair for total in totals for pair in zip(total.required_w, total.held_w, strict=True))
-        may_lack_reserve = any(required_w > held_w + TOLERANCE_W for required_w, held_w in pairs_w)
-    else:
-        may_lack_reserve = any(planned.reserve_w)
-    reasons = {unit: why for day in days for unit, why in day.without_reserve.items() if may_lack_reserve}
+    may_be_short = planned.priced.terms.missing_reserve_w > TOLERANCE_W if planned.priced else any(planned.reserve_w)
+    reasons = {unit: why for day in days for unit, why in day.without_reserve.items() if may_be_short}
     for reason in dict.fromkeys(reasons.values()):
         units = [unit for unit in reasons if reasons[unit] == reason]
         problem += f"; no reserve comes from {some_of(units)}, because {reason}"
@@ -122,22 +116,21 @@ def region_reserves(
     region_of_site: Mapping[str, str],
     planned: Sequence[Unit],
     bus_of_store: Mapping[str, str],
-    stand_ins: Collection[str] = (),
+    unplanned: Collection[str],
 ) -> dict[str, Reserves]:
-    """Return the reserves of each region. Planned units and stores hold them, and all that the case names for this."""
+    """Return the reserves of each region. Planned units and stores hold them, and the `unplanned` holders."""
     rows, holders = reserve_rows(case), {region: list[Holder]() for region in offers}
     given = {one.id: one for one in case.commitment.reserve_offers}
-    named = named_holders(case).union(stand_ins)
     offering = {one.id for own in offers.values() for each in own for one in each}
     most_w = {one.name: one.max_reserve_w for one in planned}
-    ids = {CaseStore.of(row).resource: row.id for row in case.stores}
+    ids = {row.resource: row.id for row in case.stores}
     stores = [(ids.get(name, name), name, bus) for name, bus in bus_of_store.items()]
     most_w |= {name: NO_LIMIT_W for _, name, _ in stores}
     units = [(one.id, case.grid.resource_names[one.id], one.bus) for one in case.grid.resources]
     loads = [(load_name(one.id), load_name(one.id), one.id) for one in case.grid.buses]
     for own, name, bus in (*units, *stores, *loads):
         is_electric = bus in case.grid.bus_position and case.grid.carrier_of[bus] == ELECTRICITY
-        if is_electric and (name in most_w or (own in named and name in offering)):
+        if is_electric and (name in most_w or (own in unplanned and name in offering)):
             offer = given.get(own, ReserveOffer(own))
             limits_w = (
                 most_w.get(name, NO_LIMIT_W) if mw is None else min(watts(mw), NO_LIMIT_W)
