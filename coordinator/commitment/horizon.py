@@ -50,7 +50,7 @@ def joined(day: Assets, ahead: Assets) -> Assets:
 def _unit(day: Unit, ahead: Unit, count: int, more: int) -> Unit:
     outputs = (*map(day.output, range(count)), *map(ahead.output, range(more)))
     forced = [number for number in day.must_run_in if number < count] + [count + one for one in ahead.must_run_in]
-    return replace(day, outputs=outputs if len(set(outputs)) > 1 else outputs[:1], must_run_in=tuple(forced))
+    return replace(day.with_outputs(outputs), must_run_in=tuple(forced))
 
 
 def _store(day: Store, ahead: Store) -> Store:

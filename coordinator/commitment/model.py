@@ -111,6 +111,10 @@ class Unit(Record):
         """Return what the unit can produce in the interval with this number."""
         return self.outputs[number if len(self.outputs) > 1 else 0]
 
+    def with_outputs(self, outputs: Sequence[Output | None]) -> Unit:
+        """Return the unit with these outputs. If all intervals have the same output, it keeps only one."""
+        return replace(self, outputs=tuple(outputs if len(set(outputs)) > 1 else outputs[:1]))
+
     def has_to_run(self, number: int) -> bool:
         return (self.must_run or number in self.must_run_in) and self.output(number) is not None
 

@@ -246,8 +246,7 @@ def _units(
             if unit.bus not in case.grid.bus_position or case.grid.carrier_of[unit.bus] != ELECTRICITY:
                 rules = rules._replace(max_reserve_mw=0.0)
             forced = tuple(number for number, one in enumerate(intervals) if _is_forced(unit.id, one))
-            limited = _limited(name, unit, rules, hours)
-            yield replace(limited, outputs=tuple(own if len(set(own)) > 1 else own[:1]), must_run_in=forced), unit.bus
+            yield replace(_limited(name, unit, rules, hours).with_outputs(own), must_run_in=forced), unit.bus
 
 
 def _is_forced(unit: str, interval: MarketInterval) -> bool:

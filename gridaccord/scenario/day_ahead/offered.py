@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container
 from dataclasses import replace
 
 from actors.fleet.bidders import as_curve, as_output
@@ -34,10 +34,10 @@ def with_strategies(day: RegionDay, strategic: Container[str], ask: Callable[[st
                 outputs.append(as_output(offer))
         # A withheld unit is not available, unless its own rules make it run. It then has only its lowest power.
         if off := {period for period in withheld if _may_be_off(unit, period)}:
-            absent = _with_outputs(unit, [None if period in off else output for period, output in enumerate(outputs)])
+            absent = unit.with_outputs([None if period in off else output for period, output in enumerate(outputs)])
             if is_possible(absent, day.assets.count, day.assets.duration_s):
                 return absent
-        return _with_outputs(unit, outputs)
+        return unit.with_outputs(outputs)
 
     def offered(period: int, cost: Offer) -> Offer:
         return ask(cost.id, period, Curve.of(cost)).offer(cost.id, cost.bus) if cost.id in strategic else cost
@@ -46,10 +46,6 @@ def with_strategies(day: RegionDay, strategic: Container[str], ask: Callable[[st
     offers = [[offered(period, cost) for cost in costs] for period, costs in enumerate(day.offers)]
     curved = {name: costs for name, costs in day.curved.items() if name not in strategic}
     return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
-
-
-def _with_outputs(unit: Unit, outputs: Sequence[Output | None]) -> Unit:
-    return replace(unit, outputs=tuple(outputs if len(set(outputs)) > 1 else outputs[:1]))
 
 
 def _ramped_down_w(unit: Unit, periods: int) -> int:

@@ -192,7 +192,7 @@ class PlannedDay:
             outputs = tuple(_covered(unit.output(number), true.output(number)) for number in range(assets.count))
             if final := self.final_outputs.get(unit.name):
                 outputs = tuple(planned and _lower(planned, last) for planned, last in zip(outputs, final, strict=True))
-            return replace(unit, outputs=outputs if len(set(outputs)) > 1 else outputs[:1])
+            return unit.with_outputs(outputs)
 
         strategic = {*self.true_outputs, *self.final_outputs}
         return replace(assets, units=tuple(covered(one) if one.name in strategic else one for one in assets.units))

@@ -121,7 +121,7 @@ class RevisedPlan:
             if real.on[place] and not planned_on[place] and (offer := offers.get(previewed.name)):
                 has_power = real.power_w[place] <= offer.max_w
                 outputs[place] = offer if has_power else running.model.output(place)
-        return replace(previewed, outputs=tuple(outputs if len(set(outputs)) > 1 else outputs[:1]))
+        return previewed.with_outputs(outputs)
 
 
 class UnplannedStarts:
