@@ -18,7 +18,7 @@ def is_block(cost: Curve) -> bool:
 def minimum_cost_micro_per_mwh(cost: Curve, rules: MarketRules) -> int:
     """Return the average cost of the fixed injection, within the limits of prices. Without one, return 0."""
     average = cost.fixed_cost_micro_per_h * MILLION // cost.fixed_w if cost.fixed_w > 0 else 0
-    return min(max(average, rules.price_floor_micro_per_mwh), rules.price_cap_micro_per_mwh)
+    return rules.capped(average)
 
 
 def with_block_as_step(cost: Curve, rules: MarketRules) -> Curve:

@@ -420,9 +420,7 @@ class StrategyOffers:
         rules = self._briefing.rules
         steps = offer.steps
         if mark_up := self.mark_ups.at(number):
-            floor = rules.price_floor_micro_per_mwh
-            cap = rules.price_cap_micro_per_mwh
-            steps = tuple(Step(width_w, min(max(price + mark_up, floor), cap)) for width_w, price in steps)
+            steps = tuple(Step(width_w, rules.capped(price + mark_up)) for width_w, price in steps)
         if cost.fixed_w <= 0 or not self._prices_minimum:
             return Curve(offer.fixed_w, steps, offer.fixed_cost_micro_per_h)
         added_micro_per_mwh = 0

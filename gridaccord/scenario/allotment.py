@@ -128,7 +128,6 @@ class Allotment:
         planned_w = self.shares[start_s].power_w.item(place)
         mark_up = self.mark_up_micro(name, start_s)
         held = _HELD_MICRO_PER_MWH + round(self.firmness * abs(mark_up))
-        floor = rules.price_floor_micro_per_mwh
         cap = rules.price_cap_micro_per_mwh
         steps = []
         left_w = cost.fixed_w
@@ -138,10 +137,10 @@ class Allotment:
             inner_w = (min(max(planned_w + side * _SLIVER_W, left_w), right_w) for side in (-1, 1))
             for side, (low_w, high_w) in enumerate(pairwise((left_w, *inner_w, right_w)), start=-1):
                 if high_w > low_w:
-                    steps.append(Step(high_w - low_w, min(max(price + mark_up + side * held, floor), cap)))
+                    steps.append(Step(high_w - low_w, rules.capped(price + mark_up + side * held)))
             left_w += width_w
         beyond_plan_w = abs(cost.fixed_w - planned_w) - abs(planned_w)
-        fixed_micro_per_h = (min(max(mark_up, floor), cap) * cost.fixed_w + min(held, cap) * beyond_plan_w) // W_PER_MW
+        fixed_micro_per_h = (rules.capped(mark_up) * cost.fixed_w + min(held, cap) * beyond_plan_w) // W_PER_MW
         return Curve(cost.fixed_w, tuple(steps), cost.fixed_cost_micro_per_h + fixed_micro_per_h)
 
     def limited(self, store: PlannedStore, count: int, duration_s: int) -> PlannedStore:

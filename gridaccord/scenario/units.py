@@ -77,7 +77,7 @@ def within_limits(offer: Offer, rules: MarketRules, *, may_cap: bool) -> Offer:
         problem = f"it costs {beyond[0] / MICRO:,.0f} per MWh, outside {floor // MICRO:,} to {cap // MICRO:,}"
         remedy = "change its cost, or add `cap_offers: true` to the scenario"
         raise OfferError(f"offer {offer.id} at bus {offer.bus}: {problem}; {remedy}")
-    return replace(offer, steps=tuple(Step(width_w, min(max(price, floor), cap)) for width_w, price in offer.steps))
+    return replace(offer, steps=tuple(Step(width_w, rules.capped(price)) for width_w, price in offer.steps))
 
 
 def has_quadratic_costs(case: Case) -> bool:

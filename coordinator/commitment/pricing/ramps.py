@@ -42,9 +42,7 @@ def ramp_anchors(
             disclosed_order(day), disclosure.assets.units, plan.units, disclosure.sites, strict=False
         ):
             for number in tight_intervals(unit, own):
-                price = min(
-                    max(prices[site][number], rules.price_floor_micro_per_mwh + 1), rules.price_cap_micro_per_mwh - 1
-                )
+                price = rules.capped(prices[site][number], margin_micro=1)
                 if own.power_w[number] > MOST_GRAIN_W:
                     anchors.setdefault(number, {})[name] = Anchor(own.power_w[number], price)
     return anchors

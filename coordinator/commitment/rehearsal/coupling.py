@@ -148,11 +148,8 @@ def _relaxed(unit: Unit, number: int) -> Output:
 
 def step_table(offers: Sequence[Offer], grid: RegionGrid, rules: MarketRules) -> StepTable:
     """Return the steps of a rehearsal. Prices beyond the floor or the cap count as these."""
-    floor, cap = rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh
     within = [
-        Offer(
-            one.id, one.bus, one.fixed_w, tuple(Step(width, min(max(price, floor), cap)) for width, price in one.steps)
-        )
+        Offer(one.id, one.bus, one.fixed_w, tuple(Step(width, rules.capped(price)) for width, price in one.steps))
         for one in offers
     ]
     return tabulate(build_book(within, {}, site_position(grid), rules), rules).steps

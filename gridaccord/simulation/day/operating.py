@@ -242,8 +242,7 @@ class RunningUnit:
                 cost = self.bidder.cost(self._first + self._place)
                 return held(narrowed(self.as_offered(cost), cost), self.position)
             return self.bidder.offer(self._first + self._place)
-        price = max(round(self.cost_per_mwh * MILLION), rules.price_floor_micro_per_mwh)
-        return Curve(0, (Step(most_w, min(price, rules.price_cap_micro_per_mwh)),))
+        return Curve(0, (Step(most_w, rules.capped(round(self.cost_per_mwh * MILLION))),))
 
     def gains_by_running(self, price_per_mwh: float) -> bool:
         """Return whether running at a price earns more than the `start_cost_per_h`."""

@@ -88,10 +88,8 @@ def _held(position: Position, offered: Output, rules: MarketRules) -> Position:
     """Return a position that says whether the unit would rather have sold more or less at its price."""
     price = position.price >> PRICE_BITS
     least_w, most_w = _best_power_w(offered, price)
-    floor = rules.price_floor_micro_per_mwh + HELD_MICRO_PER_MWH
-    cap = rules.price_cap_micro_per_mwh - HELD_MICRO_PER_MWH
     held = (position.power_w > most_w) - (position.power_w < least_w)
-    return replace(position, held=held, held_micro_per_mwh=min(max(price, floor), cap))
+    return replace(position, held=held, held_micro_per_mwh=rules.capped(price, HELD_MICRO_PER_MWH))
 
 
 def _best_power_w(offered: Output, price_micro_per_mwh: int) -> Band:

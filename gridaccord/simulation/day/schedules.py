@@ -65,7 +65,7 @@ class Schedule(NamedTuple):
         if high_w < max(output.min_w, 1) or 0 < period - last_on - 1 < unit.min_down:
             return Output(0)
         average = cost_micro_per_h(output, high_w) * MILLION // high_w
-        return Output(0, ((high_w, min(max(average, rules.price_floor_micro_per_mwh), rules.price_cap_micro_per_mwh)),))
+        return Output(0, ((high_w, rules.capped(average)),))
 
 
 def schedules(day: PlannedDay) -> Iterator[Schedule]:
