@@ -3,6 +3,7 @@
 errors      the base class of all errors, and the error for unusable settings
 text        makes the text of others safe to print, and suggests names
 grouping    groups values by a key
+copies      the base class of objects that deep copies share
 quantities  reads numbers with units, such as `20 MW`
 diagnostics  the type of all warnings, with its codes and kinds
 verdicts    judges a result by its diagnostics

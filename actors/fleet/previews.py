@@ -14,12 +14,13 @@ from actors.fleet.plan import FleetPlan, Position
 from actors.fleet.strategies import StrategyOffers
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
 
 _Copies = dict[str, StrategyOffers]
 
 
-class Previews:
+class Previews(SharedByCopies):
     """The offers of some strategies as these are now, by the names of their resources. An answer never changes."""
 
     def __init__(
@@ -36,9 +37,6 @@ class Previews:
         # so that a strategy that counts its calls gets one for each interval.
         self._copies: dict[bool, _Copies] = {}
         self._answers: dict[tuple[str, int, Curve, Position | None, bool], Curve] = {}
-
-    def __deepcopy__(self, memo: object) -> Previews:
-        return self
 
     def __contains__(self, name: object) -> bool:
         return name in self._originals

@@ -59,6 +59,7 @@ from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Step
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.text import suggestion
 from topology.units import W_PER_MW, watts
 
@@ -232,7 +233,7 @@ class UserStrategy(UserObject):
 
 
 @dataclass(frozen=True, slots=True)
-class Briefing:
+class Briefing(SharedByCopies):
     """What a strategy knows in advance about the intervals of real time, which last for `duration_s`.
 
     `firm_costs` takes the number of an interval, and returns the expected cost of each unit of the firm.
@@ -250,14 +251,11 @@ class Briefing:
     def start_of(self, interval: Interval) -> datetime:
         return datetime.fromtimestamp(self.shown_starts_s.get(interval.start_s, interval.start_s), UTC)
 
-    def __deepcopy__(self, memo: object) -> Briefing:
-        return self
-
 
 _NO_BRIEFING = Briefing()
 
 
-class _PriceForecast(Sequence[float]):
+class _PriceForecast(SharedByCopies, Sequence[float]):
     """Some of the expected prices, per MWh. They take a clearing each, so they are found only if they are read."""
 
     def __init__(self, prices_micro_per_mwh: Sequence[int], numbers: range) -> None:
@@ -283,12 +281,9 @@ class _PriceForecast(Sequence[float]):
     def __repr__(self) -> str:
         return repr(self._prices)
 
-    def __deepcopy__(self, memo: object) -> _PriceForecast:
-        return self
-
 
 @dataclass(frozen=True, slots=True)
-class MarkUps:
+class MarkUps(SharedByCopies):
     """An agent's action, in micro-units per MWh: one mark-up, or one for each time of the day.
 
     `time_of_day` has the place in `micro_per_mwh` for the number of each interval.
@@ -299,9 +294,6 @@ class MarkUps:
 
     def at(self, number: int) -> int:
         return self.micro_per_mwh[self.time_of_day[number] if self.time_of_day else 0]
-
-    def __deepcopy__(self, memo: object) -> MarkUps:
-        return self
 
 
 class StrategyOffers:

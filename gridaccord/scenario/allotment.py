@@ -18,6 +18,7 @@ from coordinator.commitment.model import Assets, Output, Unit, Worth
 from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Step
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import IntArray
 from topology.series import SECONDS_PER_HOUR
@@ -59,7 +60,7 @@ class LastLevel(NamedTuple):
 
 
 @dataclass(frozen=True, eq=False)
-class Allotment:
+class Allotment(SharedByCopies):
     """`shares` is by the start of the interval. `places` has the entry of each unit in them, by its resource."""
 
     places: Mapping[str, int]
@@ -74,9 +75,6 @@ class Allotment:
     gap_cost: float = 0.0
     """The most that another commitment could save within the budgets, beyond the gaps of the days."""
     warnings: tuple[Diagnostic, ...] = ()
-
-    def __deepcopy__(self, memo: object) -> Allotment:
-        return self
 
     def between(self, start_s: int, end_s: int) -> Allotment:
         """Return the allotment of the intervals in this time."""

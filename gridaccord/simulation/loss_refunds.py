@@ -17,17 +17,15 @@ from coordinator.market.tree.layout import grouped, named
 from gridaccord.figures.tables import Resources
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.setting import Setting
+from gridaccord_base.copies import SharedByCopies
 from topology.arrays import FloatArray
 from topology.series import SECONDS_PER_HOUR
 
 
-class LossRefunds:
+class LossRefunds(SharedByCopies):
     def __init__(self, setting: Setting, resources: Resources) -> None:
         self._setting = setting
         self._resources = resources
-
-    def __deepcopy__(self, memo: object) -> LossRefunds:
-        return self
 
     def per_h(self, cleared: Dispatch, sold: Mapping[str, SoldLosses]) -> tuple[FloatArray, FloatArray]:
         """Return each resource's refund, and what each region receives for it. `sold` has one interval, by region."""

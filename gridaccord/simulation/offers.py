@@ -29,6 +29,7 @@ from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.book import Book
+from gridaccord_base.copies import SharedByCopies
 from topology.arrays import FloatArray, IntArray
 from topology.grid import LINK_LOSSES, CostRow, Resource, load_name
 from topology.units import W_PER_MW
@@ -62,7 +63,7 @@ class _Table:
         return values
 
 
-class OfferTables:
+class OfferTables(SharedByCopies):
     """All that is known about a market's offers in advance. Simulations of the same market share it.
 
     `names` has the resources: first those in tables, then those with `curves`, then stores. `sites` has their buses.
@@ -141,9 +142,6 @@ class OfferTables:
         self.expected_prices = {site.store.name: at_bus.get(site.bus, ()) for site in parameters.stores}
         forecasts = {one: forecast_of(one, market.intervals, parameters) for one in set(at_bus.values())}
         self.forecasts = {name: forecasts[one] for name, one in self.expected_prices.items() if one}
-
-    def __deepcopy__(self, memo: object) -> OfferTables:
-        return self
 
     def other_offers(self, number: int) -> Mapping[str, Offer]:
         """Return the offers of the units and planned stores that fit no table. Equal offers share one object."""

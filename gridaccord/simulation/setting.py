@@ -50,6 +50,7 @@ from gridaccord.simulation.pricing import (
 )
 from gridaccord.simulation.spreads import TrialAuctions
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic, without
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
@@ -81,7 +82,7 @@ def _plans_of(market: ScenarioMarket) -> DayPlans:
     return planned if isinstance(planned, DayPlans) else DayPlans(())
 
 
-class Setting:
+class Setting(SharedByCopies):
     """`resources` has the names that users know: a unit has its id.
 
     Resources offer in `tables.market`, and `market` decides their dispatch. The two differ only under zonal pricing.
@@ -349,9 +350,6 @@ class Setting:
         for name, place in self._emitting_stores.items():
             emitted[place] = of_stores[name] * lost_mwh[place - first_store] * SECONDS_PER_HOUR / timed.duration_s
         return emitted
-
-    def __deepcopy__(self, memo: object) -> Setting:
-        return self
 
     @property
     def days(self) -> list[PlannedDay]:

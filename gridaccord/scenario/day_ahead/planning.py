@@ -44,6 +44,7 @@ from gridaccord.scenario.day_ahead.handover import UnitStates, taken_over
 from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.day_ahead.reserves import shortfall
 from gridaccord.scenario.day_ahead.stores import with_reachable_limits
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.text import some_of
 from topology.regions import RegionCut
@@ -122,7 +123,7 @@ def given_stores_warning(stores: Sequence[str]) -> Diagnostic:
 
 
 @dataclass(frozen=True)
-class PlannedDay:
+class PlannedDay(SharedByCopies):
     """The inputs and plans of all regions for the intervals of one day.
 
     `cut_off` names the units whose series force them to break a rule as the day begins. `true_outputs` has the
@@ -295,9 +296,6 @@ class PlannedDay:
         cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
         money = (cost, sum(switching_costs_micro(unit, real.on)), credit.revenue, credit.amount)
         return Account(unit.name, region, *(amount * self.scale for amount in money))
-
-    def __deepcopy__(self, memo: object) -> PlannedDay:
-        return self
 
     @property
     def missing_w(self) -> int:

@@ -29,6 +29,7 @@ from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import gaps
 from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
 from gridaccord.scenario.store_sites import StoreSite, followers, store_limits
+from gridaccord_base.copies import SharedByCopies
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.varying import Values, of_network, varied_grid
@@ -65,7 +66,7 @@ class Revision(NamedTuple):
 
 
 @dataclass(frozen=True)
-class StoreOutlook:
+class StoreOutlook(SharedByCopies):
     """What the stores at `sites` expect in some intervals. `book_of` returns the offers of all other resources.
 
     The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
@@ -98,9 +99,6 @@ class StoreOutlook:
     spreads_of: SpreadsOf | None = None
     _steered_paths: dict[str, list[tuple[int, int]]] = field(default_factory=dict, init=False)
     _last_network: list[tuple[Values, DcNetwork]] = field(default_factory=list, init=False)
-
-    def __deepcopy__(self, memo: object) -> StoreOutlook:
-        return self
 
     @cached_property
     def followers(self) -> list[StoreSite]:

@@ -51,6 +51,7 @@ from gridaccord.simulation.day.switching import (
     switch_units,
 )
 from gridaccord.simulation.setting import Setting
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
 from topology.arrays import FloatArray, IntArray
 from topology.units import watts
@@ -68,16 +69,13 @@ TOTALS = (
 
 
 @dataclass(frozen=True)
-class _Commitment:
+class _Commitment(SharedByCopies):
     """A plan that begins with the period `first`, and the outages that it knows."""
 
     day: PlannedDay
     first: int
     outages: Values
     expected: dict[int, Expected] = field(default_factory=dict)
-
-    def __deepcopy__(self, memo: object) -> _Commitment:
-        return self
 
     @cached_property
     def schedules(self) -> list[Schedule]:

@@ -12,6 +12,7 @@ from coordinator.market.offers import MarketRules
 from gridaccord.scenario.allotment import Allotment
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
+from gridaccord_base.copies import SharedByCopies
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.grid import LINK_LOSSES, MINIMUM, Case
@@ -51,7 +52,7 @@ class ClearedInterval(NamedTuple):
     barriers: Sequence[Barrier] = ()
 
 
-class Roster:
+class Roster(SharedByCopies):
     """The resources of a market. `units` and `stores` are keyed by their places, and `shown` has the users' names."""
 
     def __init__(
@@ -77,9 +78,6 @@ class Roster:
         }
         self.shown = [self.units[place].id if place in self.units else name for place, name in enumerate(names)]
         self.nameplates_mva = case.grid.nameplates_mva if case else {}
-
-    def __deepcopy__(self, memo: object) -> Roster:
-        return self
 
     def is_unit(self, place: int) -> bool:
         return place in self.units if self.case else self.roles[place].is_unit
