@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from functools import partial
 
 from actors.fleet.minimums import with_block_as_step
@@ -12,7 +12,7 @@ from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.simulation.offers import OfferTables
+from gridaccord.simulation.offers import OfferTables, OnDemand
 
 _PERIODS_AT_ONCE = 24
 
@@ -39,7 +39,8 @@ class Foreknowledge:
         """Return the briefing of a resource. `firm` has the resource of each unit that shares its strategy."""
         market = self._market
         bus = self._site_of[name]
-        prices = _Prices(self, bus, len(market.intervals)) if bus in market.case.grid.bus_position else ()
+        count = len(market.intervals) if bus in market.case.grid.bus_position else 0
+        prices = OnDemand(count, partial(self.price_micro_per_mwh, bus))
         firm_costs = partial(self._firm_costs, firm) if firm else None
         return Briefing(
             market.intervals[0].duration_s, prices, firm_costs, market.parameters.rules, self._shown_starts_s
@@ -74,16 +75,3 @@ class Foreknowledge:
         costs = dict(self.costs(number // self._market.parts))
         costs |= {name: with_block_as_step(costs[name], self._market.parameters.rules) for name in self.running}
         return {unit: costs.get(name, Curve(0, ())) for unit, name in firm.items()}
-
-
-class _Prices(Sequence[int]):
-    def __init__(self, foreknowledge: Foreknowledge, bus: str, count: int) -> None:
-        self._foreknowledge = foreknowledge
-        self._bus = bus
-        self._count = count
-
-    def __len__(self) -> int:
-        return self._count
-
-    def __getitem__(self, number: int) -> int:  # type: ignore[override]
-        return self._foreknowledge.price_micro_per_mwh(self._bus, range(self._count)[number])

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import chain, pairwise
 from operator import attrgetter
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 
@@ -36,6 +36,7 @@ from topology.units import W_PER_MW
 from topology.varying import CO2, QUANTITIES, SET_POINT, UNIT_MVAR
 
 _MOST = 1 << 60
+_Value = TypeVar("_Value")
 _Whole = IntArray | int
 """One value for all intervals, or a value for each."""
 
@@ -103,9 +104,7 @@ class OfferTables(SharedByCopies):
         skipped = () if has_quadratic_costs(case) else planned
         resources = tuple(one for one in case.grid.resources if not (found.get(one.id) or names[one.id] in skipped))
         self._of_others = replace(case, grid=replace(case.grid, resources=resources)) if others else None
-        self._others: dict[int, dict[str, Offer]] = {}
-        self._known: dict[object, Offer] = {}
-        self.curves |= {name: _OtherCurves(self, name) for name in others}
+        self._set_other_curves(others)
         self.curves |= {home.resource.name: home.resource.curves for home in parameters.homes}
         loads = {load_name(bus): bus for bus in (*case.load_buses, *self._demand_mw)}
         load_rows = {name: self._load_row(name, bus) for name, bus in loads.items()}
@@ -127,13 +126,20 @@ class OfferTables(SharedByCopies):
         """Return the tables of a market that differs only in its plans."""
         tables = copy(self)
         tables.market = market
-        tables._others = {}
-        tables._known = {}
-        others = (name for name, curves in self.curves.items() if isinstance(curves, _OtherCurves))
-        tables.curves = self.curves | {name: _OtherCurves(tables, name) for name in others}
+        tables._set_other_curves([name for name, curves in self.curves.items() if isinstance(curves, OnDemand)])
         tables.outlook = market.outlook(tables._without_stores)
         tables._expect_prices()
         return tables
+
+    def _set_other_curves(self, names: Sequence[str]) -> None:
+        """Give new curves to the resources that fit no table."""
+        self._others: dict[int, dict[str, Offer]] = {}
+        self._known: dict[object, Offer] = {}
+        count = len(self.market.intervals)
+        self.curves = self.curves | {name: OnDemand(count, partial(self._other_curve, name)) for name in names}
+
+    def _other_curve(self, name: str, number: int) -> Curve:
+        return Curve.of(self.other_offers(number)[name])
 
     def _expect_prices(self) -> None:
         market = self.market
@@ -241,17 +247,18 @@ class _RowCurves(Sequence[Curve]):
         return self._last[1]
 
 
-class _OtherCurves(Sequence[Curve]):
-    """The curves of a resource that fits no table. They are made when an interval first needs them."""
+class OnDemand(Sequence[_Value]):
+    """A value for each of `count` intervals. It is made only when it is needed."""
 
-    def __init__(self, tables: OfferTables, name: str) -> None:
-        self._tables, self._name = tables, name
+    def __init__(self, count: int, value_in: Callable[[int], _Value]) -> None:
+        self._numbers = range(count)
+        self._value_in = value_in
 
     def __len__(self) -> int:
-        return len(self._tables.market.intervals)
+        return len(self._numbers)
 
-    def __getitem__(self, number: int) -> Curve:  # type: ignore[override]
-        return Curve.of(self._tables.other_offers(number)[self._name])
+    def __getitem__(self, number: int) -> _Value:  # type: ignore[override]
+        return self._value_in(self._numbers[number])
 
 
 def _rounded(values: FloatArray | float) -> IntArray:
