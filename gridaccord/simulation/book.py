@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import chain
 
 import numpy as np
 
@@ -12,7 +13,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.last_mw import without_rounding
 from coordinator.market.offers import MICRO, BookLoads, MarketRules, OfferBook, Step
 from gridaccord.figures.tables import Resources
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, sums_by
 from topology.units import W_PER_MW
 
 
@@ -32,9 +33,22 @@ class Book:
     @staticmethod
     def of_curves(curves: Sequence[Curve]) -> Book:
         """Return the book with a resource for each curve."""
-        fixed = np.array([(curve.fixed_w, curve.fixed_cost_micro_per_h) for curve in curves], dtype=np.int64)
-        steps = np.array([(place, *step) for place, curve in enumerate(curves) for step in curve.steps], dtype=np.int64)
-        return Book(*fixed.reshape(-1, 2).T, *steps.reshape(-1, 3).T)
+        return Book(*np.zeros((5, 0), dtype=np.int64)).followed_by(curves)
+
+    def followed_by(self, curves: Sequence[Curve], slots: Sequence[int] = ()) -> Book:
+        """Return the book with a further resource for each curve. Empty steps fill each curve up to its `slots`."""
+        slots = slots or [len(curve.steps) for curve in curves]
+        padded = ((*own.steps, *((0, 0),) * (count - len(own.steps))) for own, count in zip(curves, slots, strict=True))
+        steps = np.fromiter(chain.from_iterable(chain.from_iterable(padded)), np.int64).reshape(-1, 2)
+        fixed = np.array([(own.fixed_w, own.fixed_cost_micro_per_h) for own in curves], dtype=np.int64).reshape(-1, 2)
+        owner = np.arange(len(self.fixed_w), len(self.fixed_w) + len(curves)).repeat(np.array(slots, dtype=np.int64))
+        return Book(
+            np.concatenate([self.fixed_w, fixed[:, 0]]),
+            np.concatenate([self.fixed_cost_micro_per_h, fixed[:, 1]]),
+            np.concatenate([self.owner, owner]),
+            np.concatenate([self.width_w, steps[:, 0]]),
+            np.concatenate([self.price_micro_per_mwh, steps[:, 1]]),
+        )
 
     def by_resource(self, of_steps: FloatArray | IntArray) -> FloatArray:
         """Return the sum over each resource's steps."""
@@ -133,23 +147,13 @@ class Book:
 
     def ending_with(self, curves: Sequence[Curve]) -> Book:
         """Return the book in which the last resources have these offers."""
-        first = len(self.fixed_w) - len(curves)
-        stays = self.owner < first
-        last = Book.of_curves(curves)
-        return Book(
-            np.append(self.fixed_w[:first], last.fixed_w),
-            np.append(self.fixed_cost_micro_per_h[:first], last.fixed_cost_micro_per_h),
-            np.append(self.owner[stays], last.owner + first),
-            np.append(self.width_w[stays], last.width_w),
-            np.append(self.price_micro_per_mwh[stays], last.price_micro_per_mwh),
-        )
+        return self.of(np.arange(len(self.fixed_w) - len(curves))).followed_by(curves)
 
     def at_sites(self, names: tuple[str, ...], site: IntArray, sites: int) -> OfferBook:
         """Return the offers as the market takes them. `names` and `site` have an entry for each resource."""
-        rows, fixed_w = np.flatnonzero(self.width_w), np.zeros((3, sites), dtype=np.int64)
+        rows = np.flatnonzero(self.width_w)
         parts_w = np.maximum(self.fixed_w, 0), np.maximum(-self.fixed_w, 0), self.sheddable_w.astype(np.int64)
-        for total_w, part_w in zip(fixed_w, parts_w, strict=True):
-            np.add.at(total_w, site, part_w)
+        fixed_w = [sums_by(site, part_w, sites) for part_w in parts_w]
         steps = self.owner[rows], site[self.owner[rows]], self.width_w[rows], self.price_micro_per_mwh[rows]
         cost, loads = sum(self.fixed_cost_micro_per_h.tolist()), BookLoads.of(names, site, np.array(parts_w), sites)
         return OfferBook(names, *steps, fixed_w[0], fixed_w[1], fixed_w[2], cost, loads)

@@ -158,24 +158,10 @@ class OfferTables(SharedByCopies):
             self._others[number] = {one.id: self._known.setdefault((one, one.true_cost), one) for one in offers}
         return self._others.get(number, {})
 
-    def book(self, number: int, curves: Sequence[Curve], slots: Sequence[int]) -> Book:
+    def book(self, number: int, curves: Sequence[Curve], slots: Sequence[int] = ()) -> Book:
         """Return the offers of an interval. `curves` are those that are not in tables; each gets `slots` steps."""
-        fixed_w, empty = self._fixed_w.at(number), Step(0, 0)
-        padded = [
-            step
-            for curve, count in zip(curves, slots, strict=True)
-            for step in (*curve.steps, *(empty,) * (count - len(curve.steps)))
-        ]
-        steps = np.fromiter(chain.from_iterable(padded), np.int64).reshape(-1, 2)
-        own = np.array([(one.fixed_w, one.fixed_cost_micro_per_h) for one in curves], dtype=np.int64).reshape(-1, 2)
-        owner = np.arange(len(fixed_w), len(fixed_w) + len(curves)).repeat(np.array(slots, dtype=np.int64))
-        return Book(
-            np.concatenate([fixed_w, own[:, 0]]),
-            np.concatenate([self._fixed_cost.at(number), own[:, 1]]),
-            np.concatenate([self._owner, owner]),
-            np.concatenate([self._width_w.at(number), steps[:, 0]]),
-            np.concatenate([self._price.at(number), steps[:, 1]]),
-        )
+        steps = self._owner, self._width_w.at(number), self._price.at(number)
+        return Book(self._fixed_w.at(number), self._fixed_cost.at(number), *steps).followed_by(curves, slots)
 
     def _unit_row(self, unit: Resource, cost: CostRow | None, first: Curve) -> _Row | None:
         """Return the offers of a unit, or None if they vary and do not have a single price."""
@@ -217,7 +203,7 @@ class OfferTables(SharedByCopies):
     def expected_book(self, number: int) -> Book:
         """Return the offers that plans expect in an interval, without those of stores."""
         curves = [self.market.expected_offer(name, number, own[number]) for name, own in self.curves.items()]
-        return self.book(number, curves, [len(curve.steps) for curve in curves])
+        return self.book(number, curves)
 
     def at_sites(self, book: Book) -> OfferBook:
         count = len(book.fixed_w)
@@ -385,7 +371,7 @@ class Bidders:
     def costs(self, number: int, instead: Mapping[str, Curve] = MappingProxyType({})) -> Book:
         """Return the true costs in the next interval, or those given `instead`. No strategy is asked."""
         honest = [instead[name] if name in instead else one.cost(number) for name, one in self._honest.items()]
-        return self._tables.book(number, honest, [len(curve.steps) for curve in honest])
+        return self._tables.book(number, honest)
 
     def _book(self, number: int, curves: Sequence[Curve]) -> Book:
         if self._fitted:
