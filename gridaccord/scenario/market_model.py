@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from statistics import fmean
 from typing import Any, NamedTuple
 
@@ -14,6 +15,8 @@ from actors.fleet.roles import Identity
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import USUAL_EFFORT, Effort
 from coordinator.commitment.pricing.ramps import Anchor
+from coordinator.commitment.programs.look_ahead import Plan
+from coordinator.commitment.programs.periods import Spreads
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer, OfferBook, build_book
 from gridaccord.scenario.allotment import Allotment
@@ -44,7 +47,6 @@ from gridaccord.scenario.horizon import (
     check_store_series,
     networks_of,
 )
-from gridaccord.scenario.look_ahead.outlook import SpreadsOf
 from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.scenario import (
     Fault,
@@ -90,7 +92,7 @@ class Expectation(NamedTuple):
     previews: Previews | None = None
     revision: Revision | None = None
     leader: StoreOutlook | None = None
-    spreads_in: Callable[[ScenarioMarket], SpreadsOf] | None = None
+    spreads_in: Callable[[ScenarioMarket, range, Plan | None], Spreads] | None = None
 
 
 class NewerForecast(NamedTuple):
@@ -338,7 +340,7 @@ class ScenarioMarket:
                 previews=previews,
                 revision=revision,
                 leader=leader,
-                spreads_of=spreads_in(self) if spreads_in else None,
+                spreads_of=partial(spreads_in, self) if spreads_in else None,
             )
             self._outlook.append(outlook)
         return self._outlook[0]

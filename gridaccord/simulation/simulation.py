@@ -180,7 +180,7 @@ class Simulation:
         self._redispatched: RedispatchedStores | None = None
         if self._bidders.stores and setting.tables.market is not setting.market:
             self._redispatched = RedispatchedStores(setting, self._bidders.stores, strategic.classes)
-        self._real_stores = self._redispatched.real if self._redispatched else self._bidders.stores
+        self.real_stores = self._redispatched.real if self._redispatched else self._bidders.stores
         self._previewed = -1
         # Agents have to act before anything can be expected of them.
         if setting.awaits_previews and not setting.steered:
@@ -317,13 +317,9 @@ class Simulation:
         return self._bidders.stores
 
     @property
-    def real_stores(self) -> Mapping[str, Store]:
-        return self._real_stores
-
-    @property
     def stored_mwh(self) -> FloatArray:
         """The energy in each store."""
-        return np.array([store.stored_wh / W_PER_MW for store in self._real_stores.values()])
+        return np.array([store.stored_wh / W_PER_MW for store in self.real_stores.values()])
 
     @property
     def water_values(self) -> dict[str, float]:
@@ -347,7 +343,7 @@ class Simulation:
         if number != self.number:
             self.number = number
             self.budgets.restart()
-            for store in {*self._bidders.stores.values(), *self._real_stores.values()}:
+            for store in {*self._bidders.stores.values(), *self.real_stores.values()}:
                 store.go_to(number)
 
     def warm_up(self, until_s: int) -> None:
@@ -367,7 +363,7 @@ class Simulation:
         market = self.setting.market
         for name, level_wh in market.levels_wh.get(market.intervals[self.number].start_s, {}).items():
             self._bidders.stores[name].level = level_wh * UNITS_PER_WH
-            self._real_stores[name].level = level_wh * UNITS_PER_WH
+            self.real_stores[name].level = level_wh * UNITS_PER_WH
 
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""
@@ -436,7 +432,7 @@ class Simulation:
         settlement = self._rule(auction)
         prices, extra, redispatch_mw = settled(self._rule, auction, settlement)
         if self.days:
-            self.days.end_starts(power_w, power_w - redispatch_mw * W_PER_MW)
+            self.days.starts.close([power_w, power_w - redispatch_mw * W_PER_MW], self.days.final_offers)
         if setting.market.is_saved:
             redispatch_mw = np.nan_to_num(power_mw - setting.saved_mw).round(6)
         price_paid = auction.at_resources(prices)
@@ -462,8 +458,7 @@ class Simulation:
         due = Due(nothing, nothing)
         if self.days:
             lmp = auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS)
-            reach_w = honest.fixed_w + honest.offered_w
-            due = self.days.close(power_w, lmp, paid_per_h, book.fixed_w + book.offered_w, book.fixed_w, reach_w)
+            due = self.days.close(power_w, lmp, paid_per_h, book, honest)
         switching_cost, side_payment, sold = due[:3]
         refund = nothing
         pooled = due.pooled_reserve
@@ -473,7 +468,7 @@ class Simulation:
             pooled = pooled + for_losses
             sold = sold and sold._replace(side_payment=side_payment + refund)
         unserved_w = shed_w(book, power_w) * ~is_store
-        stores = self._real_stores.values()
+        stores = self.real_stores.values()
         stored_mwh = self.stored_mwh
         co2_t_per_h = setting.co2_t_per_h(timed, power_mw, before_mwh - stored_mwh)
         outcome = ClearedOutcome(
@@ -539,7 +534,7 @@ class Simulation:
     def _store_costs_per_h(self, power_w: FloatArray) -> FloatArray:
         """Return the fuel and the own costs of stores in the interval that has just run, by resource."""
         cost_per_h = self.setting.fuel_per_mwh * (power_w / W_PER_MW)
-        for place, store in enumerate(self._real_stores.values(), len(power_w) - len(self._real_stores)):
+        for place, store in enumerate(self.real_stores.values(), len(power_w) - len(self.real_stores)):
             cost_per_h[place] += store.own_cost_per_h(self.number - 1, power_w.item(place))
         return cost_per_h
 
@@ -622,7 +617,7 @@ class Simulation:
             self._opened = self.number
             bidders = self._bidders
             if self.number and self.setting.market.intervals[self.number - 1].end_s != timed.start_s:
-                for store in {*bidders.stores.values(), *self._real_stores.values()}:
+                for store in {*bidders.stores.values(), *self.real_stores.values()}:
                     store.begin_anew()
             self.days.open(self.number, bidders.strategic)
         return network
@@ -703,7 +698,7 @@ class Simulation:
     @property
     def stored_values(self) -> dict[str, float]:
         """The value of the energy that each store has gained since the start."""
-        return self._gained_values(self._real_stores)
+        return self._gained_values(self.real_stores)
 
     def _gained_values(self, stores: Mapping[str, Store]) -> dict[str, float]:
         prices = self.setting.tables.expected_prices

@@ -10,7 +10,6 @@ from contextlib import suppress
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
 
 import numpy as np
 
@@ -18,7 +17,6 @@ from coordinator.commitment.programs.look_ahead import Plan
 from coordinator.commitment.programs.periods import Spreads
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step
-from gridaccord.scenario.look_ahead.outlook import SpreadsOf
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import DirectClearing
@@ -47,10 +45,7 @@ class TrialAuctions:
         self._is_load = is_load
         self._last: tuple[Values, Venue, DirectClearing] | None = None
 
-    def spreads_in(self, market: ScenarioMarket) -> SpreadsOf:
-        return partial(self._spreads, market)
-
-    def _spreads(self, market: ScenarioMarket, numbers: range, plan: Plan | None) -> Spreads:
+    def spreads_in(self, market: ScenarioMarket, numbers: range, plan: Plan | None) -> Spreads:
         places = [self._names.index(site.store.name) for site in market.outlook().followers]
         spreads = Spreads(*np.full((2, len(numbers), len(places)), np.nan if plan else 0.0))
         for row, number in enumerate(numbers):

@@ -32,12 +32,13 @@ class KnownGrid:
         self._limits: dict[object, _RowParts] = {}
         self._states: list[GridState] = []
         self.feeders = FeederLimits(planned_sites)
-        self._latest: Sequence[Rehearsed] = ()
+        self.latest: Sequence[Rehearsed] = ()
+        """The intervals of the last rehearsal."""
         self._gates: dict[object, dict[str, _Gates]] = {}
 
     def learn(self, intervals: Sequence[Rehearsed]) -> None:
         """Take in a rehearsal of the first intervals. Later ones keep the losses that they had."""
-        self._latest = intervals
+        self.latest = intervals
         states = []
         for number, one in enumerate(intervals):
             key, limits = id(one.grid), one.limits
@@ -53,14 +54,9 @@ class KnownGrid:
             states.append(GridState(list(self._first).index(key), one.loss_w))
         self._states = [*states, *self._states[len(states) :]]
 
-    @property
-    def latest(self) -> Sequence[Rehearsed]:
-        """The intervals of the last rehearsal."""
-        return self._latest
-
     def gates_of(self, number: int, row: str) -> _Gates:
         """Return the public flowgates of a row in an interval. Balances and the rows of feeders have none."""
-        rehearsed = self._latest[number]
+        rehearsed = self.latest[number]
         if (losses := rehearsed.loss_rows) is not None and row in losses.names:
             return losses.gates[losses.names.index(row)]
         return self._gates[id(rehearsed.grid)].get(row, ())
@@ -82,18 +78,18 @@ class KnownGrid:
 
     def _feeder_rows(self) -> Iterator[tuple[int, _RowParts]]:
         for number, state in enumerate(self._states):
-            if rows := self.feeders.rows(number, self._latest[0].grid.name, len(state.loss_w)):
+            if rows := self.feeders.rows(number, self.latest[0].grid.name, len(state.loss_w)):
                 yield number, rows
 
     @property
     def has_losses(self) -> bool:
-        return any(rehearsed.losses is not None for rehearsed in self._latest)
+        return any(rehearsed.losses is not None for rehearsed in self.latest)
 
     def with_marginal_losses(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:
         """Return networks and states in which the losses of these regions follow the flows, as last rehearsed."""
         networks = self.networks
         states = list(self.states)
-        for number, rehearsed in enumerate(self._latest):
+        for number, rehearsed in enumerate(self.latest):
             networks.append(_with_loss_rows(networks[states[number].network], rehearsed, regions))
             states[number] = GridState(len(networks) - 1, rehearsed.loss_w)
         return networks, states
@@ -101,14 +97,14 @@ class KnownGrid:
     def loss_flows_w(self) -> dict[tuple[str, str], list[int]]:
         """Return the flows behind the region's marginal losses in each interval, by loss row and line."""
         flows_w: dict[tuple[str, str], list[int]] = {}
-        for number, rehearsed in enumerate(self._latest):
+        for number, rehearsed in enumerate(self.latest):
             losses = rehearsed.losses
             assert losses is not None
             rows = rehearsed.own_loss_rows
             lines = (*rehearsed.grid.network.branch_ids, *rehearsed.public.interconnection.tie_ids)
             for end in np.flatnonzero(losses.slope * np.isin(losses.zone_of_end, rehearsed.own_zones)):
                 key = rows[losses.zone_of_end[end]], lines[losses.ends.line[end]]
-                flows_w.setdefault(key, [0] * len(self._latest))[number] += losses.around_w.item(end)
+                flows_w.setdefault(key, [0] * len(self.latest))[number] += losses.around_w.item(end)
         return flows_w
 
     def _network(self, first: Rehearsed, of_feeders: _RowParts) -> PrivateRows:

@@ -24,6 +24,7 @@ from coordinator.commitment.pricing.availability import Derate, derated_w
 from coordinator.commitment.pricing.refinement import Focus, with_focus
 from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.commitment.stage import Say, quiet
+from coordinator.commitment.turn import headed
 from coordinator.day_ahead.books import Instruction
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -36,6 +37,7 @@ from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
 from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
+from gridaccord.simulation.book import Book
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.conflicts import with_possible_units
 from gridaccord.simulation.day.instructions import instructions
@@ -53,7 +55,7 @@ from gridaccord.simulation.day.switching import (
 from gridaccord.simulation.setting import Setting
 from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray
 from topology.units import watts
 from topology.varying import Values
 
@@ -121,7 +123,7 @@ class MarketDays:
         self._opened = -1
         self._surplus_period = -1
         self._known_to_stores: _Commitment | None = None
-        self._final_offers: dict[str, Output] = {}
+        self.final_offers: dict[str, Output] = {}
         self._forgotten_days = 0
         self._priced_ramps_s: set[int] = set()
 
@@ -218,7 +220,7 @@ class MarketDays:
             self._has_new_offers = not all(expected)
         if not self.has_positions:
             # The plan's previews bind nobody, so uplift needs the real offers.
-            self._final_offers = {name: as_output(offers[name]) for name in offers if strategies[name].is_committed}
+            self.final_offers = {name: as_output(offers[name]) for name in offers if strategies[name].is_committed}
             if self._setting.market.case.grid.terminals and not self.lacks_units:
                 # The plan assumes fixed shares of the pick-up. The true shares may need further units.
                 self.lacks_units = any(self.day.units) and not clearings[0](self.starts.running()).is_balanced
@@ -318,11 +320,9 @@ class MarketDays:
             offered = with_strategies(true[day.region], strategies.keys() & self.bidders.keys(), ask)
             return with_budgets(offered, periods.start)
 
-        heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
+        say = headed(f"day {len(self.planned) + 1} of {len(self._days)}: ", self._say)
         known = partial(with_outages, outages=outages)
-        day = DayPlanner(market.ahead).planned_day(
-            periods, begin, known, self.stores.levels, lambda line: self._say(heading + line)
-        )
+        day = DayPlanner(market.ahead).planned_day(periods, begin, known, self.stores.levels, say)
         focus_w = {name: w for planned in day.stage.planned.values() for name, w in (planned.focus_w or {}).items()}
         true = {region: with_focus(inputs, focus_w, rules) for region, inputs in true.items()}
         day = day.at_true_costs(true)
@@ -438,24 +438,13 @@ class MarketDays:
                 curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
             yield curve.offer(name, schedule.site)
 
-    def end_starts(self, power_w: FloatArray, zonal_w: FloatArray) -> None:
-        """Note the power in the real grid and before redispatch. `close` must follow."""
-        self.starts.close([power_w, zonal_w], self._final_offers)
+    def close(self, power_w: FloatArray, price: FloatArray, paid_per_h: FloatArray, offers: Book, honest: Book) -> Due:
+        """End the interval, and settle it. `honest` has the `offers` without strategies.
 
-    def close(
-        self,
-        power_w: FloatArray,
-        price: FloatArray,
-        paid_per_h: FloatArray,
-        highest_w: FloatArray,
-        lowest_w: IntArray | None = None,
-        reach_w: FloatArray | None = None,
-    ) -> Due:
-        """End the interval, and settle it. `reach_w` is the highest power without strategies.
-
-        The other arguments are those of `DayAccounts.close`.
+        The other arguments are those of `DayAccounts.close`. The `starts` must be closed first.
         """
-        declared_w = {} if reach_w is None else self._declare_derates(reach_w, highest_w)
+        highest_w = offers.fixed_w + offers.offered_w
+        declared_w = self._declare_derates(honest.fixed_w + honest.offered_w, highest_w)
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
         timed = self._setting.market.intervals[self._opened]
         for name, unit in self.units.items():
@@ -485,9 +474,9 @@ class MarketDays:
             operated,
             instructed,
             highest_w,
-            self._final_offers,
+            self.final_offers,
             zonal_day,
-            lowest_w,
+            offers.fixed_w,
             declared_w,
         )
 

@@ -33,7 +33,7 @@ class Monitor:
     """The incidents of one market. `lacking_mwh` has what the owner of each store lacked in the last interval."""
 
     def __init__(self, roster: Roster) -> None:
-        self._roster = roster
+        self.roster = roster
         self._cap = roster.rules.price_cap_micro_per_mwh / MICRO - SAME_PER_MWH
         self._floor = roster.rules.price_floor_micro_per_mwh / MICRO + SAME_PER_MWH
         self._has_converters = any(role.is_converter for role in roster.roles)
@@ -47,10 +47,6 @@ class Monitor:
         self.lacking_mwh: dict[str, float] = {}
 
     @property
-    def roster(self) -> Roster:
-        return self._roster
-
-    @property
     def warnings(self) -> tuple[Diagnostic, ...]:
         return tuple(notice.text for notice in self.log.notices())
 
@@ -61,18 +57,18 @@ class Monitor:
 
     def shown(self, resource: str) -> str:
         """Return the name by which the user knows a resource."""
-        roster = self._roster
+        roster = self.roster
         return roster.shown[roster.place[resource]] if resource in roster.place else resource
 
     def is_store(self, resource: str) -> bool:
-        return self._roster.place.get(resource) in self._roster.stores
+        return self.roster.place.get(resource) in self.roster.stores
 
     def follow_plan(self, day_s: int, regions: Iterable[Assets]) -> None:
         """Watch the units of the plans that begin at `day_s`, until these end. A repeated call does nothing."""
         if day_s in self._days_s:
             return
         self._days_s.add(day_s)
-        roster = self._roster
+        roster = self.roster
         rules_of = {rules.id: rules for rules in roster.case.commitment.units} if roster.case else {}
         for assets in regions:
             end_s = day_s + assets.count * assets.duration_s
@@ -101,7 +97,7 @@ class Monitor:
         # At a bus, curtailment shows in the price.
         is_curtailed = self._has_converters and np.count_nonzero(cleared.power_w < cleared.offers.fixed_w)
         if has_shed or is_curtailed or self._is_extreme(cleared.lmp):
-            diagnosis = Diagnosis(self._roster, self._planned, cleared)
+            diagnosis = Diagnosis(self.roster, self._planned, cleared)
             self._check_balance(cleared, diagnosis)
         for limit in cleared.limits:
             if limit.overload_w:
@@ -152,7 +148,7 @@ class Monitor:
     def _note_overload(self, cleared: ClearedInterval, limit: LimitResult) -> None:
         """A market that has seen an overload has priced it with the penalty."""
         alone = sorted({barrier.name for barrier in cleared.barriers if barrier.phrase == ALONE})
-        penalty = self._roster.rules.line_violation_micro_per_mwh / MICRO
+        penalty = self.roster.rules.line_violation_micro_per_mwh / MICRO
         causes = {"no offer could relieve {} for less than the penalty, `violation_price`": [limit.name]}
         if alone and limit.shadow_price_per_mwh < penalty - SAME_PER_MWH:
             causes = {f"{ALONE}, so no market saw the whole flow": alone}
@@ -160,7 +156,7 @@ class Monitor:
 
     def _check_balance(self, cleared: ClearedInterval, diagnosis: Diagnosis) -> None:
         """Note shed demand, extreme prices, and the curtailed units that have no plan."""
-        roster = self._roster
+        roster = self.roster
 
         def note(kind: Kind, sign: int, rows: Iterable[tuple[int, str, float]]) -> None:
             by_system: dict[int, tuple[int, dict[str, float]]] = {}
@@ -189,7 +185,7 @@ class Monitor:
     def _check_stores(self, cleared: ClearedInterval, diagnosis: Diagnosis | None) -> None:
         interval = cleared.interval
         self.lacking_mwh = {}
-        for (place, store), level_mwh in zip(self._roster.stores.items(), cleared.stored_mwh.tolist(), strict=True):
+        for (place, store), level_mwh in zip(self.roster.stores.items(), cleared.stored_mwh.tolist(), strict=True):
             if diagnosis or place in self._hindered:
                 limits = store.limits_in(cleared.number)
                 sign = -store.direction
@@ -216,7 +212,7 @@ class Monitor:
             causes = self._hindered.pop(place, None)
             if diagnosis and power_w[place] < fixed_w[place]:
                 causes = self._hindered[place] = diagnosis.causes(SURPLUS, cleared.site[place])
-            name = self._roster.shown[place]
+            name = self.roster.shown[place]
             for kind, excess in unit.broken_limits(interval, previous, power_w[place], fixed_w[place]):
                 if not causes and unit.is_in_transition(interval, fixed_w[place]):
                     causes = {"gradual start or stop of {}, because other units ramp slowly": [name]}
