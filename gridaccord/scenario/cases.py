@@ -88,6 +88,10 @@ class MarketInterval:
         return self.start_s if self.moved_from_s is None else self.moved_from_s
 
     @property
+    def shown_start(self) -> datetime:
+        return datetime.fromtimestamp(self.shown_start_s, UTC)
+
+    @property
     def shown_duration_s(self) -> int:
         return self.stretched_from_s or self.duration_s
 

@@ -35,6 +35,7 @@ from gridaccord.scenario.cases import (
 from gridaccord.scenario.day_ahead.handover import UnitStates
 from gridaccord.scenario.day_ahead.inputs import (
     days,
+    idle_offers,
     region_days,
     running_costs,
     store_name,
@@ -410,6 +411,11 @@ class ScenarioMarket:
         fixed = next(iter(planned.values())) if self.is_before_0_5 else ()
         stores = tuple(site for site in self.parameters.stores if site.store.name not in fixed)
         return market.with_fleets(stores) if self.plans else market._with(stores=stores)
+
+    def with_idle_units(self) -> ScenarioMarket:
+        """Return a market that has places for the offers of plans, if it is to get any."""
+        starts_s = (timed.start_s for timed in self.intervals)
+        return self.with_offers(dict.fromkeys(starts_s, idle_offers(self.case))) if self.planning.is_committed else self
 
     def with_price_takers(self, names: Collection[str]) -> ScenarioMarket:
         """Return the market in which the stores with these names plan alone. Raises ConfigurationError."""

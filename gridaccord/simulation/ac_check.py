@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
 import numpy as np
@@ -44,20 +44,18 @@ class SimulatedAcCheck:
 
     @staticmethod
     def of(setting: Setting, say: Say) -> SimulatedAcCheck:
-        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
-        return SimulatedAcCheck(setting.market.case, identities, setting.site, say)
+        return SimulatedAcCheck(setting.market.case, setting.identity_of, setting.site, say)
 
     def add(self, timed: MarketInterval, cleared: Dispatch, outages: Sequence[AcOutage] = ()) -> Rows:
         """Check an interval, also after these outages, and return its rows."""
-        assert cleared.network is not None, "a simulation's dispatch has its network"
         rows = self.check.rows(
-            timed.changes, timed.demand_mw, {*cleared.network.branch_ids}, self._dispatch(cleared), outages
+            timed.changes, timed.demand_mw, {*cleared.solved_network.branch_ids}, self._dispatch(cleared), outages
         )
         self._outages += (dict(zip(COLUMNS["ac_outages"], row, strict=True)) for row in rows["ac_outages"])
         for table in ("ac_buses", "ac_branches"):
             violated = COLUMNS[table].index("violated")
             self._violations.add(dict(zip(COLUMNS[table], row, strict=True)) for row in rows[table] if row[violated])
-        start = datetime.fromtimestamp(timed.shown_start_s, UTC)
+        start = timed.shown_start
         self._totals.append(dict(zip(COLUMNS["ac_intervals"], rows["ac_intervals"][0], strict=True), interval=start))
         self._hours[start] = timed.energy_hours
         return rows
@@ -68,8 +66,7 @@ class SimulatedAcCheck:
         return summary(self._totals, self._hours, self.check.assumptions, self._outages, self._violations)
 
     def _dispatch(self, cleared: Dispatch) -> power_flow.Dispatch:
-        network = cleared.network
-        assert network is not None
+        network = cleared.solved_network
         site_w = np.bincount(self._site, cleared.power_w, len(network.site_ids)).astype(np.int64)
         injection_w = injection_at_buses(network, site_w).astype(np.float64)
         real = slice(network.real_link_count)

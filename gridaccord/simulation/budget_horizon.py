@@ -24,7 +24,7 @@ from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.offers import MICRO, StepKind
 from gridaccord.scenario.allotment import Allotment, LastLevel, Outline, Shares
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.inputs import committed_units, idle_offers, units_at_sites
+from gridaccord.scenario.day_ahead.inputs import committed_units, units_at_sites
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import recorded_worth
 from gridaccord.scenario.horizon import gaps
@@ -58,7 +58,7 @@ class BudgetHorizon:
     ) -> None:
         case = market.case
         if has_units:
-            market = market.with_offers(dict.fromkeys((timed.start_s for timed in market.intervals), idle_offers(case)))
+            market = market.with_idle_units()
         self._market = market
         self._tables = OfferTables(market, ())
         self.sites = self._tables.outlook.followers

@@ -54,6 +54,11 @@ class Dispatch:
     """The most that a dispatch with another pick-up of lost power could save."""
 
     @property
+    def solved_network(self) -> DcNetwork:
+        assert self.network is not None, "a simulation's dispatch has its network"
+        return self.network
+
+    @property
     def voltages(self) -> Voltages | None:
         """The voltages, taps and reactive power in feeders, if the market keeps their limits."""
         return next((limits for limits in self.rows if isinstance(limits, Voltages)), None)

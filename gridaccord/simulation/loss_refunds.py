@@ -29,8 +29,7 @@ class LossRefunds(SharedByCopies):
 
     def per_h(self, cleared: Dispatch, sold: Mapping[str, SoldLosses]) -> tuple[FloatArray, FloatArray]:
         """Return each resource's refund, and what each region receives for it. `sold` has one interval, by region."""
-        network = cleared.network
-        assert network is not None, "a simulation's dispatch has its network"
+        network = cleared.solved_network
         regions = self._resources.regions
         region_of = self._resources.region
         site = self._setting.site

@@ -201,8 +201,7 @@ class _Causes:
 
     def add(self, cleared: Dispatch, demand_w: FloatArray | None) -> None:
         """With the `demand_w` of each site, that is the reference of the parts."""
-        network, number = cleared.network, len(self._references)
-        assert network is not None, "a simulation's dispatch has its network"
+        network, number = cleared.solved_network, len(self._references)
         if self._components is not network.components:
             self._components = network.components
             self._reference = np.unique(self._components, return_index=True)[1][self._components]

@@ -70,13 +70,6 @@ def _with_demand(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, .
     )
 
 
-def _with_idle_units(market: ScenarioMarket) -> ScenarioMarket:
-    """Return a market that has places for the offers of plans, if it is to get any."""
-    if not market.planning.is_committed:
-        return market
-    return market.with_offers(dict.fromkeys((one.start_s for one in market.intervals), idle_offers(market.case)))
-
-
 def _plans_of(market: ScenarioMarket) -> DayPlans:
     planned = market.parameters.planned
     return planned if isinstance(planned, DayPlans) else DayPlans(())
@@ -167,8 +160,8 @@ class Setting(SharedByCopies):
         self.previews: Previews | None = None
         # With two stages, a plan depends on how the day before went, so each simulation makes its own.
         if scenario.day_ahead or self.awaits_previews or tries_rule:
-            self.market = _with_idle_units(market)
-            first = self.market if self._zonal is market else _with_idle_units(self._zonal)
+            self.market = market.with_idle_units()
+            first = self.market if self._zonal is market else self._zonal.with_idle_units()
         else:
             self.market, first = self._planned({})
         self.tables = OfferTables(first, changed, is_repeated=is_steered)
@@ -322,6 +315,7 @@ class Setting(SharedByCopies):
         self.resources = tuple(ids.get(name, name) for name in names)
         self.site = self.tables.site
         self.identities = tuple(market.identities[name] for name in names)
+        self.identity_of = dict(zip(names, self.identities, strict=True))
         self.is_store = self.has_role(Role.STORE)
         self.is_load = self.has_role(Role.LOAD)
         self.is_unit = ~(self.is_store | self.is_load)

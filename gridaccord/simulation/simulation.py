@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from copy import copy, deepcopy
-from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import Any
 
@@ -172,9 +171,8 @@ class Simulation:
         if self.stages:
             self.stages.stores.bidders = self._bidders.stores
         stores = (site.store for site in setting.market.parameters.stores)
-        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
         roster = Roster(
-            identities, setting.market.parameters.rules, stores, setting.market.case, setting.market.allotment
+            setting.identity_of, setting.market.parameters.rules, stores, setting.market.case, setting.market.allotment
         )
         self.monitor = Monitor(roster)
         self._redispatched: RedispatchedStores | None = None
@@ -427,8 +425,7 @@ class Simulation:
             book, honest, cleared = self._dispatch(self._with_needed_shifts(network, cleared), plan)
         zonal_book = self._books(self._zonal_refiner(), zonal_plan)[0] if is_zonal else None
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
-        start = datetime.fromtimestamp(timed.shown_start_s, UTC)
-        auction = Auction.of(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
+        auction = Auction.of(timed.shown_start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         settlement = self._rule(auction)
         prices, extra, redispatch_mw = settled(self._rule, auction, settlement)
         if self.days:
@@ -543,8 +540,7 @@ class Simulation:
 
         Linear losses promise a saving for any turn in one direction, although a wide turn raises the true losses.
         """
-        assert cleared.network is not None, "a simulation's dispatch has its network"
-        link_w = LeastShifts(cleared.network, free.venue.rules).flows_w(cleared.flow_w, cleared.link_w)[1]
+        link_w = LeastShifts(cleared.solved_network, free.venue.rules).flows_w(cleared.flow_w, cleared.link_w)[1]
         network = with_needed_ranges(free.venue.network, link_w)
         narrowed = _Network(self.setting, free.values, free.tap_positions, self._next_market, network)
         tables = self.setting.tables

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import replace
-from datetime import UTC, datetime
 
 import numpy as np
 
@@ -78,9 +77,7 @@ class TrialAuctions:
         book = Book.of_curves([stores.get(at) or offers.get(name, _NOTHING) for at, name in enumerate(self._names)])
         if (cleared := clearing.clear(book, any_prices=True)) is None:
             return None
-        return Auction.of(
-            datetime.fromtimestamp(timed.shown_start_s, UTC), cleared.lmp, cleared.power_w / W_PER_MW, book, venue
-        )
+        return Auction.of(timed.shown_start, cleared.lmp, cleared.power_w / W_PER_MW, book, venue)
 
     def _spread(self, auction: Auction, places: Sequence[int], power_w: FloatArray) -> FloatArray:
         """Return how much more than the LMP the stores at these places get per MWh, if they offer at the LMP."""

@@ -119,8 +119,7 @@ class Tally:
         setting = self._setting
         outcomes = [waiting.outcome for waiting in intervals]
         dispatches = [outcome.cleared for outcome in outcomes]
-        network = dispatches[0].network
-        assert network is not None, "a simulation's dispatch has its network"
+        network = dispatches[0].solved_network
 
         def stack(attribute: str) -> FloatArray:
             return np.array([*map(attrgetter(attribute), outcomes)], np.float64)

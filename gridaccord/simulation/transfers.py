@@ -45,8 +45,7 @@ class Transfers:
         Flows are paid at the mean price of their ends. With LMPs, the rent then moves to the lines that are full.
         If another rule pays out just what it collects, as pay-as-bid does, no operator keeps or lacks anything.
         """
-        network = dispatches[0].network
-        assert network is not None, "a simulation's dispatch has its network"
+        network = dispatches[0].solved_network
         from_bus = np.append(network.from_bus, network.link_from)
         to_bus = np.append(network.to_bus, network.link_to)
         prices = stack("prices")
@@ -73,8 +72,7 @@ class Transfers:
         Without this amount, a region has flow * price difference on its own lines, and half of that on its tie-lines.
         """
         dispatches = [outcome.cleared for outcome in outcomes]
-        network = dispatches[0].network
-        assert network is not None, "a simulation's dispatch has its network"
+        network = dispatches[0].solved_network
         prices = np.array([outcome.prices for outcome in outcomes])
         flow_w = np.array([cleared.flow_w for cleared in dispatches], np.float64)
         has_lmps = (prices == np.array([outcome.lmp for outcome in outcomes])).all(axis=1, keepdims=True)
@@ -130,8 +128,7 @@ class Transfers:
         return [amounts[region].amount / MICRO for region in self._resources.regions]
 
     def _crossings(self, sold: Border, cleared: Dispatch, lmp: FloatArray) -> Iterator[Crossing]:
-        network = cleared.network
-        assert network is not None, "a simulation's dispatch has its network"
+        network = cleared.solved_network
 
         def crossing(ends: Sequence[str], flow_w: int) -> Crossing:
             near, far = (self._grid.bus_position[bus] for bus in ends)

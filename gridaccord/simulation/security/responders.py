@@ -28,8 +28,7 @@ class ResponderRanges:
 
     @staticmethod
     def of(setting: Setting) -> ResponderRanges:
-        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
-        roster = Roster(identities, setting.market.parameters.rules, (), setting.market.case)
+        roster = Roster(setting.identity_of, setting.market.parameters.rules, (), setting.market.case)
         return ResponderRanges(roster, setting.committed_units if setting.scenario.commitment else ())
 
     def at(self, timed: MarketInterval, book: Book) -> Responders:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.incidents.nameplates import note_nameplates_after_outages
@@ -32,12 +30,10 @@ class SimulatedSecurity:
 
     def checked(self, timed: MarketInterval, outcome: ClearedOutcome) -> CheckedInterval:
         cleared = outcome.cleared
-        assert cleared.network is not None, "a simulation's dispatch has its network"
         powers_w = cleared.power_w, cleared.flow_w, cleared.link_w
-        dispatch = FinalDispatch(cleared.network, self._site, outcome.book, *powers_w, cleared.limits)
+        dispatch = FinalDispatch(cleared.solved_network, self._site, outcome.book, *powers_w, cleared.limits)
         checked = self._check.checked(timed, dispatch)
-        start = datetime.fromtimestamp(timed.shown_start_s, UTC)
-        self.findings.add(checked.coverage, ((start, violation) for violation in checked.violations))
+        self.findings.add(checked.coverage, ((timed.shown_start, violation) for violation in checked.violations))
         missing_mw = {row.outage: row.excess_mw for row in checked.violations if row.secured and not row.branch}
         self._log.add(Kind.MISSING_PICKUP, timed, missing_mw, {"the other running units lack room": []})
         note_nameplates_after_outages(self._log, self._roster, timed, checked.secured_loadings())
