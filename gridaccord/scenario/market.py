@@ -356,10 +356,7 @@ def fleet_parameters(
     prices_minimum: bool = True,
 ) -> FleetParameters:
     """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
-    lying, slow, late = (
-        _timed(scenario, kind, intervals)
-        for kind in (FaultKind.LYING_METERS, FaultKind.SLOW_METERS, FaultKind.LATE_READINGS)
-    )
+    lying, late = _meter_faults(scenario, intervals)
     strategies = {
         unit: replace(given.class_for(unit), firm=given.units if given.firm else (), prices_minimum=prices_minimum)
         for given in scenario.strategies
@@ -381,38 +378,31 @@ def fleet_parameters(
         ),
         homes=homes_of(scenario.households, scenario.events, scenario.seed, clock),
         strategies=tuple(of_units.values()),
-        lying=(
-            *(Lying(one.share_ppm, from_s=one.from_s, until_s=one.until_s) for one in lying),
-            *(Lying(one.share_ppm, (Lie.SLOW,), one.from_s, one.until_s, one.factor_per_mille) for one in slow),
-        ),
-        late=tuple(Late(one.share_ppm, one.from_s, one.until_s) for one in late),
+        lying=tuple(lying),
+        late=tuple(late),
         cap_offers=scenario.cap_offers,
         relax_minimum=relaxes_minimums(scenario, case),
         segments=scenario.segments,
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _MeterFault:
-    share_ppm: int
-    factor_per_mille: int
-    from_s: int
-    until_s: int
-
-
-def _timed(scenario: Scenario, kind: FaultKind, intervals: Sequence[MarketInterval]) -> list[_MeterFault]:
-    """Return the faults of one kind, with shares converted to integers and interval numbers converted to times."""
+def _meter_faults(scenario: Scenario, intervals: Sequence[MarketInterval]) -> tuple[list[Lying], list[Late]]:
+    """Return the faults of meters, with shares converted to integers and interval numbers converted to times."""
     starts = [*(interval.start_s for interval in intervals), intervals[-1].end_s]
-    return [
-        _MeterFault(
-            round((fault.share or 0) * MILLION),
-            round((fault.factor or 0) * PER_MILLE),
-            starts[fault.interval],
-            starts[min(fault.interval + fault.intervals, len(intervals))],
-        )
-        for fault in scenario.faults
-        if fault.kind is kind and fault.interval < len(intervals)
-    ]
+    lying = []
+    slow = []
+    late = []
+    for fault in (fault for fault in scenario.faults if fault.interval < len(intervals)):
+        share_ppm = round((fault.share or 0) * MILLION)
+        from_s = starts[fault.interval]
+        until_s = starts[min(fault.interval + fault.intervals, len(intervals))]
+        if fault.kind is FaultKind.LYING_METERS:
+            lying.append(Lying(share_ppm, from_s=from_s, until_s=until_s))
+        elif fault.kind is FaultKind.SLOW_METERS:
+            slow.append(Lying(share_ppm, (Lie.SLOW,), from_s, until_s, round((fault.factor or 0) * PER_MILLE)))
+        elif fault.kind is FaultKind.LATE_READINGS:
+            late.append(Late(share_ppm, from_s, until_s))
+    return lying + slow, late
 
 
 def stores_of(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = ()) -> list[Store]:
