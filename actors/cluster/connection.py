@@ -8,7 +8,6 @@ import signal
 import socket
 import sys
 import threading
-from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager, redirect_stdout, suppress
 from functools import partial
@@ -25,6 +24,7 @@ from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from actors.cluster.sources import source_archive
 from coordinator.node.setup.errors import ServiceError
+from gridaccord_base.grouping import grouped
 
 _ENVIRONMENT = {
     "RAY_USAGE_STATS_ENABLED": "0",
@@ -100,9 +100,7 @@ def _fetch_sources_in_turn() -> None:
     They all use one folder. For its first task, each node deletes that folder and unpacks the sources again, even while
     the workers of another node import them. A node that fails or hangs here is noticed when it gets real work.
     """
-    machines: dict[str, list[str]] = defaultdict(list)
-    for node in alive_nodes():
-        machines[node["NodeManagerHostname"]].append(node["NodeID"])
+    machines = grouped((node["NodeManagerHostname"], node["NodeID"]) for node in alive_nodes())
     # The worker must end with its task, because the next node deletes its working directory.
     fetch: Any = ray.remote(num_cpus=0, max_calls=1, max_retries=0)(lambda: None)
     for turn in zip_longest(*(nodes for nodes in machines.values() if len(nodes) > 1)):

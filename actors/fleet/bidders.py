@@ -31,7 +31,6 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MarketRules, Step
 
-_SECONDS_PER_HOUR = 3600
 _WORD = 1 << 62
 _SLIVER_W = 10
 ANCHOR_W = 2
@@ -275,7 +274,7 @@ class CommittedStore(Committed):
 
     def cost(self, number: int) -> Curve:
         """Return the offer within the energy. A position may miss that by a rounding error, as its plan may."""
-        first, per_h = self._first(number), _SECONDS_PER_HOUR / self._duration_s
+        first, per_h = self._first(number), SECONDS_PER_HOUR / self._duration_s
         model, place = self.course.stores[first], number - first
         kept_wh = self.energy_wh * model.kept_ppm // MILLION
         spare_w = (kept_wh - model.min_wh) * per_h + model.inflow_w[place]
@@ -457,7 +456,7 @@ class Strategic(Bidder):
         Bills come too late for the next offer. So the profit is that which the rehearsal has settled, changed by what
         another schedule earns more. `extra_per_h` is paid in addition to the price.
         """
-        earned = self._margin(number, power_w, price) + extra_per_h * self._plan.duration_s / _SECONDS_PER_HOUR
+        earned = self._margin(number, power_w, price) + extra_per_h * self._plan.duration_s / SECONDS_PER_HOUR
         if rehearsed := self._plan.rehearsed.get(self._name):
             settled = rehearsed[number]
             earned = settled.profit + (earned - self._margin(number, settled.power_w, settled.price))

@@ -318,9 +318,8 @@ class RegionGateway:
 
     async def _first(self, step: Step, interval: Interval, from_height: int) -> int:
         """Wait until the chain accepts a statement for this step and interval. Return the height of its block."""
-        async for _, _, height in self._statements(step, interval, from_height):
-            return height
-        raise AssertionError("the stream of blocks never ends")
+        _, _, height = await anext(self._statements(step, interval, from_height))
+        return height
 
     async def _submit(self, kind: str, content: bytes) -> None:
         self._check(kind, await self._calls.send(kind, content))
@@ -350,12 +349,11 @@ class RegionGateway:
 
     async def _signed_schedule(self, interval: Interval, from_height: int) -> _SignedSchedule:
         """Wait for the schedule that a quorum of the region's validators has signed."""
-        async for statement, proof, height in self._statements(Step.SCHEDULE, interval, from_height):
-            kinds = [event.kind for event in Receipt.decode(proof.receipt).events]
-            schedule = Schedule.decode(statement.message)
-            event = kinds.index(DISPATCH_EVENT) if schedule.rows else None
-            return _SignedSchedule(statement.topic, schedule, proof, event, height)
-        raise AssertionError("the stream of blocks never ends")
+        statement, proof, height = await anext(self._statements(Step.SCHEDULE, interval, from_height))
+        kinds = [event.kind for event in Receipt.decode(proof.receipt).events]
+        schedule = Schedule.decode(statement.message)
+        event = kinds.index(DISPATCH_EVENT) if schedule.rows else None
+        return _SignedSchedule(statement.topic, schedule, proof, event, height)
 
     def _statements(
         self, step: Step, interval: Interval, from_height: int, until_height: int | None = None

@@ -19,6 +19,7 @@ from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.combinations import Option, check_combination, refusals
 from gridaccord_base.diagnostics import without
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.grouping import grouped
 from topology.arrays import IntArray
 from topology.codes import CASE_WITHOUT_COSTS, UNIT_WITHOUT_COST
 from topology.dc import DcNetwork
@@ -113,9 +114,8 @@ def _balanced_w(grid: Grid, network: DcNetwork) -> dict[str, int]:
     """
     units = [unit for unit in grid.resources if unit.in_service]
     power_w, injection_w = {unit.id: saved_power_w(unit) for unit in units}, saved_injection_w(grid, network)
-    islands: dict[int, list[Resource]] = {}
-    for unit in (one for one in units if one.bus in grid.bus_position):
-        islands.setdefault(int(network.components[grid.bus_position[unit.bus]]), []).append(unit)
+    at_buses = (unit for unit in units if unit.bus in grid.bus_position)
+    islands = grouped((int(network.components[grid.bus_position[unit.bus]]), unit) for unit in at_buses)
     for island, own in islands.items():
         slacks = [unit for unit in own if unit.slack]
         sharing = slacks or [unit for unit in own if power_w[unit.id] > 0] or own

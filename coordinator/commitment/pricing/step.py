@@ -44,6 +44,7 @@ from coordinator.commitment.turn.reading import Checks, blaming
 from coordinator.ledger.formats.codec import Record
 from coordinator.market.last_mw import MOST_GRAIN_W
 from coordinator.market.offers import MarketRules
+from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray
 
 Grid = tuple[Sequence[PrivateRows], Sequence[GridState]]
@@ -216,9 +217,7 @@ def _own_positions(
         for name, own in zip(disclosed_order(day), disclosed, strict=False)
     }
     planned = len(found)
-    at_site: dict[int | None, list[tuple[str, Bid]]] = {}
-    for name, (site, bid) in bids.items():
-        at_site.setdefault(alias.get((site, name), alias.get((site, ""))), []).append((site, bid))
+    at_site = grouped((alias.get((site, bid.name), alias.get((site, ""))), (site, bid)) for site, bid in bids.values())
     zeros = (0,) * day.assets.count
     for place, shared in at_site.items():
         whole = Position("", "", zeros, zeros, zeros) if place is None else disclosed[planned + place]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from actors.fleet.bidders import ANCHOR_W, Committed, as_curve, as_output, held
-from actors.fleet.minimums import is_withheld, narrowed
+from actors.fleet.minimums import NOTHING, is_withheld, narrowed
 from actors.fleet.plan import Course, Position
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
@@ -21,7 +21,6 @@ from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W
 from gridaccord.simulation.day.schedules import Schedule
 from topology.grid import UnitRules
 
-_OFF = Curve(0, ())
 _FAST_START_H = 3.0
 _RAMP_ROOM_W = 1000
 """Corridors, starts and stops leave this much of a ramp unused if they can, so that some unit is marginal."""
@@ -123,7 +122,7 @@ class RunningUnit:
         """
         place = self._place
         if self.as_offered:
-            running = as_curve(self._output(is_released=True)) if self._may_be_on else _OFF
+            running = as_curve(self._output(is_released=True)) if self._may_be_on else NOTHING
             self.bidder.course.running[self._first + place] = running
         self._corridor_w = None if error_w is None else self._corridor(error_w)
         if self.is_wanted(place):
@@ -140,7 +139,7 @@ class RunningUnit:
         self.is_on = is_on
         self._is_released = is_released
         self._transition = 0
-        self._curves[number] = as_curve(self._output(is_released=is_released)) if is_on else _OFF
+        self._curves[number] = as_curve(self._output(is_released=is_released)) if is_on else NOTHING
         corridor_w = self._corridor_w if is_on and not is_released else None
         if corridor_w != self.position.corridor_w:
             self.bidder.course.positions[number] = replace(self.position, corridor_w=corridor_w)
@@ -268,8 +267,8 @@ class RunningUnit:
         model, place, hours = self.model, self._place, self._duration_s / SECONDS_PER_HOUR
         spread, end = max(SECONDS_PER_HOUR // self._duration_s, 1), place + model.min_up
         cost_micro: float = start_cost_micro(model, self.state.intervals) + model.stop_cost_micro
-        if (planned := _next(self._wanted, True, place)) is not None and planned - end < model.min_down:
-            cost_micro, end = 0, planned
+        if any(self._wanted[place + 1 : end + model.min_down]):
+            cost_micro, end = 0, self._wanted.index(True, place + 1)
         for later in range(place + spread, end):
             known = min(later, len(self._sold_on) * self._parts - 1)
             price = self._expected_price_micro_per_mwh(self._first + known)
@@ -335,14 +334,6 @@ def _runs_for_free(unit: Unit) -> bool:
     costs = (unit.stop_cost_micro, *(cost for _, cost in unit.start_costs))
     has_minimum = any(output.min_w or output.min_cost_micro_per_h > 0 for output in unit.outputs if output)
     return any(unit.outputs) and not (has_minimum or any(costs) or max(unit.min_up, unit.min_down) > 1)
-
-
-def _next(values: list[bool], wanted: bool, place: int) -> int | None:
-    """Return the first later place that has a value."""
-    try:
-        return values.index(wanted, place + 1)
-    except ValueError:
-        return None
 
 
 def _best_margin_micro_per_h(output: Output, price_micro_per_mwh: float) -> float:

@@ -20,6 +20,7 @@ from gridaccord.simulation.incidents.facts import ROUNDING_W, Barrier, ClearedIn
 from gridaccord.simulation.incidents.log import Causes
 from gridaccord.simulation.incidents.shortfall import rounding_wh
 from gridaccord.simulation.incidents.units import WatchedUnit
+from gridaccord_base.grouping import grouped
 from topology.arrays import BoolArray, IntArray
 from topology.dc import component_labels
 from topology.units import W_PER_MW, watts
@@ -106,9 +107,7 @@ class Diagnosis:
                 if is_affected[case.grid.bus_position[store.bus]] and store_name(store) not in self._roster.place
             ]
         reasons = sorted((row for row in reasons if row[0] > ROUNDING_W), key=lambda row: (-row[0], row[1:]))
-        causes: dict[str, list[str]] = {}
-        for phrase, name in (*of_grid, *(row[1:] for row in reasons)):
-            causes.setdefault(phrase, []).append(name)
+        causes = grouped((*of_grid, *(row[1:] for row in reasons)))
         unexplained_w = self.shed_w[is_inside[cleared.site]].sum() - sum(row[0] for row in reasons)
         if sign == SCARCITY and not of_grid and (not reasons or unexplained_w > ROUNDING_W):
             causes["too little capacity" if self._roster.case else "too little power on offer"] = []
