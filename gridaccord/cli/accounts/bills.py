@@ -65,6 +65,8 @@ class Row:
     """True if the market of the interval was suspended."""
     reason: str = _ENERGY
     """Like `kind`, but it tells an `adjustment` from a `deficit`."""
+    supplier: str = ""
+    """If it is set, this participant pays or receives `paid` in place of the owner."""
 
 
 def bills(
@@ -161,7 +163,7 @@ def _energy_rows(view: View, region: str, owner: str | None, intervals: Sequence
     for interval in intervals:
         suspected = None if owner is None else suspected_resources(view, interval)
         for name, position in books.positions(interval).items():
-            if owner in (None, position.owner):
+            if owner in (None, position.owner, position.payer):
                 is_billed = position.version > 0
                 yield Row(
                     _time(interval),
@@ -174,6 +176,7 @@ def _energy_rows(view: View, region: str, owner: str | None, intervals: Sequence
                     None if suspected is None else name in suspected,
                     position.credited / MICRO if is_billed else None,
                     suspended=books.is_suspended(interval),
+                    supplier=position.supplier,
                 )
 
 
@@ -219,3 +222,5 @@ def _show(rows: list[Row], *, is_small: bool) -> None:
     echo(f"sum of the bills: {billed:,.2f}; negative if the owner pays")
     if any(row.kind == _CONTRACT for row in rows):
         echo(f"sum with contracts: {sum(row.paid or 0.0 for row in rows):,.2f}")
+    if suppliers := sorted({row.supplier for row in rows} - {""}):
+        echo(f"the bills and contracts of supplied meters go to the account of {' or '.join(suppliers)}, who invoices")

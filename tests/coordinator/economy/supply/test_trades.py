@@ -12,6 +12,7 @@ from coordinator.economy.supply.records import Connection, Item
 from coordinator.economy.supply.tariffs import PriceList, Rate, Tariff, VatRate
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Contracts
+from gridaccord.cli.accounts import bills
 from tests.coordinator.economy.supply.town import MONTH, START_S, Town, sale
 from tests.support.diagnostics import raised
 
@@ -56,6 +57,9 @@ def test_households_without_money_pay_only_their_invoices():
     assert (town.cents("anna", "ben", "alice"), town.warnings) == ([0, 0, -6], [])
     line = town.books.invoices("alice", "ben")[0].lines[-1]
     assert (line.item, line.quantity, line.price) == (Item.FROM_CONTRACT, 3000, 150_000)
+    for reader in ("ben", "alice"):
+        rows = bills._rows(town.view, "A", reader, 1)
+        assert [(row.paid, row.supplier) for row in rows if row.resource == "BEN"] == [(-0.24, "alice")]
 
 
 def test_nobody_takes_a_roofs_revenue_without_its_owner():
