@@ -11,7 +11,7 @@ from __future__ import annotations
 import sqlite3
 import tempfile
 from bisect import bisect_left
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreError
@@ -81,6 +81,11 @@ def drop_blocks(store: Store, needed_height: int) -> bool:
             execute(f"DELETE FROM {table}")
             execute(f"INSERT INTO {table} SELECT * FROM snapshot_state")
         _cut(connection, first, store.state.header.height)
+    # New blocks fill the room of one day. Only a larger cut is worth a copy of the file, if the disk has room for it.
+    with closing(open_database(store.path)) as connection, suppress(sqlite3.OperationalError):
+        free, pages = connection.execute("SELECT * FROM pragma_freelist_count, pragma_page_count").fetchone()
+        if 4 * free > pages:
+            connection.execute("VACUUM")
     return True
 
 

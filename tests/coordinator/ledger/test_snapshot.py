@@ -156,6 +156,20 @@ def test_dropped_blocks_leave_no_bytes_in_the_files(tmp_path):
         assert audited(chain, chain.path).finding is None
 
 
+@pytest.mark.slow
+def test_a_large_cut_frees_the_disk(tmp_path):
+    chain = chain_in(tmp_path)
+    with chain.store:
+        height = len(grow(chain, 200))
+        assert empty_log(chain.path)
+        before_bytes = chain.path.stat().st_size
+        assert snapshot.drop_blocks(chain.store, height)
+        assert empty_log(chain.path)
+        assert chain.path.stat().st_size < before_bytes / 2
+        grow(chain, 2)
+        assert audited(chain, chain.path).finding is None
+
+
 def test_a_snapshot_must_continue_the_own_ledger(good, tmp_path):
     whole, path = good
     path = shutil.copy(path, tmp_path / "fetched.sqlite")
