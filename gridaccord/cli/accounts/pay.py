@@ -6,11 +6,20 @@ import asyncio
 import json
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.protocol.types import SettlementId
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.storage.keys import load_key
+from coordinator.node.api.proving import verify_receipt
+from coordinator.node.between.paying import Payment, hub_of, is_done, payment, refusal, settlements_in, sign_payment
+from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
 from gridaccord.cli.consortium.serve import (
@@ -29,14 +38,7 @@ from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import ConfigurationError
-
-if TYPE_CHECKING:
-    from coordinator.escrow.protocol.types import SettlementId
-    from coordinator.ledger.machine.genesis import Genesis
-    from coordinator.node.between.paying import Payment
-    from coordinator.node.network.client import Client
-    from coordinator.node.setup.home import Home
-    from protos.gridaccord.v1 import service_pb2 as pb
+from protos.gridaccord.v1 import service_pb2 as pb
 
 _POLL_S = 0.2
 
@@ -61,8 +63,6 @@ def pay(
     accept: Accept = None,
 ) -> None:
     """Pay from the organization's account in one region to an account in another, either in full or not at all."""
-    from coordinator.node.between.paying import hub_of, payment
-
     asset = asset or currency_in(amount)
     if not asset:
         remedy = "write it like 1250.40EUR, or give --asset"
@@ -104,8 +104,6 @@ def outcome(
 
     For a payment between regions, the exit code is 0 only if the hub has decided that the payment goes through.
     """
-    from coordinator.escrow.ledger.registration import is_hub
-
     if not re.fullmatch("[0-9a-fA-F]{64}", digest):
         raise ConfigurationError(f"{digest[:70]} is not a digest; give all 64 digits that `submit` or `pay` printed")
 
@@ -143,10 +141,6 @@ async def _find(client: Client, home: Home, chain: str, digest: bytes) -> tuple[
 
 async def _open(client: Client, home: Home, hub: Genesis, wanted: Payment, key: str) -> bytes:
     """Sign and submit a payment. Return the digest of its transaction once that is final."""
-    from coordinator.ledger.storage.keys import load_key
-    from coordinator.node.between.paying import sign_payment
-    from protos.gridaccord.v1 import service_pb2 as pb
-
     signer, chain_id = load_key(home.path / "keys" / "participant.key"), hub.chain_id
     known = await client.call("GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=wanted.owner))
     content = sign_payment(wanted, hub, known.height, signer).encoded
@@ -158,19 +152,11 @@ async def _open(client: Client, home: Home, hub: Genesis, wanted: Payment, key: 
 
 async def _settlements(client: Client, hub: Genesis, digest: bytes) -> list[SettlementId]:
     """Verify the hub's receipt of a transaction, and return the settlements that the transaction started."""
-    from coordinator.consensus.signing import Ed25519Scheme
-    from coordinator.node.api.proving import verify_receipt
-    from coordinator.node.between.paying import settlements_in
-    from protos.gridaccord.v1 import service_pb2 as pb
-
     proof = await client.call("GetTransaction", pb.TransactionRequest(chain_id=hub.chain_id, digest=digest))
     return settlements_in(verify_receipt(proof, digest, hub, Ed25519Scheme())[1])
 
 
 async def _settlement(client: Client, hub: Genesis, sid: SettlementId, *, wait: bool) -> pb.SettlementReply:
-    from coordinator.node.between.paying import is_done
-    from protos.gridaccord.v1 import service_pb2 as pb
-
     request = pb.SettlementRequest(chain_id=hub.chain_id, height=sid.height, index=sid.index)
     while True:
         reply: pb.SettlementReply = await client.call("GetSettlement", request)
@@ -183,8 +169,6 @@ def _show_settlement(
     sid: SettlementId, reply: pb.SettlementReply, as_json: bool, diagnostics: Sequence[Diagnostic] = ()
 ) -> None:
     """Print the state of a payment. Raises CallFailed if the payment was aborted."""
-    from coordinator.node.between.paying import refusal
-
     document = {"sid": str(sid), "state": reply.state, "reason": reply.reason, "deadline": reply.deadline_height}
     echo(json.dumps(document | diagnostics_json(diagnostics)) if as_json else f"{sid}  {reply.state}")
     if reply.state == "abort":

@@ -7,21 +7,34 @@ import json
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
+from coordinator.interval.chain.region import NAME
+from coordinator.ledger.storage.files import create_private, replace_file
+from coordinator.node.setup.consortium import Consortium, create_consortium
+from coordinator.node.setup.founding.documents import Documents
+from coordinator.node.setup.founding.exchange import check_latest, own_member, prepare_part, read_parts
+from coordinator.node.setup.founding.folders import complete_home
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.interval_genesis import market_case
+from coordinator.node.setup.interval_settings import IntervalSettings
 from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.cli.strict_check import stop_if_refused
+from gridaccord.ledgers.run_ledgers import node_views
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.settings import read_settings
 from gridaccord_base.text import counted
-
-if TYPE_CHECKING:
-    from coordinator.node.setup.interval_settings import IntervalSettings
-    from topology.grid import Case
+from topology.case_files import case_files
+from topology.codes import NAMEPLATE_RATING_IGNORED
+from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
+from topology.grid import Case
+from topology.plausibility import unsecured_warnings, voltage_warnings
+from topology.shifters import fixed_shifter_warnings
 
 ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]
 KeysFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder that `gridaccord member keys` created.")]
@@ -29,11 +42,6 @@ KeysFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder tha
 
 def init(consortium: ConsortiumFile, output: Output, strict: Strict = False, accept: Accept = None) -> None:
     """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
-    from coordinator.node.setup.consortium import Consortium, create_consortium
-    from coordinator.node.setup.home import Home
-    from coordinator.node.setup.interval_genesis import market_case
-    from gridaccord_base.settings import read_settings
-
     strictness = strictness_of(strict, accept)
     settings = read_settings(consortium, Consortium)
     intervals = settings.intervals
@@ -81,10 +89,6 @@ def prepare(
     Only a region's validators can read its grid, resources and accounts in this file. A member without a region runs
     the command too. The owner of a region also gets a draft of its gateway's file.
     """
-    from coordinator.ledger.storage.files import replace_file
-    from coordinator.node.setup.founding.exchange import prepare_part
-    from gridaccord.ledgers.run_ledgers import node_views
-
     prepared = prepare_part(
         home,
         terms,
@@ -116,10 +120,6 @@ def assemble(
 
     Before you start the node, compare the printed fingerprint with every other member, for example by telephone.
     """
-    from coordinator.node.setup.founding.documents import Documents
-    from coordinator.node.setup.founding.exchange import check_latest, own_member, read_parts
-    from coordinator.node.setup.founding.folders import complete_home
-
     check_latest(home, parts or ())
     documents = Documents(*read_parts(home, parts or ()))
     complete_home(home, documents, own_member(home).name, datetime.datetime.now(datetime.UTC))
@@ -140,8 +140,6 @@ def _write_gateway_file(
     home: Path, member: str, region: str, case: Case, sections: Mapping[str, Any], intervals: IntervalSettings
 ) -> None:
     """Draft the file of a member's gateway, unless it has one. `sections` are those of the region's genesis."""
-    from coordinator.interval.chain.region import NAME
-    from coordinator.ledger.storage.files import create_private
     from gridaccord.operation.gateway.draft import draft_gateway
 
     draft = draft_gateway(case, region, sections[NAME], member, has_tie_meters=intervals.tie_meters is not None)
@@ -160,11 +158,6 @@ def _grid_diagnostics(case: Case, intervals: IntervalSettings, base: Path) -> li
     """Return diagnostics about the grid's files, and about what they hold that the chains lack."""
     from gridaccord.scenario.day_ahead.inputs import store_name
     from gridaccord.scenario.market_checks import pricing_warnings
-    from topology.case_files import case_files
-    from topology.codes import NAMEPLATE_RATING_IGNORED
-    from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
-    from topology.plausibility import unsecured_warnings, voltage_warnings
-    from topology.shifters import fixed_shifter_warnings
 
     assert intervals.grid is not None, "the grid has been read"
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})

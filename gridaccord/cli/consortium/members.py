@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+from google.protobuf.message import Message
 from pydantic import ValidationError
 
 from coordinator.consensus.validators import quorum
@@ -57,9 +58,6 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import ledger_pb2 as pb
-
-if TYPE_CHECKING:
-    from google.protobuf.message import Message
 
 _MOVED = "moved"
 MemberFile = Annotated[Path, typer.Argument(metavar="MEMBER", help="The file that `gridaccord member keys` wrote.")]

@@ -17,20 +17,30 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from google.protobuf.message import Message
 
+from coordinator.interval.chain.region import NAME as REGION_MODULE
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.conduct.scores import BEST
+from coordinator.interval.statements.schedules import Offers
+from coordinator.interval.statements.sealed import SealedOffers, with_salt
+from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, decode_transaction, sign_transaction
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.files import replace_file
+from coordinator.ledger.storage.keys import load_key, load_ring
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.log import Log, log_all
+from coordinator.node.setup.members import validator_of
+from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, read_ledger, scores_of
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.text import printable
+from gridaccord_base.text import printable, suggestion
+from protos.gridaccord.v1 import service_pb2 as pb
 
 if TYPE_CHECKING:
-    from google.protobuf.message import Message
-
-    from coordinator.ledger.formats.transaction import SignedTransaction
-    from coordinator.ledger.machine.genesis import Genesis
-    from coordinator.ledger.machine.view import View
     from coordinator.node.network.client import Client
-    from coordinator.node.setup.home import Home
-    from protos.gridaccord.v1 import service_pb2 as pb
 
 VALID_BLOCKS = 1_000
 """A transaction submitted by a command expires after this many blocks."""
@@ -66,7 +76,6 @@ def serve(
 ) -> None:
     """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
     from coordinator.node.node import serve_folder
-    from coordinator.node.setup.log import Log, log_all
 
     log = Log()
     log_all(log)
@@ -93,8 +102,6 @@ def status(
     as_json: AsJson = False,
 ) -> None:
     """Show the status of a node: heights, peers, finality latency, debts, free collateral and its own scores."""
-    from gridaccord.ledgers.run_ledgers import scores_of
-    from protos.gridaccord.v1 import service_pb2 as pb
 
     async def show(client: Client, opened: Home) -> None:
         if wait:
@@ -113,9 +120,6 @@ def status(
 
 async def _ready(client: Client, home: Home) -> None:
     """Wait until a node is ready. Print the reason for waiting to standard error whenever it changes."""
-    from coordinator.node.setup.errors import CallFailed
-    from protos.gridaccord.v1 import service_pb2 as pb
-
     shown = ""
     while True:
         try:
@@ -233,13 +237,6 @@ async def submit_once(
     up to `tries` times in all. With `by_validator`, that key signs a transaction of any kind. With `force`, the node
     accepts a change that may stop the chain.
     """
-    from coordinator.ledger.formats.transaction import Transaction, sign_transaction
-    from coordinator.ledger.storage.files import replace_file
-    from coordinator.ledger.storage.keys import load_ring
-    from coordinator.node.setup.errors import CallFailed
-    from coordinator.node.setup.members import validator_of
-    from protos.gridaccord.v1 import service_pb2 as pb
-
     chain_id = genesis.chain_id
     kept = home.path / "submitted" / _kept_name(genesis.name, key)
     wanted = hashlib.sha256(kind.encode() + b"\0" + (purpose or content)).digest()
@@ -282,9 +279,6 @@ async def submit_once(
 
 async def _was_displaced(client: Client, chain_id: bytes, signed: SignedTransaction, deadline_s: float) -> bool:
     """Return whether another transaction with the same sequence number is final by this time of the event loop."""
-    from coordinator.node.setup.errors import CallFailed
-    from protos.gridaccord.v1 import service_pb2 as pb
-
     request = pb.ParticipantRequest(chain_id=chain_id, participant=signed.transaction.signer)
     with suppress(CallFailed, TimeoutError):
         async with asyncio.timeout_at(deadline_s):
@@ -298,8 +292,6 @@ async def carry_out(
     client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "", *, force: bool = False
 ) -> None:
     """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal code except `harmless`."""
-    from coordinator.node.setup.errors import CallFailed
-
     reply = await submit_once(client, home, home.genesis(chain), kind, content, "", force=force)
     if reply.code not in ("", harmless):
         raise CallFailed(f"chain {chain} refused the transaction of kind {kind}: {reply.code}: {reply.detail}")
@@ -320,8 +312,6 @@ async def _kept(
     Return (None, outcome) if it has succeeded, and (transaction, None) if it can still succeed. Otherwise return (None,
     None).
     """
-    from coordinator.ledger.formats.transaction import decode_transaction
-
     data = path.read_bytes()
     if not data.startswith(wanted):
         raise ConfigurationError(f"{path}: this --key was already used for a different transaction; choose a new one")
@@ -339,10 +329,6 @@ async def _kept(
 
 def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:
     """Add a salt to the offers. Return their hash for `sealed_offers`, or the salted offers for `open_offers`."""
-    from coordinator.interval.statements.schedules import Offers
-    from coordinator.interval.statements.sealed import SealedOffers, with_salt
-    from coordinator.ledger.storage.keys import load_key
-
     owner = load_key(home.path / "keys" / "participant.key")
     opened = with_salt(Offers.decode(offers), owner, genesis.chain_id)
     sealed = SealedOffers(opened.offers.interval, (opened.hash,))
@@ -355,7 +341,6 @@ def with_client(path: Path, address: str, role: str, work: Callable[[Client, Hom
     If `address` is empty, connect to the node of this folder.
     """
     from coordinator.node.network.client import Client
-    from coordinator.node.setup.home import Home
 
     async def run() -> None:
         opened = Home(path)
@@ -383,10 +368,6 @@ def implied_asset(path: Path, chain: str, kind: str) -> str | None:
     """Return the currency of a content that names none, or None for other kinds and without the region's ledger."""
     if kind not in _IN_MARKET_ASSET:
         return None
-    from coordinator.interval.chain.region import NAME as REGION_MODULE
-    from coordinator.interval.chain.region import RegionIntervals
-    from coordinator.node.setup.home import Home
-    from gridaccord.ledgers.run_ledgers import LEDGER
 
     home = Home(path)
     name = chain_of(home, chain)
@@ -400,9 +381,6 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
 
     The chain itself does not know the grid.
     """
-    from coordinator.interval.chain.region import RegionIntervals
-    from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file
-    from gridaccord_base.text import suggestion
     from topology.region_files import read_region
 
     path = latest_grid_file(home, chain)
@@ -418,14 +396,11 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
 
 def view_of(home: Home, chain: str) -> View:
     """Return the latest state of a chain, from the node's folder."""
-    from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
-
     return read_ledger(home.chain_folder(chain) / LEDGER)
 
 
 def status_document(reply: pb.StatusReply) -> dict[str, object]:
     """Convert a node's status to a dictionary that can be written as JSON."""
-    from google.protobuf.message import Message
 
     def plain(message: Message) -> dict[str, object]:
         found: dict[str, object] = {}
@@ -448,8 +423,6 @@ def status_document(reply: pb.StatusReply) -> dict[str, object]:
 
 
 def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
-    from coordinator.interval.conduct.scores import BEST
-
     lines = [f"{reply.node}  {reply.public_key.hex()[:16]}", *(f"  ALERT: {alert}" for alert in reply.alerts)]
     for chain in reply.chains:
         when = datetime.datetime.fromtimestamp(chain.time_ms / 1000, datetime.UTC)
