@@ -13,11 +13,7 @@ _PROGRESS_AFTER_S = 2.0
 
 def audit_progress(*, quiet: bool) -> Callable[[AuditReport], None]:
     """Return the function to which an audit reports its progress."""
-    return _ignore if quiet else _Progress(time.monotonic)
-
-
-def _ignore(report: AuditReport) -> None:
-    """Show no progress."""
+    return (lambda report: None) if quiet else _Progress(time.monotonic)
 
 
 class _Progress:

@@ -14,7 +14,7 @@ from gridaccord.report.compare.gains import aligned, gain_rows, with_error
 from gridaccord.report.compare.page import page
 from gridaccord.report.compare.sweeps import SweepFigures, sweep_figures
 from gridaccord.strictness import strictness_of
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, AsJson, Strict, echo, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import (
     diagnostics_json,
     note_texts,
@@ -30,7 +30,7 @@ def compare(
         typer.Argument(metavar="RUN RUN...", help="The folders of two or more runs or studies, or of a sweep."),
     ],
     output: Annotated[Path, typer.Option("--output", "-o", help="The page to write.")] = Path("comparison.html"),
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
+    as_json: AsJson = False,
     strict: Strict = False,
     accept: Accept = None,
 ) -> None:

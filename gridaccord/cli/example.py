@@ -11,13 +11,13 @@ from typing import Annotated
 import typer
 
 from gridaccord.api.examples import EXAMPLES, FOLDER, copy_example
-from gridaccord.terminal import echo
+from gridaccord.terminal import AsJson, echo
 
 
 def example(
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", help="The example to copy.")] = None,
     output: Annotated[Path, typer.Option("-o", "--output", metavar="DIR", help="Copy it to DIR/NAME.")] = Path(FOLDER),
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
+    as_json: AsJson = False,
 ) -> None:
     """List the examples, or copy one into the current folder."""
     document: dict[str, object]

@@ -30,7 +30,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
 from gridaccord.strictness import strictness_of
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
 from topology.dc import build_dc_network
 from topology.grid import Grid
@@ -53,7 +53,7 @@ def plan(
         list[str] | None, typer.Option(metavar="RESOURCE", help="Leave a registered unit or store out of the plan.")
     ] = None,
     as_json: AsJson = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     allow_unread: Annotated[bool, typer.Option("--allow-unread", help="Go on without unreadable records.")] = False,
     look_ahead: Annotated[
         int,
@@ -74,7 +74,7 @@ def plan(
     If it is interrupted, run it again.
     """
     strictness = strictness_of(strict, accept)
-    planner = Planner(Home(home), chain, (lambda _: None) if quiet else partial(echo, err=True))
+    planner = Planner(Home(home), chain, progress_printer(quiet))
     case = read_priced_case(forecast, co2_price, allow_unread=allow_unread)
     expected = Forecast(case, str(forecast), day_ahead, look_ahead, effort=Effort(plan_gap, plan_nodes))
     day = expected.day_from(start, hours)

@@ -26,7 +26,7 @@ from gridaccord.backup.folder import BackupError
 from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
 from gridaccord.backup.report_files import Filed, read_reports, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
-from gridaccord.terminal import echo
+from gridaccord.terminal import Quiet, echo
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, warning_texts
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.verdicts import diagnostic_lines
@@ -89,7 +89,7 @@ def recover(
     ] = False,
     wait: Annotated[bool, typer.Option("--wait", help="Watch the folder until the members have agreed.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
 ) -> None:
     """Agree with the other validators to go on with chains that have lost too many disks.
 

@@ -19,7 +19,7 @@ from coordinator.simulation.escrow.interchain import run_interchain_seed
 from coordinator.simulation.options import Fault, parse_faults
 from coordinator.simulation.simulation import Outcome, run_seed
 from coordinator.simulation.trace import LEGEND
-from gridaccord.terminal import echo
+from gridaccord.terminal import AsJson, echo
 
 _PROGRESS_S = 2.0
 _REPORTED_FAILURES = 20
@@ -173,7 +173,7 @@ def simulate(
         Path | None,
         typer.Option(metavar="FILE", help="Save outcomes to this file (JSON lines). Skip seeds that it already has."),
     ] = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
+    as_json: AsJson = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Hide progress, and show only the seeds that fail.")] = False,
 ) -> None:
     """Run simulated chains under random faults, and report every violation of safety or liveness."""

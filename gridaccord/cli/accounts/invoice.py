@@ -12,7 +12,16 @@ from rich.table import Table
 
 from gridaccord.api import invoicing
 from gridaccord.billing.documents.writing import DRAFTS, INVOICES
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics, table_console
+from gridaccord.terminal import (
+    Accept,
+    Quiet,
+    Strict,
+    echo,
+    progress_printer,
+    show_caution,
+    show_diagnostics,
+    table_console,
+)
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.verdicts import StrictError
 
@@ -33,7 +42,7 @@ def invoice(
     ] = None,
     chain: Annotated[str, typer.Option(help="The chain of --node. Default: its only region or chain.")] = "",
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     after_number: Annotated[int, typer.Option(metavar="N", help="Numbers up to N are used outside this ledger.")] = 0,
     customer: Annotated[
         list[str] | None, typer.Option(metavar="ID", help="Invoice only this customer, such as one who leaves.")
@@ -46,11 +55,6 @@ def invoice(
     A final invoice never changes. Run the command again after a correction, and it issues credit notes. It names
     all other months that are out of date.
     """
-
-    def progress(text: str) -> None:
-        if not quiet:
-            echo(text, err=True)
-
     diagnostics: list[Diagnostic] = []
 
     def report(result: Mapping[str, Any]) -> None:
@@ -69,7 +73,7 @@ def invoice(
             reprice=reprice,
             node=node,
             chain=chain,
-            progress=progress,
+            progress=progress_printer(quiet),
             after_number=after_number,
             customers=customer or (),
             strict=strict,

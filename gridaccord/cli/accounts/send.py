@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from gridaccord.api import sending
-from gridaccord.terminal import Accept, Strict, echo, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic
 
 
@@ -25,7 +25,7 @@ def send(
         typer.Option(metavar="ORDER", help="The reference of a failed order, or an XML file to replace."),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     again: Annotated[
         int | None, typer.Option(metavar="BATCH", min=1, help="Write this batch's e-mails again, and order nothing.")
     ] = None,
@@ -37,11 +37,6 @@ def send(
     It sends nothing itself: give the files in outbox/ to your mail program and your bank. A repeated run orders no
     money twice.
     """
-
-    def progress(text: str) -> None:
-        if not quiet:
-            echo(text, err=True)
-
     diagnostics: list[Diagnostic] = []
     try:
         result = sending.send(
@@ -49,7 +44,7 @@ def send(
             since=since,
             whole_balance=whole_balance,
             cancel=cancel or (),
-            progress=progress,
+            progress=progress_printer(quiet),
             again=again,
             strict=strict,
             accept=accept or (),

@@ -53,7 +53,7 @@ from gridaccord.cli.consortium.serve import (
 )
 from gridaccord.cli.consortium.trust_guard import check_admission
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
-from gridaccord.terminal import echo, show_diagnostics
+from gridaccord.terminal import Quiet, echo, show_diagnostics
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.settings import read_settings
@@ -168,7 +168,7 @@ def admit(
 def join(
     home: HomePath,
     folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `member admit -o`.")],
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
 ) -> None:
     """Set up your node's folder with the files that other members created for you with `admit`.
 

@@ -24,7 +24,7 @@ from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file
-from gridaccord.terminal import echo, show_diagnostics
+from gridaccord.terminal import Quiet, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json, note_texts
 
 _GENESIS = "genesis.json"
@@ -41,7 +41,7 @@ def migrate(
         typer.Option(metavar="DIR", help="A folder with chains/NAME/ledger.sqlite of a node that has more blocks."),
     ] = None,
     as_json: AsJson = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
 ) -> None:
     """Continue chains of ledger format 2 as new chains with the same balances, keys and debts.
 
@@ -55,8 +55,7 @@ def migrate(
     with ExitStack() as stack:
         chains = {}
         for name in sorted({path.parent.name for path in own}):
-            if not quiet:
-                echo(f"auditing chain {name}", err=True)
+            progress_printer(quiet)(f"auditing chain {name}")
             chains[name] = _longest([path for path in copies if path.parent.name == name], stack)
         successors = _successors(chains)
     missing = _write(folder, output, successors)
