@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 from rich.table import Table
@@ -68,9 +68,6 @@ from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import printable, suggestion
 from topology.units import W_PER_MW
-
-if TYPE_CHECKING:
-    from coordinator.node.network.client import Client
 
 
 def contract() -> None:
@@ -401,15 +398,13 @@ def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, addre
     rows = [_row(number, one, now_s) for number, one in RegionContracts.of(view).all().items()]
     for number, proposal in proposals(view).items():
         missing = sorted({*proposal.agreement.parties} - {*proposal.accepted})
+        state = f"waits for {', '.join(missing)}"
         if proposal.agreement.kind in (CONNECTION, SET_CONNECTIONS):
             meter = _meters_of(proposal.agreement)
             empty = dict.fromkeys(("payer", "payee", "ends"), "")
-            state = f"waits for {', '.join(missing)}"
             rows.append({"id": number.hex(), "name": "connection", **empty, "meter": meter, "state": state})
-        elif proposal.agreement.kind == "contracts":
-            for terms in Contracts.decode(proposal.agreement.content).contracts:
-                proposed = _row(id_of(terms), Contract(terms, terms.until_s, 0), now_s)
-                rows.append({**proposed, "state": f"waits for {', '.join(missing)}"})
+        for terms in _contracts(proposal.agreement):
+            rows.append({**_row(id_of(terms), Contract(terms, terms.until_s, 0), now_s), "state": state})
     if as_json:
         echo(json.dumps(rows, indent=2))
         return
@@ -430,12 +425,11 @@ def show(
     view = _read(home, chain, address, ALL_INTERVALS)
     books = RegionContracts.of(view)
     number = _one(wanted, {*books.all(), *_proposed_ids(view)})
-    if books.find(number) is None:
+    if (found := books.find(number)) is None:
         text = _proposed(_proposal(number, view))
         echo(json.dumps({"id": number.hex(), "proposal": text}, indent=2) if as_json else text)
         return
-    found, now_s = books.find(number), RegionIntervals.of(view).first_open_s
-    assert found is not None, "its id was listed"
+    now_s = RegionIntervals.of(view).first_open_s
     rows = books.payments(number)
     if as_json:
         echo(json.dumps({**_row(number, found, now_s), "payments": _values(rows)}, indent=2))
@@ -497,12 +491,11 @@ def _one(wanted: str, known: Collection[bytes]) -> bytes:
 
 
 def _submit(path: Path, address: str, chain: str, kind: str, content: bytes) -> None:
-    async def work(client: Client, home: Home) -> None:
-        await carry_out(client, home, _chain(home, chain), kind, content)
-
     remote = remote_region(path, chain, address)
     if remote is None:
-        with_client(path, address, "gateway", work)
+        with_client(
+            path, address, "gateway", lambda node, home: carry_out(node, home, _chain(home, chain), kind, content)
+        )
     elif (receipt := asyncio.run(remote.submit(kind, content))).code:
         raise CallFailed(
             printable(f"the chain refused the transaction of kind {kind}: {receipt.code}: {receipt.detail}")

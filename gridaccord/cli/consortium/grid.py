@@ -6,8 +6,9 @@ import json
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -33,9 +34,6 @@ from gridaccord_base.text import suggestion
 from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W
 from topology.region_files import read_region
 from topology.units import RATIO_BITS, W_PER_MW
-
-if TYPE_CHECKING:
-    from coordinator.node.network.client import Client
 
 _BUSES_SHOWN = 5
 
@@ -236,10 +234,7 @@ class _Region:
 
     def announce(self, wanted: GridChange, address: str) -> list[Diagnostic]:
         """Submit a change. Return a warning if a gate has closed meanwhile. Raises CallFailed."""
-
-        async def send(client: Client, opened: Home) -> None:
-            await carry_out(client, opened, self.name, GRID_CHANGE, wanted.encode())
-
+        send = partial(carry_out, chain=self.name, kind=GRID_CHANGE, content=wanted.encode())
         with_client(self._home.path, address, "gateway", send)
         planned = RegionIntervals.of(view_of(self._home, self.name)).grids.planned()
         open_s = max((one.announced.open_s for one in planned if one.change == wanted), default=0)
