@@ -412,14 +412,7 @@ def status_document(reply: pb.StatusReply) -> dict[str, object]:
                 found[field.name] = value.hex() if isinstance(value, bytes) else value
         return found
 
-    return {
-        "node": reply.node,
-        "organization": reply.organization,
-        "public_key": reply.public_key.hex(),
-        "chains": [plain(chain) for chain in reply.chains],
-        "peers": [plain(peer) for peer in reply.peers],
-        "alerts": [*reply.alerts],
-    }
+    return {name: value for name, value in plain(reply).items() if name != "uncleared"}
 
 
 def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
