@@ -1,6 +1,7 @@
 """Text that somebody else wrote, such as the names in a grid file, short lists, and suggestions for misspelt names."""
 
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from difflib import get_close_matches
 
 _FEW = 12
@@ -41,3 +42,8 @@ def suggestion(given: str, known: Iterable[str]) -> str:
     if near is not None:
         return f"; did you mean {near}?"
     return f"; use {', '.join(names[:_FEW])}{', ...' if len(names) > _FEW else ''}" if names else "; there is none"
+
+
+def utc_text(time_s: float) -> str:
+    """Return a Unix time as `2030-01-31 06:00:00 UTC`."""
+    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%d %H:%M:%S} UTC"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 
@@ -21,6 +20,7 @@ from coordinator.treasury.balances import balances_micro
 from coordinator.treasury.bank import recorded_payments
 from gridaccord.backup.report_files import Filed
 from gridaccord.ledgers.reconciliation import compared_settlements, hub_ledger
+from gridaccord_base.text import utc_text
 
 
 def settled_micro(hub: LedgerState) -> dict[str, dict[str, int]]:
@@ -52,8 +52,7 @@ def remitted_micro(hub: LedgerState) -> dict[str, dict[str, int]]:
 def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple[str, ...]:
     """Return a line about each consequence of going on from a node's ledger. `reports` are those of all chains."""
     header = store.state.header
-    end = datetime.datetime.fromtimestamp(header.time_ms // 1000, datetime.UTC)
-    lines = [f"this ledger ends at {end:%Y-%m-%d %H:%M:%S} UTC, with block {header.height}"]
+    lines = [f"this ledger ends at {utc_text(header.time_ms // 1000)}, with block {header.height}"]
     if is_hub(store.genesis):
         lines.append(
             "not restored: the settlements and bank payments in dropped blocks; record the bank payments again,"

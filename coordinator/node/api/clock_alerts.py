@@ -9,7 +9,7 @@ from statistics import median_low
 from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.chain.clock_check import TOLERANCE_S, ClockCheck
 from coordinator.node.chain.host import ChainHost
-from gridaccord_base.text import some_of
+from gridaccord_base.text import some_of, utc_text
 
 _CONSEQUENCES = (Kind.CLOCK, Kind.NO_SCHEDULE, Kind.GATEWAY, Kind.UNCOUPLED)
 """These alerts measure an age by the clock, or follow from a chain that waits for it."""
@@ -27,8 +27,7 @@ def with_clock_alert(
         text = f"{problem}: synchronise it by NTP; the node then goes on by itself"
     elif early:
         last_ms = max(host.durable_state.header.time_ms for host in early)
-        last = datetime.datetime.fromtimestamp(last_ms / 1000, datetime.UTC)
-        problem = f"the clock is behind the last block of {_names(early)}, which is dated {last:%Y-%m-%d %H:%M:%S} UTC"
+        problem = f"the clock is behind the last block of {_names(early)}, which is dated {utc_text(last_ms / 1000)}"
         text = f"{problem}: synchronise it by NTP; if it is right now, it was ahead, and blocks resume at that time"
     elif disputes_s:
         # The peer may be the wrong one, and must not be able to hide other alerts.

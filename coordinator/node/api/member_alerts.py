@@ -25,6 +25,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.api.causes import Causes, Suspended
+from coordinator.node.between.differences import shown_time
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.transport import Obstacle
 from coordinator.node.setup.home import DISPUTE
@@ -236,10 +237,8 @@ def terms_alerts(hub: View, folder: Path) -> Iterator[Alert]:
     """Yield an alert for each of the hub's terms whose grid files its folder lacks."""
     for terms in HubIntervals.of(hub).all_terms():
         if not terms_folder(folder, terms.files).is_dir():
-            begin = datetime.datetime.fromtimestamp(terms.from_s, datetime.UTC)
-            problem = (
-                f"a quorum has agreed to new terms from {begin:%Y-%m-%d %H:%M} UTC, but this node lacks their grid"
-            )
+            begin = shown_time(terms.from_s)
+            problem = f"a quorum has agreed to new terms from {begin}, but this node lacks their grid"
             yield Alert(Kind.FILE, f"{problem}: {missing_terms(terms.files)}", terms.files.hex()[:16])
 
 

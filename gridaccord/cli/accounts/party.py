@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import shutil
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
 
@@ -27,6 +26,7 @@ from gridaccord.cli.consortium.serve import ChainName, HomePath, view_of
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
+from gridaccord_base.text import utc_text
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 
@@ -125,6 +125,6 @@ def _foreign_region(home: Home, chain: str) -> bytes | None:
 def read_excerpt(region: RemoteRegion, last: int = 0) -> Excerpt:
     """Read a party's entries, and say on standard error how recent they are."""
     excerpt = asyncio.run(region.read(last))
-    when = f"{datetime.fromtimestamp(excerpt.header.time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
+    when = utc_text(excerpt.header.time_ms // 1000)
     echo(f"each entry is proven for {excerpt.whole.chain.name} at height {excerpt.header.height}, {when}", err=True)
     return excerpt

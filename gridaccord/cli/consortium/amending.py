@@ -27,7 +27,7 @@ from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out
 from gridaccord.ledgers.run_ledgers import node_views
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json
-from gridaccord_base.text import printable
+from gridaccord_base.text import printable, utc_text
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.dc import UNLIMITED_W
 from topology.units import W_PER_MW
@@ -74,14 +74,15 @@ def amend(
     for line in _described(amendment):
         echo(printable(line))
     if agreed_s is not None:
-        echo(f"a quorum agrees; the terms apply from {_time(agreed_s)}")
+        echo(f"a quorum agrees; the terms apply from {utc_text(agreed_s)}")
     elif dry_run:
         echo("Compare the fingerprint with every other member. Then repeat the command without --dry-run.")
     elif hub not in views:
         echo(f"Start your node with `gridaccord serve {home}`.")
     elif amendment.terms is not None:
         quorum = committee(views[hub], CURRENT).quorum
-        echo(f"the terms apply from {_time(amendment.terms.from_s)} if {quorum} validators of the hub run this command")
+        begin = utc_text(amendment.terms.from_s)
+        echo(f"the terms apply from {begin} if {quorum} validators of the hub run this command")
 
 
 def _seats(amendment: Amendment, views: Views, me: str) -> list[str]:
@@ -142,7 +143,3 @@ def _limits(amendment: Amendment) -> dict[str, str]:
     public = amendment.documents.market.interconnection
     ratings_w = zip(public.tie_names, public.tie_flow_max_w.tolist(), strict=True)
     return {name: f", with {most_w / W_PER_MW:,.6g} MW" for name, most_w in ratings_w if most_w < UNLIMITED_W}
-
-
-def _time(time_s: int) -> str:
-    return f"{datetime.datetime.fromtimestamp(time_s, datetime.UTC):%Y-%m-%d %H:%M:%S} UTC"

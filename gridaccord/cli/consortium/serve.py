@@ -6,7 +6,6 @@ gRPC is imported only where a command needs it, so that other commands start fas
 from __future__ import annotations
 
 import asyncio
-import datetime
 import hashlib
 import json
 import os
@@ -36,7 +35,7 @@ from coordinator.node.setup.members import validator_of
 from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, read_ledger, scores_of
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.text import printable, suggestion
+from gridaccord_base.text import printable, suggestion, utc_text
 from protos.gridaccord.v1 import service_pb2 as pb
 
 if TYPE_CHECKING:
@@ -418,8 +417,7 @@ def status_document(reply: pb.StatusReply) -> dict[str, object]:
 def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
     lines = [f"{reply.node}  {reply.public_key.hex()[:16]}", *(f"  ALERT: {alert}" for alert in reply.alerts)]
     for chain in reply.chains:
-        when = datetime.datetime.fromtimestamp(chain.time_ms / 1000, datetime.UTC)
-        place = f"  {chain.name:<12} height {chain.height:,}  {when:%Y-%m-%d %H:%M:%S} UTC  epoch {chain.epoch}"
+        place = f"  {chain.name:<12} height {chain.height:,}  {utc_text(chain.time_ms / 1000)}  epoch {chain.epoch}"
         lines.append(
             f"{place}  {_following(chain)}"
             if chain.followed
@@ -454,8 +452,9 @@ def _settlement_lines(chain: pb.ChainStatus) -> list[str]:
     lines = [f"    regions      {', '.join(chain.regions)}"] if chain.regions else []
     lines += [f"    settlements  {', '.join(counts)}"] if counts else []
     for item in chain.in_doubt:
-        since = datetime.datetime.fromtimestamp(item.since_ms / 1000, datetime.UTC)
-        lines.append(f"    in doubt     {item.sid} since height {item.since_height:,}, {since:%Y-%m-%d %H:%M:%S} UTC")
+        lines.append(
+            f"    in doubt     {item.sid} since height {item.since_height:,}, {utc_text(item.since_ms / 1000)}"
+        )
     if chain.in_doubt_total > len(chain.in_doubt):
         lines.append(f"    in doubt     {chain.in_doubt_total - len(chain.in_doubt):,} more")
     return lines
