@@ -6,6 +6,7 @@ import threading
 from array import array
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
@@ -21,72 +22,48 @@ class NodeMetrics:
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
+        gauge = partial(Gauge, registry=self.registry)
+        counter = partial(Counter, registry=self.registry)
+        histogram = partial(Histogram, buckets=_BUCKETS, registry=self.registry)
         chain, peer = ["chain"], ["peer"]
-        self.height = Gauge("gridaccord_height", "Last final block", chain, registry=self.registry)
-        self.view = Gauge("gridaccord_view", "View of consensus", chain, registry=self.registry)
-        self.epoch = Gauge("gridaccord_epoch", "Epoch of consensus", chain, registry=self.registry)
-        self.healthy = Gauge("gridaccord_healthy", "1 while blocks become final", chain, registry=self.registry)
-        self.transactions = Counter("gridaccord_transactions", "Final transactions", chain, registry=self.registry)
-        self.refused = Counter("gridaccord_transactions_refused", "Refused transactions", chain, registry=self.registry)
-        self.faults = Counter("gridaccord_peer_faults", "Faults of validators", chain, registry=self.registry)
-        self.sources = Gauge(
-            "gridaccord_sources", "Nodes from which a followed chain is read", chain, registry=self.registry
+        self.height = gauge("gridaccord_height", "Last final block", chain)
+        self.view = gauge("gridaccord_view", "View of consensus", chain)
+        self.epoch = gauge("gridaccord_epoch", "Epoch of consensus", chain)
+        self.healthy = gauge("gridaccord_healthy", "1 while blocks become final", chain)
+        self.transactions = counter("gridaccord_transactions", "Final transactions", chain)
+        self.refused = counter("gridaccord_transactions_refused", "Refused transactions", chain)
+        self.faults = counter("gridaccord_peer_faults", "Faults of validators", chain)
+        self.sources = gauge("gridaccord_sources", "Nodes from which a followed chain is read", chain)
+        self.waiting = gauge("gridaccord_transactions_waiting", "Queued transactions", chain)
+        self.finality = histogram(
+            "gridaccord_finality_seconds", "Time from building a block to its finality, for blocks of this node", chain
         )
-        self.waiting = Gauge("gridaccord_transactions_waiting", "Queued transactions", chain, registry=self.registry)
-        self.finality = Histogram(
-            "gridaccord_finality_seconds",
-            "Time from building a block to its finality, for blocks of this node",
-            chain,
-            buckets=_BUCKETS,
-            registry=self.registry,
-        )
-        self.sync = Histogram(
-            "gridaccord_sync_seconds", "Duration of writes to disk", chain, buckets=_BUCKETS, registry=self.registry
-        )
-        self.connected = Gauge("gridaccord_peer_connected", "1 while connected", peer, registry=self.registry)
-        self.queued = Gauge("gridaccord_peer_queued", "Messages that wait to be sent", peer, registry=self.registry)
-        self.dropped = Gauge("gridaccord_peer_dropped", "Messages dropped", peer, registry=self.registry)
-        self.refusals = Counter("gridaccord_refusals", "Calls and peers refused", ["why"], registry=self.registry)
-        self.settlements = Gauge(
-            "gridaccord_settlements", "Settlements that are not closed yet", ["chain", "state"], registry=self.registry
-        )
-        self.attempt = Gauge(
-            "gridaccord_interval_attempt", "Attempt at the current coupling; 0 if none", chain, registry=self.registry
-        )
-        self.round = Gauge("gridaccord_interval_round", "Round of the current coupling", chain, registry=self.registry)
-        self.absent = Gauge("gridaccord_regions_absent", "Excluded regions", chain, registry=self.registry)
-        self.alerts = Gauge(
-            "gridaccord_alerts", "Alerts; status lists their remedies", ["kind"], registry=self.registry
-        )
-        self.in_doubt = Gauge("gridaccord_escrows_in_doubt", "Undecided escrows", chain, registry=self.registry)
+        self.sync = histogram("gridaccord_sync_seconds", "Duration of writes to disk", chain)
+        self.connected = gauge("gridaccord_peer_connected", "1 while connected", peer)
+        self.queued = gauge("gridaccord_peer_queued", "Messages that wait to be sent", peer)
+        self.dropped = gauge("gridaccord_peer_dropped", "Messages dropped", peer)
+        self.refusals = counter("gridaccord_refusals", "Calls and peers refused", ["why"])
+        self.settlements = gauge("gridaccord_settlements", "Settlements that are not closed yet", ["chain", "state"])
+        self.attempt = gauge("gridaccord_interval_attempt", "Attempt at the current coupling; 0 if none", chain)
+        self.round = gauge("gridaccord_interval_round", "Round of the current coupling", chain)
+        self.absent = gauge("gridaccord_regions_absent", "Excluded regions", chain)
+        self.alerts = gauge("gridaccord_alerts", "Alerts; status lists their remedies", ["kind"])
+        self.in_doubt = gauge("gridaccord_escrows_in_doubt", "Undecided escrows", chain)
         region = ["chain", "region", "asset"]
-        self.region_debt = Gauge("gridaccord_region_debt", "Debt to other regions", region, registry=self.registry)
-        self.region_limit = Gauge("gridaccord_region_limit", "Largest allowed debt", region, registry=self.registry)
-        self.free_collateral = Gauge(
-            "gridaccord_free_collateral", "Limit less debt and reservations", region, registry=self.registry
-        )
-        self.free_money = Gauge(
-            "gridaccord_free_money", "Balance and credit less debt", ["chain", "owner", "asset"], registry=self.registry
-        )
-        self.unpaid_bills = Gauge("gridaccord_unpaid_bills", "Sum of unpaid bills", chain, registry=self.registry)
-        self.surplus = Gauge("gridaccord_surplus", "Surplus that can be paid out", chain, registry=self.registry)
-        self.release = Gauge(
-            "gridaccord_release_info", "1 for the running release", ["version"], registry=self.registry
-        )
-        self.last_backup = Gauge(
-            "gridaccord_last_backup_timestamp_seconds",
-            "Unix time of the last backup; 0 if none",
-            registry=self.registry,
-        )
-        self.certificate_end = Gauge(
+        self.region_debt = gauge("gridaccord_region_debt", "Debt to other regions", region)
+        self.region_limit = gauge("gridaccord_region_limit", "Largest allowed debt", region)
+        self.free_collateral = gauge("gridaccord_free_collateral", "Limit less debt and reservations", region)
+        self.free_money = gauge("gridaccord_free_money", "Balance and credit less debt", ["chain", "owner", "asset"])
+        self.unpaid_bills = gauge("gridaccord_unpaid_bills", "Sum of unpaid bills", chain)
+        self.surplus = gauge("gridaccord_surplus", "Surplus that can be paid out", chain)
+        self.release = gauge("gridaccord_release_info", "1 for the running release", ["version"])
+        self.last_backup = gauge("gridaccord_last_backup_timestamp_seconds", "Unix time of the last backup; 0 if none")
+        self.certificate_end = gauge(
             "gridaccord_certificate_end_timestamp_seconds",
             "Unix time at which the certificate of the node, gateway, auditor or authority expires",
             ["holder"],
-            registry=self.registry,
         )
-        self.ledger_size = Gauge(
-            "gridaccord_ledger_bytes", "Size of a ledger on disk, with its indices", chain, registry=self.registry
-        )
+        self.ledger_size = gauge("gridaccord_ledger_bytes", "Size of a ledger on disk, with its indices", chain)
 
     def set_settlements(self, chain: str, status: pb.ChainStatus) -> None:
         """Update the number of a chain's settlements by state."""
