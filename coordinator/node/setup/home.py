@@ -19,15 +19,9 @@ from __future__ import annotations
 from collections.abc import Container
 from contextlib import closing
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
-from pydantic import (
-    AfterValidator,
-    Field,
-    SerializerFunctionWrapHandler,
-    model_serializer,
-    model_validator,
-)
+from pydantic import AfterValidator, Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
@@ -51,7 +45,6 @@ Key = Annotated[str, Field(pattern=KEY_FORM)]
 """An Ed25519 public key."""
 NODE = "node"
 _CHAIN_NAME_MAX = 41
-_LATER_KEYS = ("executes_followed", "follows_own_node", "retain_days")
 
 
 def is_address(text: str) -> bool:
@@ -70,6 +63,15 @@ def checked_chain_name(name: str) -> str:
 
 
 ChainName = Annotated[str, AfterValidator(checked_chain_name)]
+
+
+def without_unused(*later_keys: str) -> Any:
+    """Return a serializer that leaves out the keys that earlier releases refuse, unless they are in use."""
+
+    def serialize(settings: Strict, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        return {key: value for key, value in dump(settings).items() if value or key not in later_keys}
+
+    return model_serializer(mode="wrap")(serialize)
 
 
 class ChainSettings(Strict):
@@ -91,10 +93,7 @@ class PeerSettings(Strict):
     former_keys: tuple[Key, ...] = ()
     """The keys that the other node has rotated away, oldest first. This node notes a rotation by itself."""
 
-    @model_serializer(mode="wrap")
-    def _without_unused_key(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
-        """Leave out the key that earlier releases refuse, unless it is in use."""
-        return {key: value for key, value in dump(self).items() if value or key != "former_keys"}
+    _dump = without_unused("former_keys")
 
     @property
     def consensus_keys(self) -> tuple[bytes, ...]:
@@ -128,10 +127,7 @@ class NodeSettings(Strict):
     retain_days: Annotated[int, Field(ge=0, strict=True)] | None = None
     """Erase the blocks that are older than this many whole UTC days. Without this key, the node keeps all blocks."""
 
-    @model_serializer(mode="wrap")
-    def _without_unused_keys(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
-        """Leave out the keys that earlier releases refuse, unless they are in use."""
-        return {key: value for key, value in dump(self).items() if value or key not in _LATER_KEYS}
+    _dump = without_unused("executes_followed", "follows_own_node", "retain_days")
 
     @model_validator(mode="after")
     def _check_chains(self) -> Self:

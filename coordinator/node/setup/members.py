@@ -26,7 +26,7 @@ from typing import Annotated, Self
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer, model_validator
+from pydantic import Field, field_validator, model_validator
 
 from coordinator.consensus.signing import Signer
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
@@ -45,7 +45,7 @@ from coordinator.node.setup.certificates import (
     write_private,
 )
 from coordinator.node.setup.errors import PeerRefused
-from coordinator.node.setup.home import Home, Key, PeerSettings, is_address
+from coordinator.node.setup.home import Home, Key, PeerSettings, is_address, without_unused
 from coordinator.node.setup.identity import (
     Authority,
     certificate_pem,
@@ -65,7 +65,6 @@ NEXT_KEY = "keys/participant.next.key"
 """During a key rotation, this file holds the new key until all chains have accepted it."""
 PARTS_KEY = "keys/parts.key"
 """A token only signs. So this key decrypts the private parts of regions, in the place of a validator key there."""
-_LATER_KEYS = ("authority", "successions", "parts_key")
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
 
 
@@ -120,10 +119,7 @@ class Member(Organization):
         proven_former_keys(self.successions, bytes.fromhex(self.validator_key))
         return self
 
-    @model_serializer(mode="wrap")
-    def _without_unused_keys(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
-        """Leave out the keys that earlier releases refuse, unless they are in use."""
-        return {key: value for key, value in dump(self).items() if value or key not in _LATER_KEYS}
+    _dump = without_unused("authority", "successions", "parts_key")
 
     def own_authority(self) -> x509.Certificate:
         """Return the member's authority. Raises PeerRefused unless it is valid for this member's name only."""
