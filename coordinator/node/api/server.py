@@ -395,17 +395,11 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
         "GetCheckpoint": ledger.checkpoint,
         "GetSettlement": ledger.settlement,
     }
-    methods = {name: _unary(name, behavior) for name, behavior in unary.items()}
+    methods = {name: _method(name, behavior, grpc.unary_unary_rpc_method_handler) for name, behavior in unary.items()}
     methods["Submit" + IN_PARTS] = methods["Submit"]
-    methods["StreamBlocks"] = grpc.unary_stream_rpc_method_handler(
-        ledger.stream, pb.StreamRequest.FromString, pb.BlockReply.SerializeToString
-    )
-    methods["StreamSnapshot"] = grpc.unary_stream_rpc_method_handler(
-        ledger.snapshot, pb.SnapshotRequest.FromString, pb.SnapshotPart.SerializeToString
-    )
-    methods["SubmitReadings"] = grpc.stream_unary_rpc_method_handler(
-        ledger.submit_readings, pb.ReadingsPart.FromString, pb.SubmitReply.SerializeToString
-    )
+    methods["StreamBlocks"] = _method("StreamBlocks", ledger.stream, grpc.unary_stream_rpc_method_handler)
+    methods["StreamSnapshot"] = _method("StreamSnapshot", ledger.snapshot, grpc.unary_stream_rpc_method_handler)
+    methods["SubmitReadings"] = _method("SubmitReadings", ledger.submit_readings, grpc.stream_unary_rpc_method_handler)
     connect = grpc.stream_stream_rpc_method_handler(transport.serve, pb.Frame.FromString, pb.Frame.SerializeToString)
     return (
         grpc.method_handlers_generic_handler(LEDGER_SERVICE, methods),
@@ -413,7 +407,7 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
     )
 
 
-def _unary(name: str, behavior: Callable[..., Any]) -> Any:
+def _method(name: str, behavior: Callable[..., Any], make_handler: Callable[..., Any]) -> Any:
     method = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name[name]
     request, reply = (getattr(pb, message.name) for message in (method.input_type, method.output_type))
-    return grpc.unary_unary_rpc_method_handler(behavior, request.FromString, reply.SerializeToString)
+    return make_handler(behavior, request.FromString, reply.SerializeToString)

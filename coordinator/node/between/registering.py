@@ -21,11 +21,10 @@ from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.network.access import Trust
-from coordinator.node.network.client import Client
+from coordinator.node.network.client import client_of
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.founding.outlines import RegionOutline, read_outlines
 from coordinator.node.setup.home import Home, PeerSettings
-from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -108,8 +107,7 @@ async def _chain_id(region: RegionOutline, hub_chain_id: bytes, home: Home) -> b
 async def _ask(peer: PeerSettings, region: str, hub_chain_id: bytes, home: Home) -> bytes:
     """Return the id that a peer has for a region of this hub, or nothing if it gives no such answer."""
     try:
-        credentials = Trust(home).credentials_for(peer.organization)
-        async with Client(peer.address, credentials, server_name(bytes.fromhex(peer.public_key))) as client:
+        async with client_of(peer, Trust(home)) as client:
             status = await client.call("GetStatus", pb.StatusRequest(), _ANSWER_S)
     except (ServiceError, ValueError):
         return b""

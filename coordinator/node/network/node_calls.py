@@ -282,7 +282,7 @@ class NodeCalls:
     async def receipt(self, transaction: bytes) -> pb.ReceiptProof:
         """Return the receipt of a final transaction, with its proof. Raises CallFailed."""
         request = pb.TransactionRequest(chain_id=self.genesis.chain_id, digest=transaction)
-        return await self.again(lambda client: _call(client, "GetTransaction", request))
+        return await self.again(lambda client: client.call("GetTransaction", request))
 
     async def view(self, *prefixes: bytes) -> View:
         """Return the part of the latest state whose keys have these prefixes, without proofs. Raises CallFailed."""
@@ -353,11 +353,6 @@ class NodeCalls:
         if self._client is client:
             self._turn += 1
             await self.close()
-
-
-async def _call(client: Client, method: str, request: pb.TransactionRequest) -> pb.ReceiptProof:
-    reply: pb.ReceiptProof = await client.call(method, request)
-    return reply
 
 
 def event_proof(proof: pb.ReceiptProof, event: int) -> bytes:
