@@ -10,7 +10,7 @@ import asyncio
 import datetime
 import resource
 import signal
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -191,6 +191,7 @@ class Node:
         self._watch_s = watch_s
         settings = home.settings
         self._settings = settings
+        self._validator = validator_of(settings.organization)
         self._home = home
         self._log = (log or Log()).bind(node=settings.name)
         scheme = RememberedSignatures(runtime().shared_scheme(Ed25519Scheme()), _SHARED_SIGNATURES)
@@ -241,14 +242,13 @@ class Node:
             if genesis.has_module(INTERVALS):
                 self._refused_offers.append(RefusedOffers(chain.name, settings.organization))
                 host.followers.append(self._refused_offers[-1].follow)
-            participant = validator_of(settings.organization)
-            commitments = OwnTransactions(host, self._signer, participant, _READINGS_VALID_BLOCKS)
+            commitments = OwnTransactions(host, self._signer, self._validator, _READINGS_VALID_BLOCKS)
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
             self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
         self._causes = Causes(settings.organization)
         self._fallbacks: list[ExchangeFallbacks] = []
-        known: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
-        for hub in (one for one in known if one.genesis.has_module(INTERVAL_HUB.name)):
+        self._chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+        for hub in (one for one in self._chains if one.genesis.has_module(INTERVAL_HUB.name)):
             self._fallbacks.append(ExchangeFallbacks(partial(read_terms, home.chain_folder(hub.genesis.name))))
             hub.followers.append(self._fallbacks[-1].follow)
             hub.followers.append(self._causes.follow)
@@ -382,11 +382,8 @@ class Node:
         parties = PartyService(
             self._signer.public_key, self._hosts, self._readers, ledger, self._signer.public_keys[:-1]
         )
-        me, hubs = (
-            validator_of(self._settings.organization),
-            [one for one in self._hosts.values() if is_hub(one.genesis)],
-        )
-        on_hubs = {hub.genesis.chain_id: OwnTransactions(hub, self._signer, me) for hub in hubs}
+        hubs = [one for one in self._hosts.values() if is_hub(one.genesis)]
+        on_hubs = {hub.genesis.chain_id: OwnTransactions(hub, self._signer, self._validator) for hub in hubs}
         own_nodes = OwnNodeService(self._signer.public_key, on_hubs, self._gate.authenticate)
         server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler(), own_nodes.handler()))
         server.add_generic_rpc_handlers((gateway_handler(self._home, self._gate),))
@@ -413,22 +410,18 @@ class Node:
         return server
 
     async def _work(self, stopping: asyncio.Event) -> None:
-        loop = asyncio.get_running_loop()
-        tasks = [loop.create_task(host.run()) for host in self._hosts.values()]
-        tasks += [loop.create_task(chain.run()) for chain in self._followed.values()]
-        tasks += [loop.create_task(self._accuse(host)) for host in self._hosts.values()]
-        tasks += [loop.create_task(self._watch()), loop.create_task(_until(stopping))]
-        tasks += [loop.create_task(self._interregional.run())]
+        services: list[Coroutine[None, None, object]] = [chain.run() for chain in self._chains]
+        services += map(self._accuse, self._hosts.values())
+        services += [self._watch(), stopping.wait(), self._interregional.run()]
         if not runtime().is_simulated:  # Simulated nodes share their process, and leave its memory alone.
-            tasks += [loop.create_task(return_free_memory())]
-        tasks += [loop.create_task(report_forks(self._watched(), self._peers, self._trust, self._log))]
+            services.append(return_free_memory())
+        services.append(report_forks(self._watched(), self._peers, self._trust, self._log))
         if self._seats is not None:
-            tasks += [loop.create_task(self._seats.run(self._hosts.values(), self._followed.values()))]
-            tasks += [loop.create_task(self._catch_up.run(self._peers))]
+            services.append(self._seats.run(self._hosts.values(), self._followed.values()))
+            services.append(self._catch_up.run(self._peers))
         if days := self._settings.retain_days:
-            chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
-            tasks += [loop.create_task(retain(chain, chains, days, self._is_restoring, self._log)) for chain in chains]
-        tasks += [loop.create_task(_until(self._must_reopen))]
+            services += (retain(chain, self._chains, days, self._is_restoring, self._log) for chain in self._chains)
+        tasks = [asyncio.create_task(service) for service in (*services, self._must_reopen.wait())]
         done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
             task.cancel()
@@ -444,7 +437,7 @@ class Node:
 
     def _watched(self) -> list[Watched]:
         """Return the regions and groups that this node validates, and whose hub it has."""
-        me = validator_of(self._settings.organization)
+        me = self._validator
         hubs: dict[bytes, tuple[ChainHost | FollowedChain, Transactions]] = {
             **{key: (one, OwnTransactions(one, self._signer, me)) for key, one in self._hosts.items()},
             **{key: (one, ForwardedTransactions(one, self._signer, me)) for key, one in self._followed.items()},
@@ -458,7 +451,7 @@ class Node:
 
     async def _accuse(self, host: ChainHost) -> None:
         """Submit evidence against faulty peers to the chain."""
-        own = OwnTransactions(host, self._signer, validator_of(self._settings.organization))
+        own = OwnTransactions(host, self._signer, self._validator)
         await host.accusations.submit_evidence(lambda: host.execution.delivered, own.submit)
 
     async def _watch(self) -> None:
@@ -525,8 +518,7 @@ class Node:
             check_can_open(home)
             self._log.info("chains changed")
             self._must_reopen.set()
-        chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
-        note_rotations(home, self._transport.links, [chain.durable_state.view for chain in chains])
+        note_rotations(home, self._transport.links, [chain.durable_state.view for chain in self._chains])
 
     def _alerts(self) -> list[Alert]:
         now = runtime().utc_now()
@@ -534,7 +526,7 @@ class Node:
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
             *self._member_alerts(now),
-            *money_alerts([*self._hosts.values(), *self._followed.values()]),
+            *money_alerts(self._chains),
             *difference_alerts(self._interregional.differences),
             *gateway_alerts(self._home.path, now),
             *self._meter_alerts(now),
@@ -567,10 +559,9 @@ class Node:
             yield from refused.alerts(now)
         organizations = {self._settings.organization, *(link.peer.organization for link in links)}
         own_chains = {host.genesis.name for host in self._hosts.values()}
-        chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
         for fallbacks in self._fallbacks:
             yield from fallbacks.alerts(own_chains, now)
-        for chain in chains:
+        for chain in self._chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
             yield from uncoupled_alerts(
                 chain.durable_state.view, own_chains, {key for link in absent for key in link.keys}, self._causes
@@ -620,7 +611,3 @@ def _genesis(home: Home, name: str) -> Genesis:
     if genesis.name != name:
         raise ConfigurationError(f"chain {name}: its genesis file belongs to chain {genesis.name}; copy the right one")
     return genesis
-
-
-async def _until(stopping: asyncio.Event) -> None:
-    await stopping.wait()

@@ -244,8 +244,7 @@ class Interregional:
 
     def uncleared(self) -> dict[str, str]:
         """Return the regions whose markets this node cannot clear, each with the reason."""
-        seats = (seat for engine in self._engines.values() for seat in engine.seats)
-        return {seat.side.host.genesis.name: reason for seat in seats if (reason := seat.duty.uncleared)}
+        return {name: reason for name, seat in self.seats.items() if (reason := seat.duty.uncleared)}
 
     @property
     def differences(self) -> list[Difference]:
