@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Signer
 from coordinator.ledger.formats.history import prove_leaf
@@ -18,7 +16,6 @@ from coordinator.node.transactions.transaction_index import TransactionIndex
 from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_T = TypeVar("_T")
 _PAGE_BYTES = 2**18
 """A page of entries ends with the entry that reaches this size."""
 

@@ -46,6 +46,10 @@ class EscrowHistory:
     store: Store
     index: EscrowIndex
 
+    def find(self, kind: Kind, sid: SettlementId) -> Event | None:
+        place = self._place(kind, sid)
+        return None if place is None else self._event(place)
+
     # The ledger of a hub.
 
     def committed(
@@ -60,8 +64,7 @@ class EscrowHistory:
             after = sid
             decided = self._event(place)
             if isinstance(decided, Decided) and decided.outcome is Outcome.COMMIT and region in decided.participants:
-                opening_place = self._place(Kind.OPENED, sid)
-                opened = None if opening_place is None else self._event(opening_place)
+                opened = self.find(Kind.OPENED, sid)
                 assert isinstance(opened, Opened), "the index has listed this OPEN"
                 found.append(self._settled(opened, region, sid.height, place.height))
         return found, after
@@ -70,8 +73,7 @@ class EscrowHistory:
         """Return the ids of the receipts whose settlements the hub has not committed."""
         found = []
         for receipt in receipts:
-            place = self._place(Kind.DECIDED, receipt.sid)
-            decided = None if place is None else self._event(place)
+            decided = self.find(Kind.DECIDED, receipt.sid)
             outcome = (decided.open_digest, decided.outcome) if isinstance(decided, Decided) else None
             if outcome != (receipt.open_digest, Outcome.COMMIT) and receipt.sid.height >= self.store.first_height:
                 found.append(receipt.sid)
@@ -121,8 +123,7 @@ class EscrowHistory:
         return found
 
     def _has_applied(self, committed: Committed) -> bool:
-        place = self._place(Kind.APPLIED, committed.sid)
-        receipt = None if place is None else self._event(place)
+        receipt = self.find(Kind.APPLIED, committed.sid)
         return isinstance(receipt, Receipt) and receipt.open_digest == committed.open_digest
 
     def _relayed(self, place: EventPlace) -> Event | None:

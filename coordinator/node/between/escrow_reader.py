@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import TypeVar
 
 from coordinator.consensus.epochs import boundary_height
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.missing import Kind
-from coordinator.escrow.protocol.types import Decided, SettlementId, decode_event
+from coordinator.escrow.protocol.types import Decided, SettlementId
 from coordinator.interval.party.transcript import FinalBlock
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.storage.store import Store
@@ -20,8 +19,6 @@ from coordinator.node.between.settlements import add_settlements, closed_reply, 
 from coordinator.node.chain.final_chain import Ledger
 from coordinator.node.chain.store_thread import StoreThread
 from protos.gridaccord.v1 import service_pb2 as pb
-
-_T = TypeVar("_T")
 
 
 class EscrowReader(StoreThread[EscrowIndex]):
@@ -56,15 +53,12 @@ class EscrowReader(StoreThread[EscrowIndex]):
         store, found = self._now(), self._index.find(kind, sid)
         if found is None or found.height > store.state.header.height:
             return None
-        return self._proof(store, found.height, found.place, found.number, known_epoch)
-
-    def _proof(self, store: Store, height: int, place: int, number: int, known_epoch: int) -> bytes | None:
         length = store.genesis.epoch_length
         first = boundary_height(known_epoch - 2, length) + 1 if known_epoch > 1 else 0
-        certified = store.certified_from(max(height, first))
+        certified = store.certified_from(max(found.height, first))
         if certified is None or certified > boundary_height(known_epoch, length):
             return None
-        return prove_event(store, height, place, number, first).encode()
+        return prove_event(store, found.height, found.place, found.number, first).encode()
 
     def blocks(self, first: int, last: int) -> list[FinalBlock]:
         """Return the final blocks from `first` to `last` with their receipts. Skip blocks that the ledger lacks."""
@@ -86,12 +80,9 @@ class EscrowReader(StoreThread[EscrowIndex]):
         record = hub_books(store.state).record(sid)
         if record is not None:
             return settlement_reply(record)
-        found = self._index.find(Kind.DECIDED, sid)
-        if found is None or found.height > store.state.header.height:
-            return None
-        decided = decode_event(store.receipts(found.height)[found.place].events[found.number].payload)
-        assert isinstance(decided, Decided), "the index has this event as a decision"
-        return closed_reply(decided.outcome)
+        decided = EscrowHistory(store, self._index).find(Kind.DECIDED, sid)
+        assert isinstance(decided, Decided | None), "the index has this event as a decision"
+        return None if decided is None else closed_reply(decided.outcome)
 
     async def fill_status(self, status: pb.ChainStatus, tip: bytes) -> None:
         """Call `add_settlements` from the event loop. `tip` is the root of the chain's last durable state.
