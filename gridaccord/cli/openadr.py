@@ -44,10 +44,7 @@ def openadr(
     logging.getLogger("uvicorn.access").setLevel(logging.INFO)
     with opened_server(home, listen, key_file, last, tls=tls, public_url=public_url) as server:
         echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
-        try:
-            server.serve_forever()
-        except KeyboardInterrupt:
-            raise typer.Exit(130) from None
+        server.serve_forever()
 
 
 @contextmanager

@@ -54,10 +54,7 @@ def web(
         echo(f"everybody  {url}/\ncustomers  {url}/customer")
         echo(f"operator   {url}/operator" + (f" (token in {token_file})" if token_file else f"#{token}"))
         os.nice(_NICENESS)  # On a busy machine, the node comes first.
-        try:
-            server.serve_forever()
-        except KeyboardInterrupt:
-            raise typer.Exit(130) from None
+        server.serve_forever()
 
 
 @contextmanager

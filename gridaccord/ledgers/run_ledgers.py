@@ -7,7 +7,7 @@ The folder of a node may lack some regions, and the hubs of a tree that are not 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from sqlite3 import Connection
@@ -35,12 +35,8 @@ CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
 @contextmanager
 def reading(ledger: Path) -> Iterator[Connection]:
     """Open a ledger and read it as it is now, even if a node writes to it meanwhile."""
-    connection = open_database(ledger, read_only=True)
-    try:
-        with translate_errors(ledger), snapshot(connection):
-            yield connection
-    finally:
-        connection.close()
+    with closing(open_database(ledger, read_only=True)) as connection, translate_errors(ledger), snapshot(connection):
+        yield connection
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,12 +202,9 @@ def chain_files(run: Path, organization: str) -> dict[str, ChainFile]:
 def chain_file(path: Path) -> ChainFile:
     """Return a ledger file. Raises RunError if it cannot be read."""
     try:
-        connection = open_database(path, read_only=True)
-        try:
+        with closing(open_database(path, read_only=True)) as connection:
             genesis = read_genesis(connection)
             (height,) = connection.execute("SELECT max(height) FROM blocks").fetchone()
-        finally:
-            connection.close()
     except (StoreError, DecodeError) as error:
         raise RunError(f"{path}: {error}") from None
     return ChainFile(path.parent.name, path, genesis, height)

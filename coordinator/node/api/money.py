@@ -25,6 +25,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.metrics import NodeMetrics
 from coordinator.treasury.cover import NOTICE_DAYS, AccountCover, account_covers, expected_spending_micro, region_covers
 from coordinator.treasury.surplus import surplus_micro
+from gridaccord_base.grouping import grouped
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.series import SECONDS_PER_HOUR
 
@@ -51,9 +52,7 @@ class Money:
         covers = account_covers(view, self._spending_micro) if chain.genesis.has_module(ESCROW_REGION.name) else []
         self.debtors = sorted((cover for cover in covers if cover.debt), key=lambda cover: -cover.debt)
         self.low = [cover for cover in covers if cover.is_low and not cover.debt]
-        self._by_owner: dict[str, list[AccountCover]] = {}
-        for cover in covers:
-            self._by_owner.setdefault(cover.owner, []).append(cover)
+        self._by_owner = grouped((cover.owner, cover) for cover in covers)
 
     def is_current(self, view: View) -> bool:
         """Return whether a later state has the same money."""

@@ -38,6 +38,7 @@ from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import PENALTY_KEYS, monitoring_of
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.grouping import grouped
 from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
@@ -345,9 +346,7 @@ def contract_warnings(
         return []
     entries = {entry["name"]: entry for own in resources.values() for entry in own}
     sites = sites_of_network(network)
-    by_meter: dict[str, list[ContractTerms]] = {}
-    for one in agreed:
-        by_meter.setdefault(one.resources[0], []).append(one)
+    by_meter = grouped((one.resources[0], one) for one in agreed)
     by_name: dict[str, list[Diagnostic]] = {}
     for one in agreed:
         owner = entries[one.resources[0]]["owner"]
