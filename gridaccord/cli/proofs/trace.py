@@ -15,9 +15,7 @@ from typing import Annotated, TypeVar
 
 import typer
 
-from coordinator.escrow.ledger.registration import region_section
 from coordinator.interval.chain.hub import END_EVENT
-from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
 from coordinator.interval.chain.region.sealing import OPEN, counted_offers
@@ -37,7 +35,8 @@ from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.provable import decimal, during, money, seconds_of, signed_decimal
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.ledger_blocks import validator_names
-from gridaccord.ledgers.run_ledgers import LEDGER, ChainFile, chain_file, has_module, region_files
+from gridaccord.ledgers.reconciliation import hub_ledger
+from gridaccord.ledgers.run_ledgers import chain_file, region_files
 from gridaccord.terminal import echo
 
 _T = TypeVar("_T")
@@ -76,7 +75,8 @@ def trace(
             if position is None:
                 absence = store.explain_absence(problem)
                 continue
-            hub = _hub(chain)
+            hub_path = hub_ledger(chain.path.parents[1], chain.genesis)
+            hub = chain_file(hub_path) if hub_path else None
             hub_store = stack.enter_context(Store.open(hub.path, read_only=True)) if hub else None
             region = _Ledger(chain.name, store, validator_names(chain))
             center = _Ledger(hub.name, hub_store, validator_names(hub)) if hub and hub_store else None
@@ -88,14 +88,6 @@ def trace(
             _show(title, links)
         return
     raise RunError(absence)
-
-
-def _hub(region: ChainFile) -> ChainFile | None:
-    """Return the hub's ledger from the node folder that holds this region's ledger, or None if it is missing."""
-    chains = map(chain_file, sorted(region.path.parents[1].glob(f"*/{LEDGER}")))
-    hubs = {chain.genesis.chain_id: chain for chain in chains if has_module(chain, HUB)}
-    section = region_section(region.genesis)
-    return hubs.get(section.hub_chain_id) if section else None
 
 
 def _show(title: str, links: Sequence[Link]) -> None:
@@ -119,6 +111,16 @@ class _Ledger:
     def signers(self, statement: Statement) -> list[str]:
         """Return the validators that have signed a statement."""
         return [self.validators[statement.epoch][place] for place, _ in statement.signatures]
+
+    def event_height(self, kind: str, form: type[Dispatch | Ended], interval: Interval) -> int:
+        """Return the height of the block that has an interval's event of this kind."""
+        heights = (
+            receipt.height
+            for receipt in self.store.receipts_with(kind.encode())
+            for event in receipt.events
+            if event.kind == kind and form.decode(event.payload).interval == interval
+        )
+        return _existing(next(heights, None))
 
     def latest(self, height: int, find: Callable[[Block, Sequence[Receipt]], Iterator[_T]]) -> tuple[int, _T] | None:
         """Call `find` on each block, backwards from `height`. Return the most recent match with its block's height."""
@@ -148,13 +150,7 @@ def _links(
     yield from _readings(region, interval, device, resource)
     if position.version:
         yield _bill(region, interval, resource, position)
-    heights = (
-        receipt.height
-        for receipt in region.store.receipts_with(DISPATCH_EVENT.encode())
-        for event in receipt.events
-        if event.kind == DISPATCH_EVENT and Dispatch.decode(event.payload).interval == interval
-    )
-    height = _existing(next(heights, None))
+    height = region.event_height(DISPATCH_EVENT, Dispatch, interval)
     power = f"{'withdraw' if position.power_w < 0 else 'inject'} {decimal(position.power_w)} MW"
     _, schedule = _existing(region.statement(height, interval, Step.SCHEDULE))
     has_offer = any(row.resource == resource for row in Schedule.decode(schedule.message).rows)
@@ -212,14 +208,7 @@ def _certificate(region: _Ledger, height: int) -> Link:
 
 def _clearing(hub: _Ledger, interval: Interval, region: str) -> Link:
     """Return the evidence that the regions agreed on the market result of an interval."""
-    receipts = hub.store.receipts_with(END_EVENT.encode())
-    found = [
-        receipt.height
-        for receipt in receipts
-        for event in receipt.events
-        if event.kind == END_EVENT and Ended.decode(event.payload).interval == interval
-    ]
-    height, statement = _existing(hub.statement(found[0] if found else 0, interval, Step.DECISION))
+    height, statement = _existing(hub.statement(hub.event_height(END_EVENT, Ended, interval), interval, Step.DECISION))
     agreed = decode_hub_message(statement.message)
     assert isinstance(agreed, Agreed), "the last decision about a coupled interval is an agreement"
     amount = next(item.amount for item in agreed.regions if item.name == region)
