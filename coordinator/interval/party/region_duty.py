@@ -48,6 +48,8 @@ from topology.regions import RegionGrid
 
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...], Suspension | None]
 """The cache key for a schedule that the region cleared alone: (interval, held exchange, tie-line outages, prices)."""
+_UNCHANGED_GRID: tuple[Summaries, list[GridChange], list[int], bool, bool] = (), [], [], True, True
+"""The key of a grid as its files have it: (summaries, changes of feeders, initial notches, settled taps, AC losses)."""
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
 """A function that returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
@@ -98,11 +100,7 @@ class RegionDuty:
         self._transcript = transcript
         self._grid = OwnGrid(known)
         self._rules = known.rules
-        self._summaries: Summaries = ()
-        self._feeder_changes: list[GridChange] = []
-        self._initial_notches: list[int] = []
-        self._settles_taps = True
-        self._has_ac_losses = True
+        self._grid_key = _UNCHANGED_GRID
         self._party = self._party_with(known)
         self._grid_fault = ""
         self.skipped: tuple[str, ...] = ()
@@ -172,11 +170,7 @@ class RegionDuty:
             return
         self._grid = OwnGrid(self.known, files)
         self._party = self._party_with(self.known)
-        self._summaries = ()
-        self._feeder_changes = []
-        self._initial_notches = []
-        self._settles_taps = True
-        self._has_ac_losses = True
+        self._grid_key = _UNCHANGED_GRID
         self._attempt = None
         self._cleared_alone = None
 
@@ -197,12 +191,8 @@ class RegionDuty:
         notches = [tap.initial for feeder in network.feeders for tap in feeder.taps if tap.initial is not None]
         settles_taps = not network.feeders or here.applies(Rule.SETTLED_TAPS, interval)
         has_ac_losses = not network.feeders or here.applies(Rule.FEEDER_LOSSES, interval)
-        in_use = self._summaries, self._feeder_changes, self._initial_notches, self._settles_taps, self._has_ac_losses
-        if (summaries, feeder_changes, notches, settles_taps, has_ac_losses) != in_use:
-            self._feeder_changes = feeder_changes
-            self._initial_notches = notches
-            self._settles_taps = settles_taps
-            self._has_ac_losses = has_ac_losses
+        key = summaries, feeder_changes, notches, settles_taps, has_ac_losses
+        if key != self._grid_key:
             feeders = network.feeders
             if not settles_taps:
                 feeders = tuple(replace(feeder, settles_taps=False) for feeder in feeders)
@@ -212,7 +202,7 @@ class RegionDuty:
             if self._number in public.unusable:
                 public = changed_public(known.public, ((self._number, version.summary),))
             self._party = self._party_with(replace(known, public=public.network))
-            self._summaries, self._attempt, self._cleared_alone = summaries, None, None
+            self._grid_key, self._attempt, self._cleared_alone = key, None, None
         is_stuck = not (self._grid.is_on_hub(on_hub, here, interval) or on_hub.takes_summary(self._number, interval))
         self._grid_fault = f"the hub lacks the changed grid of {interval.start_s} s" if is_stuck else ""
 
