@@ -15,7 +15,7 @@ from coordinator.market.clearing import Clearing
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, from_fixed
 from coordinator.market.offers import MarketRules, StepKind, TabulatedBook, build_book, sheddable_w, tabulate
 from coordinator.market.sites import price_at_sites
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, sums_by
 from topology.dc import DcNetwork
 
 
@@ -140,10 +140,9 @@ def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:
 def _recourse_w(offers: Offered, accepted_w: IntArray) -> tuple[IntArray, IntArray]:
     """Return the shed demand and the curtailed fixed injection at each bus."""
     steps, buses = offers.table.steps, len(offers.table.book.injection_w)
-    shed, curtailed = np.zeros((2, buses), dtype=np.int64)
     is_shed, is_fixed = steps.kind == StepKind.SHED, steps.kind == StepKind.CURTAILABLE
-    np.add.at(shed, steps.bus[is_shed], accepted_w[is_shed])
-    np.add.at(curtailed, steps.bus[is_fixed], (steps.width_w - accepted_w)[is_fixed])
+    shed = sums_by(steps.bus[is_shed], accepted_w[is_shed], buses)
+    curtailed = sums_by(steps.bus[is_fixed], (steps.width_w - accepted_w)[is_fixed], buses)
     return shed, curtailed
 
 

@@ -50,7 +50,6 @@ from coordinator.market.errors import CertificateError, OfferError, ProtocolErro
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import IntArray
 from topology.errors import GridError
 from topology.regions import RegionGrid
 
@@ -183,41 +182,30 @@ class RegionParty:
         exchange is not feasible with the current offers. If the offers do not clear at all, return None and set
         `fault`. With `prices`, the market is suspended, unless the region is islanded.
         """
+        known = self._known
+        grid = known.grid
         for message in dict.fromkeys((held, None)):
             try:
-                injection_w = None if message is None else self._fixed_injection_w(message, ties_out)
-                known = self._known
+                injection_w = None
+                if message is not None:
+                    public = known.public.without_ties(ties_out)
+                    injection_w = fixed_injection_w(grid.index, public, known.asset, message)
                 ties = known.public.interconnection.without_ties(ties_out)
-                exports = boundary_exports(ties, known.grid.index, injection_w)
+                exports = boundary_exports(ties, grid.index, injection_w)
                 if prices is not None and any(export.is_tied for export in exports):
                     terms = replace(prices, exports=exports)
-                    grid = known.grid
                     return suspended_schedule(
                         grid, known.rules, offers, resources, unoffered, terms, duration_s
                     ).encode()
-                return self._cleared_alone(offers, resources, injection_w, unoffered, duration_s)
+                own = offered(offers, resources, grid.network, known.rules)
+                clearing = clear_alone(grid, own.table.steps, known.rules, injection_w).clearing
+                others = priced({name: resources[name] for name in unoffered}, own.network, clearing)
+                losses = scheduled_losses(clearing, duration_s)
+                voltages = scheduled_voltages(clearing)
+                return Schedule(0, scheduled(own, clearing), others, losses, voltages=voltages).encode()
             except UNUSABLE as error:
                 self.fault = f"clearing alone: {error}"
         return None
-
-    def _fixed_injection_w(self, message: bytes, ties_out: tuple[str, ...]) -> IntArray:
-        known = self._known
-        return fixed_injection_w(known.grid.index, known.public.without_ties(ties_out), known.asset, message)
-
-    def _cleared_alone(
-        self,
-        offers: Mapping[str, Curve],
-        resources: Mapping[str, Resource],
-        injection_w: IntArray | None,
-        unoffered: Sequence[str],
-        duration_s: int,
-    ) -> bytes:
-        known = self._known
-        own = offered(offers, resources, known.grid.network, known.rules)
-        cleared = clear_alone(known.grid, own.table.steps, known.rules, injection_w)
-        others = priced({name: resources[name] for name in unoffered}, own.network, cleared.clearing)
-        losses, voltages = scheduled_losses(cleared.clearing, duration_s), scheduled_voltages(cleared.clearing)
-        return Schedule(0, scheduled(own, cleared.clearing), others, losses, voltages=voltages).encode()
 
     def with_limits(
         self,
