@@ -24,7 +24,7 @@ from coordinator.economy.supply.records import DAY_S, Connection
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.formats.codec import Height, Record, Uint32
 from coordinator.ledger.formats.records import DEVICE, Device
-from coordinator.ledger.machine.meter_log import METER_LOG, MeterLog
+from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.readings import DURATION_MAX_S
 from coordinator.ledger.verification.proof_file import prove
 from coordinator.node.parties.series import ranges_of
@@ -148,7 +148,7 @@ class Visit:
 
         The log cannot be shown with its proof, because it also has the registers of other tenants.
         """
-        life = (self.ledger.state.view.find(METER_LOG + device.encode(), MeterLog) or MeterLog()).life
+        life = log_of(self.ledger.state.view, device).life
         events, registers_wh = [one for one in life.events if from_s <= one.at_s <= until_s], dict[int, int]()
         for at_s in (one.at_s + step for one in events for step in (-1, 0, 1)):
             registers_wh |= self.ledger.readings.around_wh([device], at_s).get(device, {})

@@ -134,11 +134,10 @@ class Bidding:
     def _offered_by_others(self, market: Market) -> set[str]:
         """Return the resources with only a `control` that have an open offer already, or another agent."""
         resources = {name: market.region.resource(name) for name in self._unasked & self._bidders.keys()}
-        offered = market.region.offers(market.interval) if resources else {}
         return {
             name
             for name, resource in resources.items()
-            if name in offered or (resource and resource.agent not in ("", self._organization))
+            if name in market.open_offers or (resource and resource.agent not in ("", self._organization))
         }
 
     async def _valid_offer(self, name: str, market: Market, sealed: Curve | None) -> Curve | None:

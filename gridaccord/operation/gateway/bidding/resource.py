@@ -250,8 +250,5 @@ class ResourceBidder:
         low_w, high_w = self._limits(resource)
         fixed_w = min(max(curve.fixed_w, min(low_w, 0)), max(high_w, 0))
         output = within(as_output(curve), Band(fixed_w, high_w))
-        floor = USUAL_RULES.price_floor_micro_per_mwh
-        steps = tuple(
-            (width_w, min(max(price, floor), USUAL_RULES.price_cap_micro_per_mwh)) for width_w, price in output.steps
-        )
+        steps = tuple((width_w, USUAL_RULES.capped(price)) for width_w, price in output.steps)
         return as_curve(replace(output, steps=steps))
