@@ -103,7 +103,7 @@ class _Recent:
         self._make, self._making = make, asyncio.Lock()
         self._body, self._until_s = b"", 0.0
 
-    async def response(self) -> Response:
+    async def response(self, request: Request) -> Response:
         if not (self._body and self._making.locked()):
             async with self._making:
                 if time.monotonic() >= self._until_s:
@@ -135,7 +135,7 @@ class Site:
         self._clients: LRUCache[str, Bucket] = LRUCache(4096)
         self._recent_market, self._recent_status = _Recent(self._market_now), _Recent(self._status_now)
         routes = [
-            Route("/api/market", self._get_market),
+            Route("/api/market", self._recent_market.response),
             Route("/api/blocks/{digest}", self._block_by_hash),
             Route("/api/chains/{chain}/blocks/{height}", self._block_at),
             Route("/api/chains/{chain}/checkpoint", self._checkpoint),
@@ -183,9 +183,6 @@ class Site:
         metering = await asyncio.get_running_loop().run_in_executor(self._thread, operators.metering, self._folder)
         return metering | await operators.health(self._folder)
 
-    async def _get_market(self, request: Request) -> Response:
-        return await self._recent_market.response()
-
     async def _block_by_hash(self, request: Request) -> Response:
         return JSONResponse(await self._public.run(blocks.block_by_hash, self._folder, request.path_params["digest"]))
 
@@ -217,7 +214,7 @@ class Site:
     async def _operator(self, request: Request) -> Response:
         if not secrets.compare_digest(request.headers.get("Authorization", "").encode(), self._token):
             raise HTTPException(401, "the token is missing or wrong", {"WWW-Authenticate": "Bearer"})
-        return await self._recent_status.response()
+        return await self._recent_status.response(request)
 
 
 def _fixed_routes() -> list[Route]:

@@ -262,7 +262,7 @@ class Metering:
     ) -> tuple[list[SignedColumn], list[SignedColumn], dict[str, MeterEvent]]:
         """Set flawed readings aside. Return the others, a held one of each meter in new trouble, and any rollovers."""
         with self._ledger.meters() as (stored, facts):
-            waiting = self._without_misaligned(waiting, reading_rules(facts.view), log)
+            waiting = self._without_misaligned(waiting, reading_rules(facts.view))
             sieve = Sieve(stored, facts, int(time.time()), self._jumped)
             flaws = {signed: flaw for signed in waiting if (flaw := sieve.check(signed.column))}
             rollovers: dict[str, MeterEvent] = {}
@@ -274,9 +274,7 @@ class Metering:
         alarming = {sieve.refused_by_chain.get(device) for device in troubled}
         return [one for one in waiting if one not in flaws], [one for one in flaws if one.column in alarming], rollovers
 
-    def _without_misaligned(
-        self, waiting: Sequence[SignedColumn], rules: ReadingRules, log: Log
-    ) -> Sequence[SignedColumn]:
+    def _without_misaligned(self, waiting: Sequence[SignedColumn], rules: ReadingRules) -> Sequence[SignedColumn]:
         """Set all readings aside if the chain refuses the market's start times. Queue them again once it takes them."""
         self.alerts.show_start_times(self._parameters, rules)
         if rules.allows_start(self._parameters.opens_s, self._parameters.duration_s):

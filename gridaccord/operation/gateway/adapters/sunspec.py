@@ -97,7 +97,9 @@ class Inverter:
 
     def write(self, power_w: int) -> None:
         """Set or limit the power, rounded towards zero to the device's resolution."""
-        self._exchange(lambda registers: self._write(registers, power_w))
+        self._exchange(
+            lambda registers: self._steering(registers).write(power_w, self._safe_w, self._settings.revert_s)
+        )
 
     def check_control(self, lowest: int, highest: int) -> str:
         """Return the point that steers the device, without writing. Raises Unsteerable, or else DeviceError."""
@@ -167,9 +169,6 @@ class Inverter:
         if not faults:
             raise self._lacks("operating state")
         return not any(faults)
-
-    def _write(self, registers: Registers, power: int) -> None:
-        self._steering(registers).write(power, self._safe_w, self._settings.revert_s)
 
     def _steering(self, registers: Registers) -> Steering:
         models = partial(self._model, registers)
