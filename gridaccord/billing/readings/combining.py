@@ -45,11 +45,6 @@ class Source(NamedTuple):
     series: MeterSeries
 
 
-def only(series: MeterSeries, is_chosen: BoolArray) -> MeterSeries:
-    columns = ("start_s", "end_s", "energy_wh", "estimated")
-    return replace(series, **{name: getattr(series, name)[is_chosen] for name in columns})
-
-
 def span_of(series: MeterSeries) -> Span:
     return int(series.start_s[0]), int(series.end_s[-1])
 
@@ -95,9 +90,9 @@ class Combination:
         self._take_back(taken_back, [span_of(source.series) for source in registers])
         self._add_registers(registers)
         for series in intervals:
-            self._add_measured(only(series, ~series.estimated))
+            self._add_measured(series.only(~series.estimated))
         for series in intervals:
-            self._add_substitutes(only(series, series.estimated))
+            self._add_substitutes(series.only(series.estimated))
         self.used += intervals
         if self._life.events:
             self.course["energy_wh"][:-1][~self._serves(self.course["at_s"][:-1])] = 0
@@ -115,13 +110,13 @@ class Combination:
         """Return the values of a meter that works, and is in service."""
         is_broken = np.isin(series.energy_wh, SENTINELS_WH)
         self._leave_out(Flaw.BAD_REGISTER, series.end_s[is_broken])
-        series = only(series, ~is_broken)
+        series = series.only(~is_broken)
         if not self._life.events:
             return series
         starts_s, ends_s = cut_to_service(self._life, np.column_stack((series.start_s, series.end_s))).T
         is_serving = self._serves(starts_s) | ((starts_s == ends_s) & np.isin(ends_s, [*self._life.by_time]))
         self._leave_out(Flaw.OUT_OF_SERVICE, ends_s[~is_serving])
-        return only(replace(series, start_s=starts_s, end_s=ends_s), is_serving)
+        return replace(series, start_s=starts_s, end_s=ends_s).only(is_serving)
 
     def _ranked(self, sources: Sequence[Source]) -> list[Source]:
         """Return the sources with values, the weakest first, and note where they contradict each other."""
@@ -164,10 +159,10 @@ class Combination:
             was_used = (values_in(self.course, series) == series.energy_wh) | series.estimated
             self._remove(np.isin(self.course["at_s"], series.end_s[1:][was_used[1:]]))
         for series in self.used:
-            self._put_registers(only(series, ~series.estimated), 0)
+            self._put_registers(series.only(~series.estimated), 0)
         for series in self.used:
             self._put_registers(
-                only(series, series.estimated & (values_in(self.course, series) < 0)), SUBSTITUTE_REGISTER
+                series.only(series.estimated & (values_in(self.course, series) < 0)), SUBSTITUTE_REGISTER
             )
         for at_s, (old_wh, new_wh) in self.exchanges.items():
             self._put_marks(_register_marks([at_s], [old_wh], [new_wh]))
@@ -280,14 +275,14 @@ class Combination:
 
     def _add_measured(self, series: MeterSeries) -> None:
         """Add interval values. Finer ones with the same sum stay."""
-        self._put_intervals(only(series, values_in(self.course, series) != series.energy_wh), 0)
+        self._put_intervals(series.only(values_in(self.course, series) != series.energy_wh), 0)
 
     def _add_substitutes(self, series: MeterSeries) -> None:
         """Add substitute values for the times without measured energy."""
         measured = np.append(0, _is_measured(self.course).cumsum())
         first = np.maximum(np.searchsorted(self.course["at_s"], series.start_s, "right") - 1, 0)
         last = np.searchsorted(self.course["at_s"], series.end_s)
-        self._put_intervals(only(series, measured[first] == measured[last]), SUBSTITUTE_ENERGY)
+        self._put_intervals(series.only(measured[first] == measured[last]), SUBSTITUTE_ENERGY)
 
     def _put_intervals(self, series: MeterSeries, flags: int) -> None:
         breaks = np.flatnonzero(series.start_s[1:] != series.end_s[:-1]) + 1
@@ -365,7 +360,7 @@ def _contradictions_s(first: MeterSeries, second: MeterSeries) -> IntArray | Seq
     is_apart = first.end_s[-1] < second.start_s[0] or second.end_s[-1] < first.start_s[0]
     if first.kind != second.kind or is_apart or _leads_to(first, second) or _leads_to(second, first):
         return ()
-    pair = [only(series, ~series.estimated) for series in (first, second)]
+    pair = [series.only(~series.estimated) for series in (first, second)]
     first_s, second_s = (np.append(series.start_s, series.end_s) for series in pair)
     common_s = np.intersect1d(first_s, second_s)
     if first.kind == "register":

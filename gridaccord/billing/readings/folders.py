@@ -49,7 +49,7 @@ from gridaccord.billing.invoices.gaps import METERS
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.month import customers_of
 from gridaccord.billing.invoices.tariffs import TariffFile
-from gridaccord.billing.readings.combining import Combination, Source, Span, only, span_of, values_in
+from gridaccord.billing.readings.combining import Combination, Source, Span, span_of, values_in
 from gridaccord.billing.readings.folder_files import FolderFiles
 from gridaccord.billing.readings.importing import (
     NO_SUBSTITUTES,
@@ -224,7 +224,7 @@ class _Register:
             if len(lacking):
                 is_wanted[: max(0, lacking[0] - 1)] = False
                 is_new_meter = series.start_s[0] in self._wanted.exchanges
-                yield Entry(self.device, only(series, is_wanted), Choices(replace=True, must_continue=is_new_meter))
+                yield Entry(self.device, series.only(is_wanted), Choices(replace=True, must_continue=is_new_meter))
 
     def note_sent(self, column: Column) -> None:
         ends_s = np.arange(column.start_s, column.end_s, column.duration_s) + column.duration_s
@@ -241,7 +241,7 @@ class _Register:
             if times_s := [at_s for at_s, reason in plan.left_out.items() if reason == code]:
                 self._refuse(code, times_s)
                 self._sources = [
-                    source._replace(series=only(source.series, ~np.isin(source.series.end_s, times_s)))
+                    source._replace(series=source.series.only(~np.isin(source.series.end_s, times_s)))
                     for source in self._sources
                 ]
                 self._wanted = self._combined()

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import reduce
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
-from gridaccord.inputs.meter_files.series import MeterSeries
+from gridaccord.inputs.meter_files.series import VALUE_FIELDS, MeterSeries
 from gridaccord.inputs.meter_files.words import rate_in, without_rate
 from topology.arrays import BoolArray, IntArray
 from topology.series import SECONDS_PER_HOUR
@@ -36,8 +35,8 @@ def _with_zeros(rate: MeterSeries, group: Sequence[MeterSeries]) -> MeterSeries:
     # If rates have values for the same intervals, a missing one may be a gap. But one rate applies at a time.
     is_sure = is_alone.all() | ((every.end_s - every.start_s <= SECONDS_PER_HOUR) & (every.energy_wh > 0))
     _, firsts = np.unique(every.start_s[is_sure], return_index=True)
-    others = _only(every, np.flatnonzero(is_sure)[firsts])
-    idle = _only(others, ~_overlap(others, rate))
+    others = every.only(np.flatnonzero(is_sure)[firsts])
+    idle = others.only(~_overlap(others, rate))
     return _joined([rate, replace(idle, energy_wh=np.zeros_like(idle.energy_wh))])
 
 
@@ -52,7 +51,7 @@ def with_sensors_as_rates(sensors: Sequence[MeterSeries]) -> list[MeterSeries]:
         times_s = np.unique(np.concatenate([sensor.end_s for sensor in group]))
         for sensor in group if len(group) > 1 else ():
             held_s = times_s[times_s >= sensor.end_s[0]]
-            held = _only(sensor, np.searchsorted(sensor.end_s, held_s, "right") - 1)
+            held = sensor.only(np.searchsorted(sensor.end_s, held_s, "right") - 1)
             rates[sensor] = replace(held, start_s=held_s, end_s=held_s, part_of=total, rate=rate_in(sensor.meter))
     return [rates.get(sensor, sensor) for sensor in sensors]
 
@@ -68,7 +67,7 @@ def total_of(parts: Sequence[MeterSeries]) -> MeterSeries:
         estimates += _sums(one.estimated, *rows)
         is_whole &= _sums(one.end_s - one.start_s, *rows) == end_s - start_s
     total = replace(parts[0], start_s=start_s, end_s=end_s, energy_wh=energy_wh, estimated=estimates > 0)
-    return _only(replace(total, channel=total.part_of or "", part_of=None, rate=""), is_whole)
+    return replace(total, channel=total.part_of or "", part_of=None, rate="").only(is_whole)
 
 
 def completed(total: MeterSeries, sum_of_parts: MeterSeries) -> MeterSeries | None:
@@ -77,7 +76,7 @@ def completed(total: MeterSeries, sum_of_parts: MeterSeries) -> MeterSeries | No
     if not np.allclose(total.energy_wh[stated], sum_of_parts.energy_wh[added], 0, _ROUNDING_WH[total.kind]):
         return None
     is_known = _overlap(sum_of_parts, total) | np.isin(sum_of_parts.end_s, total.end_s)
-    return _joined([total, _only(sum_of_parts, ~is_known)])
+    return _joined([total, sum_of_parts.only(~is_known)])
 
 
 def _sums(values: IntArray | BoolArray, first: IntArray, end: IntArray) -> IntArray:
@@ -91,20 +90,8 @@ def _overlap(some: MeterSeries, other: MeterSeries) -> BoolArray:
     return np.searchsorted(other.end_s, some.start_s, "right") < np.searchsorted(other.start_s, some.end_s)
 
 
-def _only(one: MeterSeries, rows: BoolArray | IntArray) -> MeterSeries:
-    return _with_values(one, (column[rows] for column in _columns(one)))
-
-
 def _joined(series: Sequence[MeterSeries]) -> MeterSeries:
     """Return the values of all series in the order of time, under the name of the first."""
-    every = _with_values(series[0], map(np.concatenate, zip(*map(_columns, series), strict=True)))
-    return _only(every, np.argsort(every.start_s, kind="stable"))
-
-
-def _columns(one: MeterSeries) -> tuple[NDArray[Any], ...]:
-    return one.start_s, one.end_s, one.energy_wh, one.estimated
-
-
-def _with_values(one: MeterSeries, columns: Iterable[NDArray[Any]]) -> MeterSeries:
-    start_s, end_s, energy_wh, estimated = columns
-    return replace(one, start_s=start_s, end_s=end_s, energy_wh=energy_wh, estimated=estimated)
+    columns: dict[str, Any] = {name: np.concatenate([getattr(part, name) for part in series]) for name in VALUE_FIELDS}
+    every = replace(series[0], **columns)
+    return every.only(np.argsort(every.start_s, kind="stable"))

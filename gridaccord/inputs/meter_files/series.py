@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Literal, NamedTuple
 
@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gridaccord_base.diagnostics import Diagnostic
-from topology.arrays import FloatArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.errors import GridError
 from topology.tables.clock import Seconds
 from topology.tables.text import DateOrder, DecimalMark, Notation
@@ -24,6 +24,7 @@ Stamp = Literal["start", "end"]
 WH_PER_UNIT = {"wh": 1, "kwh": 1000, "mwh": 1_000_000}
 W_PER_UNIT = {"w": 1, "kw": 1000, "mw": 1_000_000}
 SHARED = "shared"
+VALUE_FIELDS = ("start_s", "end_s", "energy_wh", "estimated")
 HIGHEST_WH = 10**15
 _BINARY_ERROR_WH = 0.0005
 
@@ -79,6 +80,9 @@ class MeterSeries:
     """The name of the total, if this is one of several rates or channels that add up."""
     rate: str = ""
     """`day`, `night`, `shoulder` or a digit. `SHARED` is the part of a total that was traded within a community."""
+
+    def only(self, rows: BoolArray | IntArray) -> MeterSeries:
+        return replace(self, **{name: getattr(self, name)[rows] for name in VALUE_FIELDS})
 
 
 class MeterFile(NamedTuple):
