@@ -13,6 +13,7 @@ from typing import NamedTuple
 from coordinator.economy.supply.records import FOREVER_S, Item, Month
 from coordinator.economy.supply.tariffs import IMPORT_ITEMS, Component, Rate, VatRates
 from gridaccord.billing.invoices.components import Terms, seconds_of, vat_in
+from gridaccord_base.grouping import grouped
 
 
 class _Entry(NamedTuple):
@@ -48,10 +49,7 @@ def merged_vat(kept: VatRates, today: VatRates, month: Month) -> VatRates:
 
 
 def by_name(components: Sequence[Component]) -> dict[tuple[Item, str], list[Component]]:
-    groups: dict[tuple[Item, str], list[Component]] = {}
-    for component in components:
-        groups.setdefault((component.item, component.name), []).append(component)
-    return groups
+    return grouped(((component.item, component.name), component) for component in components)
 
 
 def merged_components(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -39,6 +39,7 @@ from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.run_ledgers import reading
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.grouping import grouped
 from gridaccord_base.stamps import Format, FormatError
 from topology.validation import counted
 
@@ -168,11 +169,9 @@ class _Inputs:
             for meter, supply in supplies
             if supply.supplier == ledger.supplier or supply.community in communities
         ]
-        self._devices = defaultdict[str, list[str]](list)
-        for key, _ in ledger.view.items(DEVICE):
-            device = key.removeprefix(DEVICE).decode()
-            self._devices[meter_of(device)].append(device)
-        devices = sorted({device for meter, _ in self._supplies for device in self._devices[meter]})
+        registered = (key.removeprefix(DEVICE).decode() for key, _ in ledger.view.items(DEVICE))
+        self._devices = grouped((meter_of(device), device) for device in registered)
+        devices = sorted({device for meter, _ in self._supplies for device in self._devices.get(meter, ())})
         self._events = {device: log_of(ledger.view, device).life.events for device in devices}
         self._amended = {device for device in devices if len(amendments_of(ledger.view, device))}
         self._around_wh = cache(lambda at_s: stored.around_wh(devices, at_s, height))
@@ -219,7 +218,7 @@ class _Inputs:
                 if supply.party:
                     yield self._ledger.last_block()  # Any block may correct a bill or a contract's payment.
                 yield books.hourly_shares(supply.community, meter, month.from_s)
-                for device in self._devices[meter]:
+                for device in self._devices.get(meter, ()):
                     yield from self._surroundings(device, month)
 
     def _surroundings(self, device: str, month: Month) -> Iterator[object]:

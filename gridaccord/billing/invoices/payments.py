@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
@@ -21,6 +21,7 @@ from gridaccord.billing.invoices.payment_targets import Targets, payment_error, 
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.ledgers.verify import money
 from gridaccord_base.diagnostics import Code, Diagnostic
+from gridaccord_base.grouping import grouped
 from topology.validation import counted
 
 
@@ -140,25 +141,18 @@ def _named(rows: Sequence[Payment], recorded: Collection[Payment], zone: str, *,
 def _with_targets(
     rows: Sequence[Payment], unlisted: Iterable[Payment], ledger: Ledger, tariffs: TariffFile
 ) -> tuple[dict[tuple[str, str], Payment], list[Diagnostic]]:
-    others = _by_customer(unlisted)
+    others = grouped((old.customer, old) for old in unlisted)
     payments: list[Payment] = []
     unclear: list[tuple[Payment, str, str]] = []
     doubts = []
-    for customer, own in _by_customer(rows).items():
-        targets = Targets(ledger, tariffs, customer, others[customer])
+    for customer, own in grouped((row.customer, row) for row in rows).items():
+        targets = Targets(ledger, tariffs, customer, others.get(customer, []))
         payments += targets.resolve(own)
         unclear += targets.unclear
         for row in targets.stray_returns:
             problem = f"{_text(row)} fits no earlier instalment, so it counts for the period of its own date"
             doubts.append(payment_doubt(codes.RETURN_WITHOUT_PAYMENT, customer, row.reference, problem))
     return {_key(payment): payment for payment in payments}, [*_unused_cells("for", unclear), *doubts]
-
-
-def _by_customer(payments: Iterable[Payment]) -> defaultdict[str, list[Payment]]:
-    groups = defaultdict[str, list[Payment]](list)
-    for payment in payments:
-        groups[payment.customer].append(payment)
-    return groups
 
 
 def payment_subject(customer: str, reference: str) -> str:
@@ -216,12 +210,9 @@ def _renamed(unlisted: Sequence[Payment], new: Sequence[Payment]) -> Iterator[tu
     paired: set[Payment] = set()
     for same in (("customer", "amount"), ("reference", "amount"), ("customer", "reference")):
         features = attrgetter("paid_s", *same)
-        candidates = defaultdict[object, list[Payment]](list)
-        for old in unlisted:
-            if old not in paired:
-                candidates[features(old)].append(old)
+        candidates = grouped((features(old), old) for old in unlisted if old not in paired)
         for row in new:
-            twins = candidates[features(row)]
+            twins = candidates.get(features(row))
             if row not in paired and twins and ("amount" in same or not (row.id and twins[-1].id)):
                 paired |= {twins[-1], row}
                 yield twins.pop(), row

@@ -25,6 +25,7 @@ from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import grouped
 from topology.validation import counted
 
 Request = tuple[str, bytes]
@@ -54,11 +55,8 @@ def changed_connections(books: SupplyBooks, supplier: str, customers: Customers)
     another customer's contract replaces them.
     """
     listed = customers.supplies
-    known = defaultdict[str, list[Supply]](list)
+    known = defaultdict(list, grouped(pair for pair in books.supplies() if pair[1].supplier == supplier))
     first_s = defaultdict(lambda: FOREVER_S, customers.listed_from_s)
-    for meter, supply in books.supplies():
-        if supply.supplier == supplier:
-            known[meter].append(supply)
 
     def is_unlisted(invoice: Invoice) -> bool:
         return months_of(invoice.month)[-1] < local_text(first_s[invoice.customer], invoice.time_zone)[:7]

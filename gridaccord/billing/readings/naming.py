@@ -16,6 +16,7 @@ from gridaccord.inputs.meter_files.series import SHARED, Direction, MeterFormat,
 from gridaccord.inputs.meter_files.units import without_unit
 from gridaccord.inputs.meter_files.words import without_rate
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import grouped
 
 
 @dataclass(frozen=True)
@@ -52,16 +53,11 @@ def by_device(
 
     The rates or channels of a meter that get the same device are added up.
     """
-    points: dict[str, list[str]] = {}
-    for device in registered:
-        if (parsed := parse_register_name(device)) and parsed[1]:
-            points.setdefault(parsed[1], []).append(device)
+    points = grouped((parsed[1], name) for name in registered if (parsed := parse_register_name(name)) and parsed[1])
     for name in sorted(naming.targets.keys() - {name for one in series for name in _names(one)}):
         raise MeterError(f"--meter: the file has no meter {name!r}; its first one is {_label(series[0])!r}")
-    found: dict[str, list[MeterSeries]] = {}
-    for one in with_sums(series, {**naming.remembered, **naming.targets}):
-        if one.rate != SHARED:
-            found.setdefault(_device(one, naming, resources, points), []).append(one)
+    summed = with_sums(series, {**naming.remembered, **naming.targets})
+    found = grouped((_device(one, naming, resources, points), one) for one in summed if one.rate != SHARED)
     return {device: some[0] if len(some) == 1 else _added(device, some, naming, warn) for device, some in found.items()}
 
 
@@ -81,10 +77,7 @@ def with_sums(series: Sequence[MeterSeries], targets: Mapping[str, str]) -> list
 
 def parts_by_device(series: Sequence[MeterSeries], naming: Naming, meters: Collection[str]) -> dict[str, MeterSeries]:
     """Return the series that divide a meter's total for invoices: its rates, if it has several, and its shared part."""
-    of_total: dict[str, list[MeterSeries]] = {}
-    for part in series:
-        if part.rate:
-            of_total.setdefault(_device(part, naming, meters, {}), []).append(part)
+    of_total = grouped((_device(part, naming, meters, {}), part) for part in series if part.rate)
     devices: dict[str, MeterSeries] = {}
     for total, parts in of_total.items():
         meter, point, sign = parse_register_name(total) or ("", "", 0)

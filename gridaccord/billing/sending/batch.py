@@ -44,6 +44,7 @@ from gridaccord.billing.sending.orders import (
 )
 from gridaccord.ledgers.verify import SLOT, money
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import grouped
 from gridaccord_base.verdicts import Strictness
 
 _LEAD_DAYS = 4
@@ -120,7 +121,7 @@ class Sender:
             return interrupted
         number = self._next_number(may_skip=since is not None and not whole_balance)
         invoices = self._new_invoices(since)
-        orders = self._orders(number, _by_customer(invoices), whole_balance)
+        orders = self._orders(number, grouped((invoice.customer, invoice) for invoice in invoices), whole_balance)
         if not invoices and not orders:
             self._strictness.check(self._warnings)
             self.outbox.save()
@@ -177,7 +178,7 @@ class Sender:
     async def _letters(
         self, invoices: Sequence[Invoice], orders: Mapping[str, Order], progress: Progress
     ) -> dict[str, Letter]:
-        of_customer = _by_customer(invoices)
+        of_customer = grouped((invoice.customer, invoice) for invoice in invoices)
         addresses = {name: self._addresses.get(name, Address("", "")) for name in sorted({*of_customer, *orders})}
         for customer in (customer for customer, address in addresses.items() if address.email):
             self._require(customer, "an e-mail", {"email": checked_email}, ["email"])
@@ -188,13 +189,13 @@ class Sender:
         pages = await write_documents(self._folder, self._ledger, invoices, self._warnings, progress)
         letters = {}
         for customer, address in addresses.items():
-            written = [pages[invoice.number] for invoice in of_customer[customer] if invoice.number in pages]
+            written = [pages[invoice.number] for invoice in of_customer.get(customer, []) if invoice.number in pages]
             files = [file for page in written for file in (page.with_suffix(".pdf"), page) if file.exists()]
             if files or customer in orders:
                 letters[customer] = Letter(
                     address,
                     languages.of(address),
-                    of_customer[customer],
+                    of_customer.get(customer, []),
                     files,
                     orders.get(customer),
                     customer in self._to_repeat,
@@ -363,9 +364,7 @@ class Sender:
 
     def _check_mandates(self, orders: Mapping[str, Order]) -> None:
         """Refuse a debit under another person's mandate, as when a new tenant gets a copy of the old one's row."""
-        holders = defaultdict[str, list[str]](list)
-        for customer, address in self._addresses.items():
-            holders[address.mandate].append(customer)
+        holders = grouped((address.mandate, customer) for customer, address in self._addresses.items())
         for customer in (order.customer for order in orders.values() if order.amount > 0):
             address = self._addresses[customer]
             for other in holders[address.mandate]:
@@ -448,17 +447,6 @@ def _shows(page: str, content: Content) -> bool:
 
 
 def _customers_by_period(invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> dict[str, set[str]]:
-    customers = defaultdict[str, set[str]](set)
-    for invoice in invoices:
-        customers[invoice.month].add(invoice.customer)
-    for customer, order in orders.items():
-        for period in order.parts:
-            customers[period].add(customer)
-    return customers
-
-
-def _by_customer(invoices: Sequence[Invoice]) -> defaultdict[str, list[Invoice]]:
-    of_customer = defaultdict[str, list[Invoice]](list)
-    for invoice in invoices:
-        of_customer[invoice.customer].append(invoice)
-    return of_customer
+    pairs = [(invoice.month, invoice.customer) for invoice in invoices]
+    pairs += [(period, customer) for customer, order in orders.items() for period in order.parts]
+    return {period: set(customers) for period, customers in grouped(pairs).items()}

@@ -28,6 +28,7 @@ from gridaccord.inputs.meter_files.series import (
     Values,
     series_of,
 )
+from gridaccord_base.grouping import grouped
 from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
 
@@ -190,9 +191,7 @@ def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, fo
 
 def _one_resolution(parts: list[Values], wanted_s: int | None) -> Values:
     """Return the readings of the wanted or else the finest resolution. Other resolutions only fill its gaps."""
-    by_length: dict[int, list[Values]] = defaultdict(list)
-    for part in parts:
-        by_length[int(np.median(part.end_s - part.start_s))].append(part)
+    by_length = grouped((int(np.median(part.end_s - part.start_s)), part) for part in parts)
     kept: list[Values] = []
     for length_s in sorted(by_length, key=lambda length_s: (length_s != wanted_s, length_s)):
         values = Values._make(map(np.concatenate, zip(*by_length[length_s], strict=True)))

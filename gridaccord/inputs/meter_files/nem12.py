@@ -29,6 +29,7 @@ from gridaccord.inputs.meter_files.series import (
     Values,
     series_of,
 )
+from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray, IntArray
 from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
@@ -79,9 +80,7 @@ def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
     )
     if lines := [str(day.line) for some in days.values() for day in some if _NULL in day.qualities]:
         warnings.append(BLANK_METER_VALUES.counted("lines with missing values, which stay gaps", lines))
-    of_meter: dict[tuple[str, Direction | None], list[_Day]] = {}
-    for channel, some in days.items():
-        of_meter.setdefault((channel.meter, channel.direction), []).extend(some)
+    of_meter = grouped(((channel.meter, channel.direction), day) for channel, some in days.items() for day in some)
     for channel, some in days.items():
         some += list(_before_or_after(channel.name, some, of_meter[channel.meter, channel.direction]))
     series = (_series(channel, some, source) for channel, some in days.items())

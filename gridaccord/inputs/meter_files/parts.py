@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import reduce
@@ -12,6 +11,7 @@ import numpy as np
 
 from gridaccord.inputs.meter_files.series import VALUE_FIELDS, MeterSeries
 from gridaccord.inputs.meter_files.words import rate_in, without_rate
+from gridaccord_base.grouping import grouped
 from topology.arrays import BoolArray, IntArray
 from topology.series import SECONDS_PER_HOUR
 
@@ -21,10 +21,8 @@ _ROUNDING_WH = {"register": 4000, "interval": 20}
 
 def with_idle_rates(series: Sequence[MeterSeries]) -> tuple[MeterSeries, ...]:
     """Return the series, with a value of 0 for each rate in the intervals in which another rate applied."""
-    rates: dict[tuple[object, ...], list[MeterSeries]] = defaultdict(list)
-    for one in series:
-        if one.part_of is not None and one.kind == "interval":
-            rates[one.meter, one.direction, one.part_of].append(one)
+    parts = (one for one in series if one.part_of is not None and one.kind == "interval")
+    rates = grouped(((one.meter, one.direction, one.part_of), one) for one in parts)
     filled = {one: _with_zeros(one, group) for group in rates.values() if len(group) > 1 for one in group}
     return tuple(filled.get(one, one) for one in series)
 
@@ -42,10 +40,8 @@ def _with_zeros(rate: MeterSeries, group: Sequence[MeterSeries]) -> MeterSeries:
 
 def with_sensors_as_rates(sensors: Sequence[MeterSeries]) -> list[MeterSeries]:
     """Mark the registers whose names differ only in a rate. A sensor has no rows while idle, so it keeps its value."""
-    meters: dict[str, list[MeterSeries]] = defaultdict(list)
-    for sensor in sensors:
-        if sensor.kind == "register" and rate_in(sensor.meter):
-            meters[without_rate(sensor.meter)].append(sensor)
+    rated = (sensor for sensor in sensors if sensor.kind == "register" and rate_in(sensor.meter))
+    meters = grouped((without_rate(sensor.meter), sensor) for sensor in rated)
     rates = {}
     for total, group in meters.items():
         times_s = np.unique(np.concatenate([sensor.end_s for sensor in group]))
