@@ -10,7 +10,6 @@ import base64
 import hashlib
 import hmac
 from collections.abc import Iterable
-from itertools import islice
 from pathlib import Path
 
 import segno
@@ -20,6 +19,7 @@ from coordinator.economy.consent import LINKS, LINKS_AT_ONCE, NO_KEY, Consents, 
 from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.keys import create_key, load_key
 from gridaccord.billing.invoices.ledger import Ledger
+from gridaccord_base.grouping import batched
 
 SECRET, TOKEN = "links.key", r"[a-z2-7]{26}"
 
@@ -76,9 +76,7 @@ class Tokens:
     async def replace(self, customers: Iterable[str], erase: bool = False) -> None:
         """End the links and permissions of customers. Unless they are erased, give them new links."""
         links = ((customer, self._next(customer, erase)) for customer in customers)
-        parts = iter(lambda: tuple(islice(links, LINKS_AT_ONCE)), ())
-        if transactions := [(LINKS, Links(part).encode()) for part in parts]:
-            await self._ledger.submit(transactions)
+        await self._ledger.submit([(LINKS, Links(part).encode()) for part in batched(links, LINKS_AT_ONCE)])
 
     def _next(self, customer: str, erase: bool) -> Link:
         number = link.number + 1 if (link := self._link(customer)) else 1

@@ -14,6 +14,7 @@ from gridaccord.billing.documents.outbox import Order, Outbox
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.payments import payment_doubt
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import batched
 
 
 def bank_orders(outbox: Outbox, ledger: Ledger, zone: str) -> defaultdict[str, list[BankOrder]]:
@@ -54,8 +55,8 @@ async def record_orders(outbox: Outbox, ledger: Ledger, zone: str) -> None:
     recorded = {(order.customer, order.reference): order for order in ledger.books.orders(ledger.supplier)}
     changes = [order for order in wanted.values() if recorded.pop((order.customer, order.reference), None) != order]
     changes += [replace(order, parts=()) for order in recorded.values()]
-    for first in range(0, len(changes), AT_ONCE):
-        await ledger.submit([(SET_ORDERS, BankOrders(tuple(changes[first : first + AT_ONCE])).encode())])
+    for part in batched(changes, AT_ONCE):
+        await ledger.submit([(SET_ORDERS, BankOrders(part).encode())])
 
 
 def paid_although_cancelled(outbox: Outbox, ledger: Ledger) -> list[Diagnostic]:

@@ -21,7 +21,7 @@ from gridaccord.billing.invoices.payment_targets import Targets, payment_error, 
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.ledgers.verify import money
 from gridaccord_base.diagnostics import Code, Diagnostic
-from gridaccord_base.grouping import grouped
+from gridaccord_base.grouping import batched, grouped
 from topology.validation import counted
 
 
@@ -63,8 +63,8 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
         problem = f"{_text(corrections[0])} has changed, which needs protocol version {Rule.AMENDMENTS.since}"
         raise InvoiceError(f"{PAYMENTS}: {problem}; restore its row, and add the difference with a new reference")
     for kind, payments in ((CORRECT_PAYMENTS, corrections), (ADD_PAYMENTS, new)):
-        for first in range(0, len(payments), AT_ONCE):
-            await ledger.submit([(kind, Payments(tuple(payments[first : first + AT_ONCE])).encode())])
+        for part in batched(payments, AT_ONCE):
+            await ledger.submit([(kind, Payments(part).encode())])
     if unlisted:
         still = counted("recorded payments that it lacks, and that still count", list(map(_text, unlisted.values())))
         payers = [customer for customer, _ in unlisted]

@@ -52,6 +52,7 @@ from gridaccord.billing.invoices.price_units import StatedPrice, oversized_compo
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.invoices.terms import Request
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.grouping import batched
 from topology.arrays import IntArray
 from topology.codes import UNUSED_KEY
 from topology.errors import GridError
@@ -360,9 +361,7 @@ class _Changes:
             if is_kept:
                 self.files_differ |= bool(new)
                 continue
-            self.records += [
-                (SET_SHARES, Shares(new[first : first + AT_ONCE])) for first in range(0, len(new), AT_ONCE)
-            ]
+            self.records += [(SET_SHARES, Shares(part)) for part in batched(new, AT_ONCE)]
             if (most_ppm := np.max(sum(np.array(shares.shares_ppm) for shares in today))) < PPM - PPM // 100:
                 problem = f"the shares of the community {name} add up to {most_ppm * 100 / PPM:g} % at most"
                 remedy = "write 30 for 30 %, or the rest of its exports goes to the grid"

@@ -6,7 +6,6 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.module import (
@@ -25,15 +24,10 @@ from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.grouping import grouped
+from gridaccord_base.grouping import batched, grouped
 from topology.validation import counted
 
 Request = tuple[str, bytes]
-_T = TypeVar("_T")
-
-
-def _parts(entries: Sequence[_T]) -> Iterator[tuple[_T, ...]]:
-    return (tuple(entries[first : first + AT_ONCE]) for first in range(0, len(entries), AT_ONCE))
 
 
 def check_leading_zeros(books: SupplyBooks, supplier: str, customers: Customers) -> None:
@@ -115,7 +109,8 @@ async def propose_connections(ledger: Ledger, connections: Sequence[Connection])
         by_parties[tuple(sorted(needed | affected_parties(books, me, one)))].append(one)
     waiting = []
     for parties, own in by_parties.items():
-        for content in (Connections(me, part, market_contracts(ledger.view, part)).encode() for part in _parts(own)):
+        for part in batched(own, AT_ONCE):
+            content = Connections(me, part, market_contracts(ledger.view, part)).encode()
             if parties == (me,):
                 await ledger.submit([(SET_CONNECTIONS, content)])
                 continue

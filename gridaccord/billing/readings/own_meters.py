@@ -28,6 +28,7 @@ from coordinator.node.setup.errors import CallFailed
 from gridaccord.ledgers.meter_keys import key_path, key_transaction, known_key, meter_key, meter_secret
 from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.grouping import batched
 from protos.gridaccord.v1 import service_pb2 as pb
 
 Progress = Callable[[str], None]
@@ -122,20 +123,18 @@ class OwnMeters:
     async def record(self, events: Sequence[tuple[str, MeterEvent]]) -> int:
         """Add events to the logs of meters. Return the height of the last block with one."""
         height = 0
-        for first in range(0, len(events), EVENTS_AT_ONCE):
-            content = MeterEvents(tuple(events[first : first + EVENTS_AT_ONCE])).encode()
-            height = await self._confirm(await self._calls.send(METER_EVENTS, content))
+        for part in batched(events, EVENTS_AT_ONCE):
+            height = await self._confirm(await self._calls.send(METER_EVENTS, MeterEvents(part).encode()))
         return height
 
     async def amend(self, amendments: Sequence[Amendment]) -> None:
         """Send amendments. Wait for new blocks whenever the organization's allowance of bytes runs low."""
         largest_bytes = max((len(amendment.marks) for amendment in amendments), default=0)
         count = min(AT_ONCE, max(1, _AMENDED_BYTES // (largest_bytes + 1)))
-        for first in range(0, len(amendments), count):
+        for part in batched(amendments, count):
             while self._allowance_bytes() < SMALL.allowance_bytes // 2:
                 await self._reach(self.ledger.height + 1)
-            content = Amendments(tuple(amendments[first : first + count])).encode()
-            await self._confirm(await self._calls.send(AMEND, content))
+            await self._confirm(await self._calls.send(AMEND, Amendments(part).encode()))
 
     def _allowance_bytes(self) -> int:
         with self.ledger.meters() as (_, facts):
@@ -147,9 +146,8 @@ class OwnMeters:
     async def deliver(self, columns: Sequence[Column]) -> None:
         """Sign columns, and return once they are final."""
         signed = tuple(sign_column(self._keys[column.device], self.chain_id, column) for column in columns)
-        for first in range(0, len(signed), COLUMNS_PER_BATCH):
-            batch = MeterBatch(os.urandom(SALT_SIZE), signed[first : first + COLUMNS_PER_BATCH])
-            await self._confirm(await self._calls.deliver(batch))
+        for part in batched(signed, COLUMNS_PER_BATCH):
+            await self._confirm(await self._calls.deliver(MeterBatch(os.urandom(SALT_SIZE), part)))
 
     async def report_held(self, column: Column) -> None:
         """Let the node refuse a held reading, so that it raises an alert."""
