@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime, time
@@ -442,9 +442,9 @@ class Terms(_Prices):
             days = component.valid_until, *(rate.valid_until for rate in rates)
             yield from ((item, component.name, day) for day in days if day)
 
-    def rates(self) -> Iterator[RateSettings]:
+    def rates(self, items: Collection[Item] = KEYS) -> Iterator[RateSettings]:
         holders: tuple[_Prices, ...] = (self, *self.components)
-        return (rate for holder in holders for rates in holder.prices.values() for rate in rates)
+        return (rate for holder in holders for item, rates in holder.prices.items() if item in items for rate in rates)
 
     def currencies(self) -> set[str]:
         """Return the currencies that the prices name."""
@@ -455,13 +455,8 @@ class Terms(_Prices):
 
     def stated_prices_micro(self, item: Item) -> set[int]:
         """Return those prices of an item that state their units."""
-        holders: tuple[_Prices, ...] = (self, *self.components)
-        return {
-            int(sum(rate.amounts) * MICRO)
-            for holder in holders
-            for rate in holder.prices.get(item, ())
-            if all(isinstance(amount, StatedPrice) for amount in rate.amounts)
-        }
+        stated = (rate for rate in self.rates([item]) if all(isinstance(part, StatedPrice) for part in rate.amounts))
+        return {int(sum(rate.amounts) * MICRO) for rate in stated}
 
     def records(self, zone: str) -> tuple[Component, ...]:
         """Return the components of all times, without their holidays."""
@@ -484,8 +479,7 @@ class TariffSettings(Terms, _TariffPrices):
         return {"components": value} if isinstance(value, list) else value
 
     def has_price(self, *items: Item) -> bool:
-        holders: tuple[_Prices, ...] = (self, *self.components)
-        return any(item in holder.prices for holder in holders for item in items)
+        return any(self.rates(items))
 
     @property
     def is_only_for_exports(self) -> bool:
