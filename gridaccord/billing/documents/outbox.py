@@ -95,26 +95,24 @@ class Outbox:
         """Return the batch that the journal has, but whose folder is still hidden."""
         return next((batch for batch in self.batches if (self.path / f".{batch.name}").exists()), None)
 
-    def add(self, batch: Batch, files: Iterable[tuple[str, bytes]]) -> None:
-        hidden = self.path / f".{batch.name}"
+    def _write_hidden(self, folder: str, files: Iterable[tuple[str, bytes]]) -> Path:
+        hidden = self.path / f".{folder}"
         self.path.mkdir(0o700, exist_ok=True)
         shutil.rmtree(hidden, ignore_errors=True)
         hidden.mkdir()
         for name, content in files:
             replace_file(hidden / name, content)
-        sync_folder(hidden)
+        return hidden
+
+    def add(self, batch: Batch, files: Iterable[tuple[str, bytes]]) -> None:
+        sync_folder(self._write_hidden(batch.name, files))
         self.batches.append(batch)
         self.save()
 
     def replace_letters(self, batch: Batch, files: Iterable[tuple[str, bytes]]) -> None:
         """Replace the e-mails and the files to print. The journal names each file before it exists, for erasure."""
         folder = self.path / batch.name
-        hidden = self.path / f".{batch.name}-again"
-        self.path.mkdir(0o700, exist_ok=True)
-        shutil.rmtree(hidden, ignore_errors=True)
-        hidden.mkdir()
-        for name, content in files:
-            replace_file(hidden / name, content)
+        hidden = self._write_hidden(f"{batch.name}-again", files)
         folder.mkdir(exist_ok=True)
         self._write_journal()
         for file in (*folder.glob("mail-*"), *folder.glob("print-*")):

@@ -22,7 +22,7 @@ from gridaccord.billing.documents.links import Tokens
 from gridaccord.billing.documents.ordered import bank_orders
 from gridaccord.billing.documents.outbox import EXPECTED, JOURNAL, Batch, Order, Outbox
 from gridaccord.billing.documents.page import invoice_page
-from gridaccord.billing.documents.writing import Pages, file_safe, page_file, write_documents
+from gridaccord.billing.documents.writing import Pages, Progress, file_safe, page_file, write_documents
 from gridaccord.billing.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
 from gridaccord.billing.invoices.findings import Findings
 from gridaccord.billing.invoices.ledger import RESTORED, InvoiceError, Ledger
@@ -49,7 +49,6 @@ from gridaccord_base.verdicts import Strictness
 
 _LEAD_DAYS = 4
 """A direct debit must be at the bank a working day before its date, also over a weekend."""
-Progress = Callable[[str], None]
 
 
 class Sender:
