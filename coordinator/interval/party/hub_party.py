@@ -47,6 +47,7 @@ from coordinator.market.coupling.congestion_rent import RegionalTransfer, settle
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Decision, Hub
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.wire import HUB
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 from coordinator.market.offers import MarketRules
@@ -246,12 +247,10 @@ class HubParty:
             return self._blame.encode()
         try:
             return self._computed(hub.copy(), topic).encode()
-        except (ProtocolError, CertificateError) as error:
-            if error.region < 0 or error.region in self._excluded_numbers:
-                self.fault = f"{topic}: {error}"
-                return None
-            return Blamed((error.region,), str(error)).encode()
         except UNUSABLE as error:
+            region = error.region if isinstance(error, ProtocolError | CertificateError) else HUB
+            if region >= 0 and region not in self._excluded_numbers:
+                return Blamed((region,), str(error)).encode()
             self.fault = f"{topic}: {error}"
             return None
 
