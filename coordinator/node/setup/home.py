@@ -68,8 +68,8 @@ ChainName = Annotated[str, AfterValidator(checked_chain_name)]
 def without_unused(*later_keys: str) -> Any:
     """Return a serializer that leaves out the keys that earlier releases refuse, unless they are in use."""
 
-    def serialize(settings: Strict, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
-        return {key: value for key, value in dump(settings).items() if value or key not in later_keys}
+    def serialize(self: Strict, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        return {key: value for key, value in dump(self).items() if value or key not in later_keys}
 
     return model_serializer(mode="wrap")(serialize)
 
