@@ -6,18 +6,15 @@ from collections.abc import Sequence
 from datetime import date, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.courses import read_courses
 from coordinator.economy.supply.profiles import STEPS_PER_DAY
 from coordinator.economy.supply.records import HOUR_S, STEP_S, Invoice, Item
 from coordinator.economy.supply.tariffs import IMPORT_ITEMS
 from coordinator.economy.supply.usage import Gap, Lack
 from coordinator.interval.conduct.meter_names import WITHDRAWN
-from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
-from gridaccord.ledgers.run_ledgers import reading
 from gridaccord_base.diagnostics import Diagnostic
 
 METERS = "meters"
@@ -76,13 +73,8 @@ def check_imports_are_priced(due: Sequence[Invoice], ledger: Ledger, tariffs: Ta
 
 
 def _has_import(ledger: Ledger, meter: str, from_s: int, until_s: int) -> bool:
-    height = ledger.last_block()[0]
-    with reading(ledger.path) as connection:
-        registers = StoredReadings(connection).registers_between
-        return any(
-            ((course["at_s"] < until_s) & (course["until_s"] > from_s) & (course["energy_wh"] > 0)).any()
-            for _, _, course in read_courses(ledger.view, [meter + WITHDRAWN], from_s, until_s, height, registers)
-        )
+    course = ledger.course(meter + WITHDRAWN, from_s, until_s)
+    return bool(((course["at_s"] < until_s) & (course["until_s"] > from_s) & (course["energy_wh"] > 0)).any())
 
 
 def _missing_direction(gap: Gap, zone: str) -> Diagnostic:

@@ -22,6 +22,7 @@ import yaml
 
 from coordinator.consensus.header import decode_header
 from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.courses import Course, read_courses
 from coordinator.economy.supply.module import SKIP_NUMBERS, UsedNumbers
 from coordinator.economy.supply.records import DAY_S
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
@@ -30,6 +31,7 @@ from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.files import lock_file, replace_file
+from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.node.network.client import Client
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.consortium import Consortium, ConsortiumChain, create_consortium, unfinished
@@ -102,6 +104,14 @@ class Ledger:
         with reading(self.path) as connection:
             header = decode_header(connection.execute("SELECT header FROM blocks ORDER BY height DESC").fetchone()[0])
         return header.height, header.time_ms
+
+    def course(self, device: str, from_s: int, until_s: int) -> Course:
+        """Return the course of a register around a span, as of the last block."""
+        height = self.last_block()[0]
+        with reading(self.path) as connection:
+            registers = StoredReadings(connection).registers_between
+            ((_, _, course),) = read_courses(self.view, [device], from_s, until_s, height, registers)
+        return course
 
     async def submit(self, requests: Sequence[tuple[str, bytes]]) -> None:
         """Send transactions, each a kind and a content, and wait until this ledger has them. Raises InvoiceError."""

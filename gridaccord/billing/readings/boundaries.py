@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from coordinator.economy.supply.courses import UNKNOWN, read_courses
+from coordinator.economy.supply.courses import UNKNOWN
 from coordinator.economy.supply.records import FOREVER_S, Month
 from coordinator.ledger.errors import Flaw
-from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.readings.importing import LeftOut
 from gridaccord.billing.readings.own_meters import time_text
-from gridaccord.ledgers.run_ledgers import reading
 
 
 def affects_boundary(values: LeftOut, ledger: Ledger, month: Month) -> bool:
     """Return whether values contradict the period's opening or closing register, or would have taken its place."""
-    height = ledger.last_block()[0]
-    with reading(ledger.path) as connection:
-        registers = StoredReadings(connection).registers_between
-        ((_, _, course),) = read_courses(ledger.view, [values.register], month.from_s, FOREVER_S, height, registers)
+    course = ledger.course(values.register, month.from_s, FOREVER_S)
     if values.last <= time_text(month.from_s):
         opening = course[course["at_s"] <= month.from_s][-1:]
         return any(mark["after_wh"] != UNKNOWN and time_text(int(mark["at_s"])) <= values.last for mark in opening)
