@@ -184,7 +184,7 @@ async def open_ledger(
     async with AsyncExitStack() as stack:
         stack.enter_context(await folder_lock(folder))
         home_path, chain = place_of(folder)
-        _check_numbers(folder, home_path, chain, after_number)
+        _check_numbers(folder, after_number)
         if not (folder / ELSEWHERE).exists() and not (folder / OWN_LEDGER).exists():
             _create(folder)
         home = Home(home_path)
@@ -208,7 +208,7 @@ async def preview_ledger(folder: Path, after_number: int = 0) -> AsyncIterator[L
     """Open a scratch copy of the state that `open_ledger` would give."""
     with await folder_lock(folder), ExitStack() as stack:
         home_path, chain = place_of(folder)
-        _check_numbers(folder, home_path, chain, after_number)
+        _check_numbers(folder, after_number)
         if not (folder / ELSEWHERE).exists() and not ledger_path(folder).exists():
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             async with open_ledger(folder) as empty:
@@ -251,16 +251,16 @@ def last_printed(folder: Path) -> int:
     return max((int(name[1]) for name in names if name), default=0)
 
 
-def _check_numbers(folder: Path, home: Path, chain: str, after_number: int) -> None:
+def _check_numbers(folder: Path, after_number: int) -> None:
     """Raise InvoiceError if the pages or the table for accounting have a number that the ledger would use again."""
     table = folder / "invoices" / "invoices.csv"
     listed = _TABLE_ROW.findall(table.read_bytes()) if table.is_file() else []
     used = max([last_printed(folder), *map(int, listed)])
-    path = home / "chains" / chain / LEDGER
+    path = ledger_path(folder)
     issued = 0
     if path.exists():
         with open_view(path) as view:
-            issued = SupplyBooks.of(view).last_number(Home(home).settings.organization)
+            issued = SupplyBooks.of(view).last_number(supplier_of(folder))
     if used > max(issued, after_number):
         state = f"ends with number {issued}" if path.exists() else "is missing"
         problem = (
