@@ -1,5 +1,7 @@
 """The base class of GridAccord's errors, and the error for unusable settings."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 
@@ -26,3 +28,12 @@ class ServiceError(GridAccordError, RuntimeError):
 
 class ConfigurationError(ServiceError):
     """Settings or a folder that cannot be used."""
+
+
+@contextmanager
+def refused_at(place: object, *kinds: type[Exception]) -> Iterator[None]:
+    """Turn errors of these kinds into a ConfigurationError that begins with their place."""
+    try:
+        yield
+    except kinds as error:
+        raise ConfigurationError(f"{place}: {error}") from None

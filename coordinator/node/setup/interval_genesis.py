@@ -37,7 +37,7 @@ from coordinator.runtime import runtime
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import PENALTY_KEYS, monitoring_of
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError, refused_at
 from gridaccord_base.grouping import grouped
 from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart
@@ -285,7 +285,7 @@ def cut_grid(
 
     `case` replaces the content of the grid's files. Raises ConfigurationError.
     """
-    try:
+    with refused_at("intervals", GridError):
         case = market_case(settings, base, case)
         network = market_network(case.grid, settings.convention)
         if settings.connection_limits:
@@ -295,8 +295,6 @@ def cut_grid(
         region_of_bus = choose_regions(case.grid, network, choice)
         check_has_feeders(case.grid, network)
         check_feeders(network, region_of_bus)
-    except GridError as error:
-        raise ConfigurationError(f"intervals: {error}") from None
     cut = cut_network(network, region_of_bus)
     if sorted(cut.interconnection.region_names) != sorted(regions):
         found = ", ".join(cut.interconnection.region_names)

@@ -18,18 +18,16 @@ from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.interval_genesis import CutGrid
 from coordinator.node.setup.roles import Sections
 from gridaccord_base.combinations import Option, refusals
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError, refused_at
 from topology.errors import GridError
 
 
 def public_tree(grid: CutGrid, groups: Groups, *, has_day_ahead: bool) -> PublicTree:
     """Return the networks of the groups. Raises ConfigurationError if the market needs what a tree lacks."""
     settings = grid.settings
-    try:
+    with refused_at("intervals", GridError):
         check_supported(grid.cut.network, day_ahead=has_day_ahead)
         feeders_of(grid.cut)
-    except GridError as error:
-        raise ConfigurationError(f"intervals: {error}") from None
     used = {
         Option.GROUPS: True,
         Option.TIE_METERS: settings.tie_meters,

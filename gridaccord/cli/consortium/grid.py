@@ -28,7 +28,7 @@ from gridaccord.ledgers.run_ledgers import latest_grid_file
 from gridaccord.operation.codes import GRID_CHANGE_SKIPPED
 from gridaccord.terminal import echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError, refused_at
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import suggestion
 from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W
@@ -57,14 +57,12 @@ def change(
 ) -> None:
     """Announce a change to the region's validators. Other regions learn only its effect at the boundary."""
     given, region = read_settings(file, ChangeFile), _Region(Home(home), chain)
-    try:
+    with refused_at(file, ConfigurationError, DecodeError):
         if (given.name in region.names) != replace:
             remedy = "leave out --replace" if replace else "choose another name, or add --replace"
             raise ConfigurationError(f"name: there is {'no' if replace else 'already a'} change {given.name}; {remedy}")
         wanted = region.change_of(given)
         warnings = region.check(wanted)
-    except (ConfigurationError, DecodeError) as error:
-        raise ConfigurationError(f"{file}: {error}") from None
     if not check:
         warnings += region.announce(wanted, address)
     echo("\n".join(_described(wanted)))

@@ -46,7 +46,7 @@ from coordinator.node.setup.roles import (
     windows,
 )
 from coordinator.node.setup.tree_genesis import tree_sections
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import refused_at
 from gridaccord_base.settings import Strict
 
 GENESIS = "genesis.json"
@@ -292,9 +292,7 @@ class Documents:
 
 def checked_genesis(content: Mapping[str, Any]) -> Genesis:
     """Return the genesis document with this content. Raises ConfigurationError unless a chain can start from it."""
-    try:
+    with refused_at(f"chain {content['name']}", DecodeError):
         genesis = decode_genesis(encode_genesis(content))
         start(genesis, machine_of(genesis, MODULES, Ed25519Scheme()))
-    except DecodeError as error:
-        raise ConfigurationError(f"chain {content['name']}: {error}") from None
     return genesis

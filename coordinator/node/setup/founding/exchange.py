@@ -52,7 +52,7 @@ from coordinator.node.setup.members import MEMBER, PARTS_KEY, Member, with_autho
 from coordinator.node.setup.roles import ChainRole
 from coordinator.runtime import runtime
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError, refused_at
 from gridaccord_base.settings import Name, Strict, read_settings
 from gridaccord_base.stamps import Format, FormatError
 from gridaccord_base.text import suggestion
@@ -137,13 +137,11 @@ def read_terms(path: Path) -> Terms:
     content = _plain(given) | {"organizations": [{"name": one.name, "address": one.address} for one in members]}
     content.pop("members", None)
     consortium = Consortium.model_validate_json(canonical(content))
-    try:
+    with refused_at(path, ConfigurationError):
         if given.organizations or not members:
             raise ConfigurationError("list the member.yaml of each organization under `members`, not `organizations`")
         check_consortium(consortium)
         _check_shared(consortium)
-    except ConfigurationError as error:
-        raise ConfigurationError(f"{path}: {error}") from None
     keys = {one.name: (one.validator_key, one.participant_key) for one in members}
     terms = Terms(consortium=consortium, keys=keys, version=NEWEST_VERSION)
     parts_keys = {one.name: one.parts_key for one in members if one.parts_key}
@@ -191,7 +189,11 @@ def prepare_part(
     member = own_member(home)
     _check_member(member, terms, f"{terms_file}: members")
     running = describe_running(home, views)
-    diagnostics = [] if running is None else _check_new_terms(terms, terms_file, running, views)
+    diagnostics: list[Diagnostic] = []
+    if running is not None:
+        with refused_at(terms_file, ConfigurationError):
+            check_market(terms.consortium, running)
+            diagnostics += check_chains(terms.consortium, terms.keys, views)
     own = _own_regions(terms.consortium, member.name, region_files)
     (home / OWN_PART).parent.mkdir(mode=0o700, exist_ok=True)
     for name in own.keys() & (running.numbered if running else ()):
@@ -217,14 +219,6 @@ def prepare_part(
         signed = _FORMAT.stamped(content | {"signature": signature.hex()})
         replace_file(home / OWN_PART, json.dumps(signed, indent=1).encode() + b"\n")
     return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, tuple(diagnostics), parts)
-
-
-def _check_new_terms(terms: Terms, path: Path, running: Running, views: Views) -> list[Diagnostic]:
-    try:
-        check_market(terms.consortium, running)
-        return check_chains(terms.consortium, terms.keys, views)
-    except ConfigurationError as error:
-        raise ConfigurationError(f"{path}: {error}") from None
 
 
 def own_member(home: Path) -> Member:
@@ -273,10 +267,8 @@ def _region_part(home: Path, terms: Consortium, own: RegionFile, path: Path, vie
     is_signed = all(
         Rule.NEGATIVE_RESISTANCE.applies(views[chain.name]) for chain in terms.chains if chain.name in views
     )
-    try:
+    with refused_at(path, ConfigurationError, GridError):
         return prepare_region(terms, own, path.parent, secret, drops_negative_resistance=not is_signed)
-    except (ConfigurationError, GridError) as error:
-        raise ConfigurationError(f"{path}: {error}") from None
 
 
 def _secret_files(home: Path, region: str) -> tuple[Path, Path]:
@@ -409,10 +401,8 @@ def _check_content(part: Part, path: Path) -> None:
     wanted = {region: region if terms.intervals else None for region in _regions_by(terms, part.member.name)}
     if {name: one.public and one.public.region for name, one in part.regions.items()} != wanted:
         raise ConfigurationError(f"{path}: has other regions than the terms give {part.member.name}; ask for a new one")
-    try:
+    with refused_at(path, PeerRefused):
         part.member.own_authority()
-    except PeerRefused as error:
-        raise ConfigurationError(f"{path}: {error}") from None
 
 
 def check_latest(home: Path, files: Sequence[Path]) -> None:
@@ -484,10 +474,8 @@ def _grids(terms: Consortium, regions: Mapping[str, SealedRegion], numbered: Seq
 
 
 def _check_grids(grids: Sequence[PublicGrid], has_voltage: bool, has_limits: bool) -> None:
-    try:
+    with refused_at(f"the regions {', '.join(one.region for one in grids)} do not fit", ProtocolError):
         public = PublicNetwork(*join_grids(grids))
-    except ProtocolError as error:
-        raise ConfigurationError(f"the regions {', '.join(one.region for one in grids)} do not fit: {error}") from None
     check_sizes({}, len(public.interconnection.tie_ids))
     if (has_voltage or has_limits) and not any(public.states_rows):
         key = "voltage" if has_voltage else "connection_limits"
