@@ -73,23 +73,22 @@ def read_reports(folder: Path) -> tuple[dict[Path, Filed], list[Diagnostic]]:
         except FormatError as error:
             unused.append(UNUSED_FILE(str(error), [str(path)]))
         except OSError as error:
-            unused.append(UNUSED_FILE(f"{path}: {error.strerror}", [str(path)], "check its permissions"))
+            unused.append(unused_file(path, str(error.strerror), "check its permissions"))
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
-            unused.append(
-                UNUSED_FILE(
-                    f"{path}: is no report of `gridaccord recover`, or is damaged",
-                    [str(path)],
-                    "ask for the file again",
-                )
-            )
+            problem = "is no report of `gridaccord recover`, or is damaged"
+            unused.append(unused_file(path, problem, "ask for the file again"))
         else:
             found.append((filed.time_ms, path, filed))
     newest: dict[tuple[bytes, bytes], tuple[Path, Filed]] = {}
     for _, path, filed in sorted(found, key=lambda one: one[:2], reverse=True):
         kept, _ = newest.setdefault((filed.report.final.chain_id, filed.report.key), (path, filed))
         if kept != path:
-            unused.append(UNUSED_FILE(f"{path}: is replaced by {kept}", [str(path)]))
+            unused.append(unused_file(path, f"is replaced by {kept}"))
     return dict(newest.values()), unused
+
+
+def unused_file(path: Path, problem: str, remedy: str = "") -> Diagnostic:
+    return UNUSED_FILE(f"{path}: {problem}", [str(path)], remedy)
 
 
 def _files(folder: Path) -> Iterator[Path]:

@@ -24,13 +24,12 @@ from coordinator.node.network.client import statuses_of
 from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import BackupError
 from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
-from gridaccord.backup.report_files import Filed, read_reports, write_report
+from gridaccord.backup.report_files import Filed, read_reports, unused_file, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.terminal import Quiet, echo
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, warning_texts
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.verdicts import diagnostic_lines
-from topology.codes import UNUSED_FILE
 
 WAITING_CODE = 3
 _LOOK_S = 0.5
@@ -169,12 +168,11 @@ class _Member:
                 self._begin(chain, reports.values())
         ids = {chain.chain_id for chain in self._chains}
         # Members share one folder, so it also has their reports for regions that this node does not validate.
-        foreign = (
-            path
+        unused += (
+            unused_file(path, "is for another chain")
             for path, filed in reports.items()
             if filed.report.final.chain_id not in ids and filed.report.key not in self._names
         )
-        unused += [UNUSED_FILE(f"{path}: is for another chain", [str(path)]) for path in foreign]
         results = {chain.name: self._advance(chain, reports, unused) for chain in self._chains}
         if self.has_agreed(results):
             # The lost disk also held seats on chains that tolerate the loss. Their validators run, and never report.
@@ -224,9 +222,7 @@ class _Member:
                     others[path] = filed.report
                 else:
                     problem = "is older than this node's last block or loss"
-                    unused.append(
-                        UNUSED_FILE(f"{path}: {problem}", [str(path)], "its member must run `gridaccord recover` again")
-                    )
+                    unused.append(unused_file(path, problem, "its member must run `gridaccord recover` again"))
         if len(self._own_keys) > 1:
             recovery = Recovery(chain.standing(), others.values(), self._without, chain.digest_at, Ed25519Scheme())
             chain.choose_key(recovery.validators)
@@ -246,9 +242,7 @@ class _Member:
                 step = Step(Status.READY, voters)
         for path, report in others.items():
             if report.key in recovery.refused:
-                unused.append(
-                    UNUSED_FILE(f"{path}: a certificate is not valid: {recovery.refused[report.key]}", [str(path)])
-                )
+                unused.append(unused_file(path, f"a certificate is not valid: {recovery.refused[report.key]}"))
         names = tuple(self._names.get(key, key.hex()[:16]) for key in step.keys)
         header = None if step.plan is None else step.plan.header
         height = None if header is None else header.height
