@@ -206,8 +206,8 @@ class Gate(grpc.aio.ServerInterceptor):
         if handler is None:
             return None
         method = str(handler_call_details.method)
-        wrap: Any = (_STREAM_WRAPPERS if handler.response_streaming else _UNARY_WRAPPERS)[handler.request_streaming]
-        behavior = getattr(handler, _BEHAVIORS[handler.request_streaming, handler.response_streaming])
+        form, wrap = _FORMS[handler.request_streaming, handler.response_streaming]
+        behavior = getattr(handler, form)
         parse = tolerant(handler.request_deserializer)
         if method.endswith(IN_PARTS):
             behavior = self._in_parts(method, behavior, parse)
@@ -335,11 +335,9 @@ class Gate(grpc.aio.ServerInterceptor):
         await context.abort(code, reason)
 
 
-_BEHAVIORS = {
-    (False, False): "unary_unary",
-    (False, True): "unary_stream",
-    (True, False): "stream_unary",
-    (True, True): "stream_stream",
+_FORMS: Mapping[tuple[bool, bool], tuple[str, Any]] = {
+    (False, False): ("unary_unary", grpc.unary_unary_rpc_method_handler),
+    (False, True): ("unary_stream", grpc.unary_stream_rpc_method_handler),
+    (True, False): ("stream_unary", grpc.stream_unary_rpc_method_handler),
+    (True, True): ("stream_stream", grpc.stream_stream_rpc_method_handler),
 }
-_UNARY_WRAPPERS = {False: grpc.unary_unary_rpc_method_handler, True: grpc.stream_unary_rpc_method_handler}
-_STREAM_WRAPPERS = {False: grpc.unary_stream_rpc_method_handler, True: grpc.stream_stream_rpc_method_handler}
