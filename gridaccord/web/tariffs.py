@@ -17,7 +17,9 @@ _OLD_TARIFF = (
     "billed + withdrawn_wh * (hour >= day_begins && hour < day_ends ? day_price : night_price) / 1000000"
     " - injected_wh * feed_in_price / 1000000 + standing_charge_per_day * duration_s / 86400"
 )
-FORMULAS = [(_OLD_TARIFF, "tariff"), *((formula, name) for name, one in TEMPLATES.items() for formula in one.formulas)]
+_OLD_SALE = "(injected_wh < group_withdrawn_wh ? injected_wh : group_withdrawn_wh) * (strike - bus_price) / 1000000"
+_RELEASED = [(_OLD_TARIFF, "tariff"), (_OLD_SALE, "peer_to_peer"), (_OLD_SALE.replace(" ", ""), "peer_to_peer")]
+FORMULAS = [*_RELEASED, *((formula, name) for name, one in TEMPLATES.items() for formula in one.formulas)]
 """The formulas that have words, with their templates. Contracts keep the formula of the release that drafted them."""
 _SENTENCES = {
     Item.FROM_COMMUNITY: "You pay {price} per kWh for electricity from the community {community}",

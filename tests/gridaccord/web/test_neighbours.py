@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from coordinator.economy.templates import TEMPLATES
 from coordinator.ledger.machine.agreements import Accepted, proposals
 from coordinator.settings.contract_file import ContractTerms
 from gridaccord.billing.invoices import ledger
@@ -21,6 +22,7 @@ from gridaccord.billing.readings import folders
 from gridaccord.cli.accounts import contract
 from gridaccord.ledgers import verify
 from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.web.tariffs import FORMULAS
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.economy.supply.town import Town, sale
 from tests.gridaccord.billing.invoices.support import edit, invoice, totals
@@ -123,6 +125,16 @@ def test_energy_that_the_market_has_billed_is_refused_and_the_advice_gives_the_r
     node.accept_all()
     assert totals(node.invoice()) == {"A": 0, "B": 0.96}
     assert node.town.cents("anna", "ben") == [18, -24], "Ben pays 1.20 in all"
+
+
+def test_a_sale_that_0_7_0_drafted_keeps_its_words():
+    released = replace(
+        TEMPLATES["peer_to_peer"],
+        formula="(injected_wh < group_withdrawn_wh ? injected_wh : group_withdrawn_wh)"
+        " * (strike - bus_price) / 1000000",
+        pays="min(injected_wh, group_withdrawn_wh) * (strike - bus_price)",
+    )
+    assert {dict(FORMULAS).get(formula) for formula in released.formulas} == {"peer_to_peer"}
 
 
 def test_a_party_needs_a_tariff_for_the_grid(node):
