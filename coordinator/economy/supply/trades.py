@@ -10,6 +10,7 @@ A bill, with its contracts, belongs to the customer and the period in which its 
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -40,6 +41,8 @@ from topology.arrays import IntArray
 
 _RISE_MICRO_PER_WH = 4
 """With this rise of prices, a formula's rounding is worth less than half a Wh."""
+_ROUNDING_WH = 2
+"""Each of a meter's two registers may be rounded in another way."""
 _PRICES = ("price", "bus_price", "from_bus_price", "mean_price")
 _USE_OF_MARKET = re.compile(rf"(-\s*)?\b(?:billed|{'|'.join(_PRICES)})\b(\s*\))?")
 _OTHER_PAYER = codes.BILLED_TO_OTHER(codes.BILLED_TO_OTHER.meaning, remedy=codes.BILLED_TO_OTHER.remedy)
@@ -50,6 +53,10 @@ _OTHER_ENERGY = codes.CONTRACT_ENERGY_UNSURE(
 _OTHER_FORM = codes.CONTRACT_ENERGY_UNSURE(
     "the tariff prices all energy whose market price a contract does not replace, and its formula leaves this unclear",
     remedy="check the kWh of its line, or agree on ENERGY * (YOUR_PRICE - price)",
+)
+_BEYOND_METER = codes.CONTRACT_ENERGY_UNSURE(
+    "a contract pays for energy that it cannot take from this meter, because it omits the meter or exceeds its energy",
+    remedy="use the template peer_to_peer for one seller and one buyer, and a community in tariffs.yaml for more",
 )
 
 
@@ -64,6 +71,12 @@ class Trades:
         self._pricing = pricing
         self._warn = measuring.warn
         self._spans = list(billed_spans(self._market, month.from_s, month.until_s))
+        self._without_meter = defaultdict[str, list[Contract]](list)
+        """The covering contracts of each payer who owns none of their resources."""
+        for contract in self._contracts.all().values():
+            owners = (found.owner for found in map(self._market.resource, contract.terms.resources) if found)
+            if covers_positions(contract.terms) and contract.terms.payer not in owners:
+                self._without_meter[contract.terms.payer].append(contract)
 
     def quantities(self, meter: str, supply: Supply, left_wh: IntArray, *, is_own: bool) -> Iterator[Quantity]:
         """Yield the lines of a supply, and take their energy out of `left_wh`: its import and export in each step."""
@@ -76,6 +89,12 @@ class Trades:
             return
         from_s = max(supply.from_s, self._month.from_s)
         until_s = min(supply.until_s, self._month.until_s)
+        # The market forgets by its gate, which may be ahead of the clock that `check_month` asks.
+        if supply.party and self._market.is_settled(Interval(from_s, STEP_S)):
+            raise Rejected("too_late", f"{self._month.name} is final: the market has dropped its bills (late_limit_s)")
+        for other in self._without_meter[supply.party] if is_own else ():
+            if meter not in other.terms.resources and other.terms.from_s < until_s and from_s < other.until_s:
+                self._warn(meter, _BEYOND_METER)
         net_wh = left_wh[1] - left_wh[0]
         for billed_from_s, interval in self._spans:
             if not (from_s <= interval.start_s < until_s and (position := self._market.position(interval, meter))):
@@ -92,8 +111,7 @@ class Trades:
             is_aligned = len(billed_wh) * STEP_S == interval.end_s - billed_from_s
             for number, contract in self._by_side[supply.party, meter].items():
                 if contract.terms.from_s <= interval.start_s and billed_from_s < contract.until_s:
-                    # Each of the two registers may be rounded in another way.
-                    if is_aligned and abs(int(billed_wh.sum()) - position.metered_wh) > 2:
+                    if is_aligned and abs(int(billed_wh.sum()) - position.metered_wh) > _ROUNDING_WH:
                         self._warn(meter, _OTHER_ENERGY)
                     lines = list(self._of_contract(meter, supply, interval, number, contract, left_wh))
                     yield from (self._with_rate(line, interval) for line in lines if is_own)
@@ -126,6 +144,8 @@ class Trades:
                 is_sale = bought_wh < 0
                 steps = _steps(part.interval.start_s - from_s, part.interval.end_s - from_s)
                 covered_wh = _take(left_wh[int(is_sale), steps], abs(bought_wh))
+                if abs(bought_wh) - covered_wh > _ROUNDING_WH:
+                    self._warn(meter, _BEYOND_METER)
                 yield line(is_sale, covered_wh, covered_wh * (positions[meter].price >> PRICE_BITS))
         cost = sign * self._contracts.payment(parts[-1].interval, number)
         passed = money(self._contracts.records, PASSED + parts[-1].interval.encode() + number + supply.party.encode())

@@ -12,6 +12,7 @@ from coordinator.economy.supply.records import Connection, Item
 from coordinator.economy.supply.tariffs import PriceList, Rate, Tariff, VatRate
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Contracts
+from coordinator.ledger.errors import Rejected
 from gridaccord.cli.accounts import bills
 from tests.coordinator.economy.supply.town import MONTH, START_S, Town, sale
 from tests.support.diagnostics import raised
@@ -166,6 +167,46 @@ def test_two_contracts_cover_no_kwh_twice():
     town.energy_wh["CLEO.injected"][0] = 3000
     town.sunny_hour()
     assert town.invoice()["ben"] == 4 * 15 + 2 * 9
+    assert [*raised("contract-energy-unsure", town.warnings).subjects] == ["BEN"]
+
+
+@pytest.mark.parametrize(("factor", "anna", "cleo"), [(1, 9, 9), (2, 60 - 30 - 12, 0)])
+def test_half_a_roof_needs_the_sellers_whole_import(factor, anna, cleo):
+    """Anna exports 4 kWh and imports 2. Ben takes his half, and Cleo uses nothing."""
+    town = supplied()
+    assert town.supply("CLEO", town.row("cleo")) == ""
+    formula = sale().formula.replace("- withdrawn_wh", f"- {factor} * withdrawn_wh")
+    for buyer in ("ben", "cleo"):
+        assert town.contract(replace(sale(buyer=buyer), formula=formula, covers_ppm=500_000), "alice") == ""
+    town.energy_wh["ANNA.injected"][0] = town.energy_wh["BEN.withdrawn"][0] = 4000
+    town.energy_wh["ANNA.withdrawn"][1] = 2000
+    town.clear(0)
+    town.bill(0)
+    assert town.invoice() == {"anna": anna, "ben": 30 + 60, "cleo": cleo}
+    assert bool(town.warnings) == bool(cleo)
+
+
+def test_a_purchase_that_omits_the_buyers_meter_is_named():
+    town = supplied()
+    terms = replace(sale(), resources=("ANNA",), formula=TEMPLATES["purchase_as_produced"].formula)
+    assert town.contract(terms, "alice") == ""
+    town.sunny_hour()
+    assert town.invoice()["ben"] == 120
+    assert [*raised("contract-energy-unsure", town.warnings).subjects] == ["BEN"]
+
+
+@pytest.mark.slow
+def test_an_invoice_stays_when_a_market_ahead_of_the_clock_drops_its_bills():
+    limits = {"late_limit_s": str(25 * 3600), "early_limit_s": str(10**9)}
+    town = supplied(time_ms=START_S * 1000, parameters=limits)
+    assert town.contract(sale(), "alice") == ""
+    town.sunny_hour()
+    assert town.invoice()["ben"] == 75
+    for number in range(1, 29):
+        town.clear(number)
+    with pytest.raises(Rejected, match="2025-02 is final"):
+        town.invoice()
+    assert town.books.account("alice", "ben").owed == 750_000
 
 
 @pytest.mark.parametrize(

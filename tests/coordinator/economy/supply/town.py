@@ -65,9 +65,8 @@ class Town:
             modules=(*MODULES, SUPPLY, CONSENT),
             name="A",
             sections=sections,
-            parameters={"late_limit_s": str(2**31)},
             with_credit=with_credit,
-            **{"devices": devices} | options,
+            **{"devices": devices, "parameters": {"late_limit_s": str(2**31)}} | options,
         )
         self.length_s = length_s
         self.energy_wh = defaultdict(lambda: np.zeros(96, np.int64))
