@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log, log_all
 from gridaccord.ledgers.meter_keys import state_folder
@@ -47,6 +48,7 @@ def gateway(
     diagnostics: list[Diagnostic] = []
     lines = plan(settings, folder, is_start=not check, warn=diagnostics.append)
     if check:
+        has_gateway_key(folder / settings.home)  # A start would fail without the key.
         echo("\n".join(lines))
         show_diagnostics(diagnostics, err=False, in_full=True)
         strictness.check(diagnostics)

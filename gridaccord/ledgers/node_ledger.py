@@ -17,6 +17,7 @@ from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import first_height
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.run_ledgers import LEDGER, is_region, open_view, reading, stored_view
@@ -81,6 +82,11 @@ class RegionLedger:
         """The height of the last block."""
         with reading(self._path) as connection:
             return int(connection.execute("SELECT max(height) FROM blocks").fetchone()[0])
+
+    def oldest_height(self) -> int:
+        """Return the height of the first block that the node still has."""
+        with reading(self._path) as connection:
+            return first_height(connection)
 
     def last_block_s(self) -> float:
         """Return the time of the last block, or 0 if there is none."""

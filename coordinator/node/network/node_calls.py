@@ -300,8 +300,11 @@ class NodeCalls:
 
         return await self.again(attempt)
 
-    async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
-        """Yield final blocks as they arrive. If a node fails or sends nothing, continue with the next node."""
+    async def blocks(self, from_height: int, oldest_height: Callable[[], int] | None = None) -> AsyncIterator[bytes]:
+        """Yield final blocks as they arrive. If a node fails or sends nothing, continue with the next node.
+
+        If a node has dropped a block, skip the blocks before `oldest_height`. Without that function, skip none.
+        """
         height, waiting_since = max(1, from_height), runtime().monotonic_s()
         while runtime().monotonic_s() - waiting_since < self._silent_s + self._standstill_s:
             client = self._connected()
@@ -312,18 +315,24 @@ class NodeCalls:
                         reply = await anext(replies)
                     yield reply.block
                     height, waiting_since = height + 1, runtime().monotonic_s()
-            except (CallFailed, TimeoutError, StopAsyncIteration):
+            except (CallFailed, TimeoutError, StopAsyncIteration) as error:
                 await self._next_node(client)
+                if oldest_height and isinstance(error, CallFailed) and error.is_missing:
+                    height = max(height, oldest_height())
         raise self._standstill()
 
     async def statements(
-        self, is_wanted: Callable[[Topic], bool], from_height: int, until_height: int | None = None
+        self,
+        is_wanted: Callable[[Topic], bool],
+        from_height: int,
+        until_height: int | None = None,
+        oldest_height: Callable[[], int] | None = None,
     ) -> AsyncIterator[tuple[Statement, pb.ReceiptProof, int]]:
         """Yield the accepted statements on the requested topics, as they arrive, up to the block `until_height`.
 
-        Each comes with the proof of its receipt and the height of its block.
+        Each comes with the proof of its receipt and the height of its block. See `blocks` for `oldest_height`.
         """
-        async for encoded in self.blocks(from_height):
+        async for encoded in self.blocks(from_height, oldest_height):
             block = decode_block(encoded)
             for signed in decode_payload(block.payload):
                 if signed.transaction.kind != STATEMENT:

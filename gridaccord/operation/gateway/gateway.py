@@ -204,7 +204,9 @@ class Gateway:
         def is_wanted(topic: Topic) -> bool:
             return topic.step in (Step.GATE, Step.SCHEDULE)
 
-        async for statement, proof, found_at in self._calls.statements(is_wanted, height):
+        # The gates and instructions in dropped blocks ended long ago.
+        statements = self._calls.statements(is_wanted, height, oldest_height=self._ledger.oldest_height)
+        async for statement, proof, found_at in statements:
             self._contact.note_reply(statement.topic.interval)
             if statement.topic.step is Step.GATE:
                 await self._offering.open(statement.topic.interval, log)

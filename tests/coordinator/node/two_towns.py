@@ -48,6 +48,7 @@ class TwoTowns:
     def __init__(self, folder: Path, duration_s: int, hub_seats=("gamma",)):
         self.folder = folder
         self.nodes = {}
+        self.gateways = {}
         members = sorted({*OWNERS.values(), *hub_seats})
         with chdir(folder):
             self._found(members, duration_s, hub_seats)
@@ -57,7 +58,10 @@ class TwoTowns:
         for file in sorted(folder.glob("*/gateway-*.yaml")):
             text = re.sub(r"FILL_IN: ([a-z.-]+)", rf"csv: {{file: {folder}/\1.csv}}", file.read_text())
             file.write_text(text.replace("offer: FILL_IN", "offer: {fixed_w: -36000000}"))
-            launch(("-m", "gridaccord.cli", "gateway", str(file)), folder / f"{file.stem}.log")
+            self.start_gateway(file)
+
+    def start_gateway(self, file):
+        self.gateways[file] = launch(("-m", "gridaccord.cli", "gateway", str(file)), self.folder / f"{file.stem}.log")
 
     def _found(self, members, duration_s, hub_seats):
         euro = {"assets": [{"name": "EUR", "issuer": "quorum"}]}
