@@ -16,6 +16,5 @@ byzantine    Byzantine nodes: the real core with altered messages
 chain        one chain: its nodes, network, disks and random faults
 simulation   runs one chain with faults, then checks that it recovers once the faults end
 twins        short, exhaustive runs: every crash point, and every network partition while two nodes share a key
-disaster     a chain that loses more disks than it tolerates, and whose members agree to go on
 escrow/      several chains with escrow between them, and a model checker of the protocol
 """

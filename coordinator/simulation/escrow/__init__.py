@@ -5,7 +5,6 @@ invariants  I1 to I10: rules that must hold across all chains
 world       a hub and its regions as immutable values
 scenarios   the small worlds that are searched
 model       searches every order, loss and duplication of messages, and every crash
-restoring   regions that go on from their backups, in a random order of steps
 books       escrow as the application of simulated chains
 relay       carries proofs between simulated chains; during the phase of random faults, loses or delays some proofs
 interchain  simulates a hub and its regions for one seed

@@ -16,11 +16,11 @@ from coordinator.consensus.disaster.decision import Status
 from coordinator.consensus.journal import Plan, PledgeRecord
 from coordinator.consensus.messages import Message, Vote
 from coordinator.consensus.signing import VoteKind
-from coordinator.simulation.disaster import Disaster, Folder
 from coordinator.simulation.node import Node
 from coordinator.simulation.options import DELTA_NS, Options
 from coordinator.simulation.simulation import failure_of
 from tests.coordinator.simulation.directed import make, until
+from tests.coordinator.simulation.disaster import Disaster, Folder
 
 SEEDS = 60
 CHUNK = 10

@@ -5,8 +5,8 @@ import pytest
 from coordinator.escrow.protocol import guards
 from coordinator.escrow.protocol.errors import InvariantViolated, RegionHalted
 from coordinator.escrow.protocol.records import RegionTransition
-from coordinator.simulation.escrow import restoring
-from coordinator.simulation.escrow.restoring import Restorations
+from tests.coordinator.simulation import restoring
+from tests.coordinator.simulation.restoring import Restorations
 
 pytestmark = pytest.mark.slow
 
