@@ -88,6 +88,8 @@ BEFORE = {
     Rule.SUSPENDED_CARRIERS: "A carrier without tie-lines keeps its LMP, so a converter gains or loses the difference.",
     Rule.SUSPENSION_INSTRUCTS: "Power beyond the plan may count as the unit's own loss.",
     Rule.UPLIFT_BY_VALUE: "Electric demand pays all of it, if electricity is among the products.",
+    Rule.CARRIED_PROPOSALS: "Only a party can propose an agreement.",
+    Rule.SUPPLIED_RESOURCES: "The owner gets all bills, and invoices know no contracts.",
     Rule.FIRST_WINDOW: "With one hub, it publishes every offer below the value of lost load. It states all "
     "outages of an overloaded line even while many offers are unpublished.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "

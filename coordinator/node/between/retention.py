@@ -106,7 +106,7 @@ async def retain(chain: Chain, chains: Sequence[Chain], days: int, is_restoring:
         if await asyncio.wrap_future(ledger.submit(_forget, ledger, from_ms, needed_height, log)):
             done_ms = from_ms
         else:
-            log.warning("old blocks kept", reason="an open settlement or an absent region needs them")
+            log.warning("old blocks kept", reason="an open interval or settlement, or an absent region, needs them")
             retry_s = now_s + _RETRY_S
         for file in filter(Path.exists, (ledger.store.path, ledger.store.path.with_name("batches.sqlite"))):
             while not await asyncio.wrap_future(ledger.submit(empty_log, file)):
