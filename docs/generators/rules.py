@@ -82,7 +82,8 @@ BEFORE = {
     Rule.COVERED_POSITIONS: "It replaces only the real-time price. The owner keeps the gain or loss of its position.",
     Rule.SHARED_BY_DEMAND: "Each region shares its own amounts by all withdrawals, also those of stores, and outside a "
     "reserve's area. It refunds only a positive surplus of real time.",
-    Rule.BOUND_FILES: "It binds only the equivalents, and the tie-lines of new terms. Ratings are taken on trust.",
+    Rule.BOUND_FILES: "It binds only the equivalents, and the tie-lines of new terms. Ratings are taken on trust. "
+    "New terms that change only private data are refused the second time.",
     Rule.ANY_STORE: "A plan takes the power of such a store as given, and reports `store-outside-plan`.",
     Rule.GRAIN: "A watt from rounding can set a price, and a carrier that only converters supply may cost 0.",
     Rule.SUSPENDED_CARRIERS: "A carrier without tie-lines keeps its LMP, so a converter gains or loses the difference.",
