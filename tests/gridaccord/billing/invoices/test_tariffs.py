@@ -102,8 +102,8 @@ def test_the_tariff_in_the_manual(tmp_path):
     manual = (ROOT / "docs/reference/invoices.md").read_text("utf-8")
     (tmp_path / "tariffs.yaml").write_text(re.findall("```yaml\n(currency.*?)```", manual, re.DOTALL)[0])
     (tmp_path / "prices.csv").write_text(table("price", lambda at: 0.1))
-    # Energy, 10 free days, 21 working days by day and by night, and the meter.
-    assert [line["amount"] for line in only_invoice(tmp_path)["lines"]] == [42.78, 4.80, 14.18, 5.67, 2.40]
+    # Energy, the meter, 10 free days, and 21 working days by day and by night.
+    assert [line["amount"] for line in only_invoice(tmp_path)["lines"]] == [42.78, 2.40, 4.80, 14.18, 5.67]
 
 
 @slow

@@ -223,7 +223,7 @@ def test_a_run_ends_with_the_reason_why_its_nodes_cannot_clear(first, tmp_path, 
     def fail(*_, **__):
         raise SolverError("voltages have not settled")
 
-    for step in (first, "suspended_schedule", "RegionParty._cleared_alone"):
+    for step in (first, "suspended_schedule", "clear_alone"):
         monkeypatch.setattr(f"coordinator.interval.party.region_party.{step}", fail)
     with pytest.raises(ga.GridAccordError, match=r"has no schedule for .* UTC: .*voltages have not settled"):
         ga.run(small(tmp_path, market={"step_s": 2}), tmp_path / "run")
