@@ -24,8 +24,7 @@ NO_UPKEEP = {
     "describes, and has no steps": {
         "consortium": "know-which-changes-are-refused",
         "founding": "know-what-one-validator-risks",
-        "gateway": "sunspec mqtt csv-files reactive-power batteries-and-cars pass-on-export-and-import-limits"
-        " know-what-happens-after-a-failure",
+        "gateway": "read-meters-over-mqtt pass-on-export-and-import-limits know-what-happens-after-a-failure",
         "meters": "name-the-meters",
     },
     "is the market's business, and changes its results": {
