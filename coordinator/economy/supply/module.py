@@ -19,7 +19,7 @@ Change        invoices       the validators confirm the usage of some customers 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, ClassVar
 
@@ -230,6 +230,11 @@ def _manager_of(books: SupplyBooks, name: str) -> str:
     return community.manager
 
 
+def _check_consent(meter: str, needed: Iterable[str], parties: Sequence[str]) -> None:
+    if missing := [name for name in needed if name not in parties]:
+        raise Rejected("not_party", f"{meter}: {missing[0][:60]!r} must agree; propose this as an agreement")
+
+
 def _set_connections(context: Context, content: bytes) -> None:
     given = Connections.decode(content)
     _refuse_early(context.view, has_additions(given), Rule.SUPPLIED_RESOURCES)
@@ -244,13 +249,11 @@ def _set_connections(context: Context, content: bytes) -> None:
         for supply in connection.supplies:
             if supply.supplier != given.supplier:
                 raise Rejected("not_party", f"{meter}: {given.supplier} can set only its own contracts")
-            if missing := [name for name in needed_consent(books, supply, known) if name not in parties]:
-                raise Rejected("not_party", f"{meter}: {missing[0][:60]!r} must agree; propose this as an agreement")
+            _check_consent(meter, needed_consent(books, supply, known), parties)
             if supply.party and market.resource(meter) is None:
                 raise Rejected("no_resource", f"{meter} is no resource of this chain; connect it, or remove its party")
             context.view.put(operator_key(meter, supply.operator), b"\x01")
-        if missing := sorted(affected_parties(books, given.supplier, connection).difference(parties)):
-            raise Rejected("not_party", f"{meter}: {missing[0][:60]!r} must agree; propose this as an agreement")
+        _check_consent(meter, sorted(affected_parties(books, given.supplier, connection)), parties)
         others = [one for one in known if one.supplier != given.supplier]
         for other in others:
             if any(other.overlaps(one.from_s, one.until_s) for one in connection.supplies):

@@ -25,7 +25,7 @@ from coordinator.ledger.storage.snapshot import SCRATCH, check_continuation, con
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.between.differences import shown_time
-from coordinator.node.between.retention import Chain, limit_ms
+from coordinator.node.between.retention import Chain, limit_ms, writer_of
 from coordinator.node.chain.host import ChainHost, readings_kept_s
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import client_of, statuses_of
@@ -54,7 +54,7 @@ class CatchUp:
     def __init__(
         self, chains: Sequence[Chain], retain_days: int | None, is_restoring: Callable[[], bool], trust: Trust, log: Log
     ) -> None:
-        self._ledgers = {one: (one.writer if isinstance(one, ChainHost) else one.ledger).store for one in chains}
+        self._ledgers = {chain: writer_of(chain).store for chain in chains}
         self._new = {chain for chain in chains if not chain.durable_state.header.height}
         self._retain_days = retain_days
         self._is_restoring = is_restoring

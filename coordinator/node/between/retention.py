@@ -31,6 +31,11 @@ _LOOK_S = 5.0
 _RETRY_S = 600.0
 
 
+def writer_of(chain: Chain) -> Writer | FollowedLedger:
+    """Return the owner of a chain's store and of the thread that writes to the store."""
+    return chain.writer if isinstance(chain, ChainHost) else chain.ledger
+
+
 def lowest_days(chain: Chain) -> int:
     """Return the shortest retention. It covers the readings from which a bill or an invoice can still be corrected."""
     return max(1, -(-readings_kept_s(chain.genesis, chain.durable_state.view) // _DAY_S))
@@ -90,7 +95,7 @@ def _misses_region(chain: Chain) -> bool:
 
 async def retain(chain: Chain, chains: Sequence[Chain], days: int, is_restoring: Callable[[], bool], log: Log) -> None:
     """Keep a chain's ledger short until cancelled. `chains` are all chains of the node. Raises StoreError."""
-    ledger = chain.writer if isinstance(chain, ChainHost) else chain.ledger
+    ledger = writer_of(chain)
     log = log.bind(chain=chain.genesis.name)
     done_ms = 0
     retry_s = 0.0
