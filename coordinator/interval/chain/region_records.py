@@ -154,7 +154,7 @@ class Position(Record):
 
     @property
     def payer(self) -> str:
-        """Who gets the bill, its corrections, and the shares of all that is shared by billed energy."""
+        """The payer gets the bill, its corrections, and the shares of all that is shared by billed energy."""
         return self.supplier or self.owner
 
     @property
