@@ -1,11 +1,13 @@
 """Text that somebody else wrote, such as the names in a grid file, short lists, and suggestions for misspelt names."""
 
+import re
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from difflib import get_close_matches
 
 _FEW = 12
 _SHOWN_IDS = 5
+_SINGULAR_OR_PLURAL = re.compile(r"\[([a-zA-Z' -]*)\|([a-zA-Z' -]*)]")
 
 
 def printable(text: str) -> str:
@@ -24,10 +26,15 @@ def some_of(names: Sequence[str], most: int = 5) -> str:
     return ", ".join(names[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
+def count_of(count: int, words: str) -> str:
+    """Put a count before words, and choose their form: `[line is|lines are] full` gives `2 lines are full`."""
+    return f"{count:,} " + _SINGULAR_OR_PLURAL.sub(r"\1" if count == 1 else r"\2", words)
+
+
 def counted(problem: str, ids: Sequence[str], count: int | None = None) -> str:
-    """Return one line about many elements: the problem, the number of elements, and the first few ids."""
+    """Return a sentence about many elements, as `count_of` does, with the first few ids at its end."""
     count = len(ids) if count is None else count
-    return f"{problem}: {count} ({', '.join(ids[:_SHOWN_IDS])}{', ...' if count > _SHOWN_IDS else ''})"
+    return f"{count_of(count, problem)} ({', '.join(ids[:_SHOWN_IDS])}{', ...' if count > _SHOWN_IDS else ''})"
 
 
 def nearest(given: str, known: Iterable[str], likeness: float = 0.6) -> str | None:
