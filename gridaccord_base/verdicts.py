@@ -6,10 +6,12 @@ import warnings
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice, zip_longest
 from typing import get_args
 
 from gridaccord_base.diagnostics import Diagnostic, Figure, Kind
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.grouping import grouped
 
 _LINES_OF_KIND = 4
 """Events and unused input get this many lines each, and one more line that counts the rest."""
@@ -93,26 +95,27 @@ def diagnostic_lines(diagnostics: Sequence[Diagnostic], *, in_full: bool = False
     for kind in Kind:
         of_kind = [diagnostic for diagnostic in dict.fromkeys(diagnostics) if diagnostic.kind is kind]
         shown = set(of_kind if in_full else _chosen(of_kind, kind))
-        yield from (_line(diagnostic) for diagnostic in of_kind if diagnostic in shown)
+        yield from (diagnostic_line(diagnostic) for diagnostic in of_kind if diagnostic in shown)
         if hidden := Counter(diagnostic.code for diagnostic in of_kind if diagnostic not in shown):
             yield f"{_label(kind)}: and {hidden.total():,} more; --json lists all [{kind.words}: {', '.join(hidden)}]"
 
 
+def by_turns(diagnostics: Iterable[Diagnostic], turns: int | None = None) -> list[Diagnostic]:
+    """Return each diagnostic once. Each code gets its first place before any code gets a second place."""
+    of_codes = grouped((diagnostic.code, diagnostic) for diagnostic in dict.fromkeys(diagnostics))
+    return [diagnostic for turn in islice(zip_longest(*of_codes.values()), turns) for diagnostic in turn if diagnostic]
+
+
 def _chosen(diagnostics: Sequence[Diagnostic], kind: Kind) -> list[Diagnostic]:
-    """Choose the lines of one kind. Each code gets its first line before any code gets a second line."""
-    seen = Counter[str]()
-    rank = {}
-    for diagnostic in diagnostics:
-        seen[diagnostic.code] += 1
-        rank[diagnostic] = seen[diagnostic.code]
+    """Choose the lines of one kind."""
     if kind.casts_doubt:
-        return [diagnostic for diagnostic in diagnostics if rank[diagnostic] <= _LINES_OF_CODE]
-    ranked = sorted(diagnostics, key=rank.__getitem__)
+        return by_turns(diagnostics, _LINES_OF_CODE)
+    ranked = by_turns(diagnostics)
     # A line that counts a single diagnostic would save no room.
     return ranked if len(ranked) <= _LINES_OF_KIND + 1 else ranked[:_LINES_OF_KIND]
 
 
-def _line(diagnostic: Diagnostic) -> str:
+def diagnostic_line(diagnostic: Diagnostic) -> str:
     return f"{'note' if diagnostic.is_note else _label(diagnostic.kind)}: {_with_code(diagnostic)}"
 
 

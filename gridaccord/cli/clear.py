@@ -23,6 +23,7 @@ from gridaccord.inputs.series_files.cases import described
 from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, WEEK_H, read_scenario
+from gridaccord.screen import Details
 from gridaccord.strictness import strictness_of
 from gridaccord.studies.clearing import display
 from gridaccord.studies.clearing.coupled import IntervalResult
@@ -52,6 +53,7 @@ from gridaccord.studies.clearing.summary import summarize
 from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError, Strictness
 from topology.ac.demand_parts import with_parts_apart
 from topology.budgets import with_lost_budgets, without_budgets
@@ -264,7 +266,7 @@ def _case_with_series(path: Path, allow_unread: bool, say: Callable[[str], None]
         say(described(entry))
     keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}
     if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes", "strict", "accept"}):
-        warning = f"keys of the scenario that are no part of its case, and are left out: {', '.join(unused)}"
+        warning = f"a case has no place for these keys of the scenario, so they are left out ({', '.join(unused)})"
         case = replace(case, warnings=(*case.warnings, UNUSED_KEY(warning, unused)))
     return case, scenario.strictness
 
@@ -352,6 +354,7 @@ def clear(
     price_reference: Reference = ReferenceName.FIRST_BUS,
     strict: Strict = False,
     accept: Accept = None,
+    details: Details = False,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     strictness = strictness_of(strict, accept)
@@ -366,7 +369,7 @@ def clear(
         say(_COMMITTING)
     study = Study(content, settings, intervals if settings.commitment else [interval], ac=ac, say=say)
     stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
-    say(f"coupling {len(study.region_names)} regions")
+    say(f"coupling {count_of(len(study.region_names), '[region|regions]')}")
     result = study.couple(interval, restarts_totals=True)
     totals = {"totals": study.totals}
     report = ClearReport(
@@ -387,8 +390,7 @@ def clear(
     if as_json:
         _print_json(clear_json(report, content.grid.name) | totals | study.controls | _checks_json(study))
     else:
-        display.show_clear(report, content.grid.name, _checks_json(study))
-        display.show_controls(study.controls)
+        display.show_clear(report, content.grid.name, _checks_json(study), study.controls, details)
     strictness.check(report.warnings, report)
 
 
@@ -437,6 +439,7 @@ def couple(
     price_reference: Reference = ReferenceName.FIRST_BUS,
     strict: Strict = False,
     accept: Accept = None,
+    details: Details = False,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     strictness = strictness_of(strict, accept)
@@ -449,7 +452,7 @@ def couple(
     for scenario in scenarios:
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
         document, of_case = _run_scenario(
-            scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac, strictness
+            scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac, strictness, details
         )
         documents.append(document)
         diagnostics += (diagnostic.at(scenario.name) if scenarios[1:] else diagnostic for diagnostic in of_case)
@@ -470,6 +473,7 @@ def _run_scenario(
     allow_unread: bool,
     ac: bool,
     strictness: Strictness,
+    details: bool,
 ) -> tuple[Json, list[Diagnostic]]:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     following = _plans(plan, settings)
@@ -488,10 +492,8 @@ def _run_scenario(
     study = Study(case, settings, intervals, ac=ac, say=progress_printer(quiet))
     stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
     intervals = study.intervals
-    show_line(
-        f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
-        f", convention {study.settings.convention}"
-    )
+    sizes = {"[bus|buses]": case.grid.buses, "[unit|units]": case.grid.resources, "[interval|intervals]": intervals}
+    show_line(f"{case.grid.name}: {', '.join(count_of(len(items), noun) for noun, items in sizes.items())}")
     asset = display.CHANGE if study.is_saved else settings.asset
     show_line(display.interval_heading(study.area_labels, asset))
     documents: list[Json] = []
@@ -535,7 +537,7 @@ def _run_scenario(
         if written is not None:
             written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs, diagnostics)
     if not as_json:
-        display.show_summary(case.grid.name, summary, asset, diagnostics, settings, _checks_json(study))
+        display.show_summary(case.grid.name, summary, asset, diagnostics, study.settings, _checks_json(study), details)
     document = scenario_json(str(folder), case.grid.name, diagnostics, summary, documents)
     return document | {"convention": study.settings.convention} | _checks_json(study), diagnostics
 

@@ -6,7 +6,7 @@ import asyncio
 import json
 import shlex
 import textwrap
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
@@ -18,12 +18,14 @@ from gridaccord.api.files import new_results_folder
 from gridaccord.runs.results.events import event_diagnostics
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.screen import COLUMNS
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
 from gridaccord.studies.tasks.options import INTERRUPTED, NewFolder
 from gridaccord.studies.tasks.progress import Progress
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
@@ -31,7 +33,6 @@ if TYPE_CHECKING:
     from gridaccord.runs.runner.events import Value
 
 _FAULT_VERBS = {"fault": "begins", "recovered": "ends"}
-_CLAIM_WIDTH = 100
 _SMALL_MW = 10
 """If the demand is below this value, progress lines show power to the nearest kilowatt."""
 
@@ -66,13 +67,13 @@ def run(
         raise typer.Exit(INTERRUPTED) from None
     except StrictError as error:
         if isinstance(error.result, running.RunResult):
-            _show(error.result, as_json, _commitment_note(given, RunFolder(folder)))
+            _show(error.result, as_json, _commitment_note(given, RunFolder(folder)), progress.shown)
         else:
             progress.show_new(error.diagnostics)
         if RunFolder(folder).consortium.is_dir():
             echo(f"the run is kept; continue with: {again} --accept CODE", err=True)
         raise
-    _show(result, as_json, _commitment_note(given, RunFolder(result.folder)))
+    _show(result, as_json, _commitment_note(given, RunFolder(result.folder)), progress.shown)
     if not result.verified:
         raise typer.Exit(1)
 
@@ -82,7 +83,7 @@ def _commitment_note(scenario: Scenario, folder: RunFolder) -> str:
     return COMMITTED if scenario.commitment else commitment_note(bool(folder.manifest().get("relaxed_minimum", True)))
 
 
-def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
+def _show(result: running.RunResult, as_json: bool, commitment: str, printed: Collection[Diagnostic]) -> None:
     from gridaccord.report.ac import read_ac_summary
     from gridaccord.report.command import show, verdict
     from gridaccord.report.security import read_security_summary
@@ -102,12 +103,14 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
         }
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:
-        show(result.verification, result.report)
-        if result.member and result.member_proof:
-            echo(f"{'proof':<16} {result.member.name} has the ledger of only one area, and proves from its own folder:")
-            for line in textwrap.wrap(result.member_proof.claim, _CLAIM_WIDTH):
-                echo(f"{'':<16} {line}")
-            echo(f"{'repeat it':<16} {shlex.join(['gridaccord', 'audit', str(result.member)])}")
+        show(result.verification, result.report, printed=printed, proof=[*_proof_lines(result)])
+
+
+def _proof_lines(result: running.RunResult) -> Iterator[str]:
+    if result.member and result.member_proof:
+        claim = f"{result.member.name} holds only one area and the hub, and proves: {result.member_proof.claim}"
+        yield from textwrap.wrap(f"{'proof':<16} {claim}", COLUMNS, subsequent_indent=f"{'':<16} ")
+        yield f"{'repeat it':<16} {shlex.join(['gridaccord', 'audit', str(result.member)])}"
 
 
 class _Progress(running.RunListener):
@@ -120,14 +123,14 @@ class _Progress(running.RunListener):
         self._done = 0
         self._count = 0
         self._pace: Progress | None = None
-        self._shown: set[Diagnostic] = set()
+        self.shown: dict[Diagnostic, None] = {}
         self._fault_lines: list[tuple[int, str]] = []
         """The lines that are not printed yet, each with the number of its interval."""
 
     def show_new(self, diagnostics: Iterable[Diagnostic]) -> None:
         """Print the diagnostics that have not been printed yet, even if progress output is turned off."""
-        new = [diagnostic for diagnostic in diagnostics if diagnostic not in self._shown]
-        self._shown.update(new)
+        new = [diagnostic for diagnostic in diagnostics if diagnostic not in self.shown]
+        self.shown |= dict.fromkeys(new)
         show_diagnostics(new)
 
     def say(self, line: str) -> None:
@@ -138,24 +141,23 @@ class _Progress(running.RunListener):
         """Print the size of the run and the warnings about its case."""
         regions, asset = [part.region for part in prepared.parts], prepared.scenario.market.asset
         meters = sum(len(part.meter_keys) for part in prepared.parts)
-        validators = len(prepared.validators)
-        checking = "one organization checks" if validators == 1 else f"{validators} organizations check"
         self.say(
-            f"{len(regions)} {'area trades' if len(regions) == 1 else 'areas trade'} electricity, "
-            f"{checking} every step, {meters:,} meters sign their readings"
+            f"{count_of(len(regions), '[area trades|areas trade]')} electricity, "
+            f"{count_of(len(prepared.validators), '[organization checks|organizations check]')} every step, "
+            f"{count_of(meters, '[meter signs its|meters sign their]')} readings"
         )
         if committee := prepared.scenario.committee:
             self.say(f"each area has a committee of {committee}; a node holds only its own area and the hub")
         self.show_new(prepared.warnings)
-        self.say(_commitment_note(prepared.scenario, prepared.folder))
-        self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
+        convention = prepared.folder.manifest().get("convention", "pglib")
+        self.say(f"{_commitment_note(prepared.scenario, prepared.folder)}; flows follow the convention {convention}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"
         self._unit_of_time = "simulated seconds" if prepared.scenario.cluster.is_simulated else "s"
         self._done = prepared.folder.progress().next_interval
         self._count = len(prepared.intervals)
         left = f"{self._count - self._done} of " if self._done else ""
-        self.say(f"{left}{self._count} market intervals follow")
+        self.say(f"{left}{count_of(self._count, 'market [interval follows|intervals follow]')}")
 
     def warning(self, text: str) -> None:
         """Print nothing, because the result shows its warnings beside the verdict."""
@@ -166,7 +168,7 @@ class _Progress(running.RunListener):
         if kind == "day_planned":
             self.show_new(cast("list[Diagnostic]", fields["warnings"]))
         elif kind == "chains_ready":
-            self.say(f"the chains are ready after {fields['seconds']} {self._unit_of_time}\n{self._columns}")
+            self.say(f"the nodes are ready ({fields['seconds']:.0f} {self._unit_of_time})\n{self._columns}")
             self._pace = Progress(self._count, "intervals", lambda line: self.say(f"  {line}"), self._done)
         elif kind == "interval_ended":
             self.say(_interval_line(fields))

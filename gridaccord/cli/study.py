@@ -12,27 +12,17 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from gridaccord.screen import Details, Section, doubt_section, labelled, remark_sections, show_screen, whole
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, TaskOptions, Workers
 from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
-from gridaccord_base.diagnostics import (
-    diagnostics_json,
-    note_texts,
-)
+from gridaccord_base.diagnostics import diagnostics_json, note_texts
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     from gridaccord.studies.benefit.result import Benefit
 
-_SHOWN = (
-    "total_cost",
-    "net_cost",
-    "production_cost",
-    "consumer_payments",
-    "shed_mwh",
-    "curtailed_mwh",
-    "co2_t",
-    "co2_shadow_price",
-)
+_SHOWN = ("total_cost", "net_cost", "production_cost", "consumer_payments", "shed_mwh", "curtailed_mwh", "co2_t")
 
 
 def study(
@@ -65,6 +55,7 @@ def study(
     take_out: Annotated[
         bool, typer.Option("--take-out", help="With --benefit: the case has the project, and `changes` take it out.")
     ] = False,
+    details: Details = False,
 ) -> None:
     """Simulate days or years of a market without chains, on many cores, and store the results of every interval."""
     if resume and output is None:
@@ -74,6 +65,7 @@ def study(
         raise typer.BadParameter("--weather, --take-out and investments need --benefit")
     from gridaccord.api.files import new_results_folder
     from gridaccord.api.studies import Study
+    from gridaccord.report.totals import total_texts
     from gridaccord.simulation.security.verdict import security_lines
     from gridaccord.studies.parts.inputs import Inputs, SentScenario
     from gridaccord.studies.parts.jobs import run_study
@@ -100,27 +92,36 @@ def study(
     with _writing(path, say):
         spans = run_study(settings, source.case, folder, inputs, inputs.identity(settings), tasks)
     totals = folder.totals()
+    days = sum(span.days for span in spans)
     summary = {
         "study": settings.name,
-        "days": sum(span.days for span in spans),
+        "days": days,
         "parts": len(spans),
         "seconds": round(time.monotonic() - started_s, 1),
         "folder": str(folder.path),
     }
     security = folder.security_summary()
     diagnostics = folder.diagnostics()
-    show_diagnostics(diagnostic for diagnostic in diagnostics if not diagnostic.is_note)
     if as_json:
+        show_diagnostics(diagnostic for diagnostic in diagnostics if not diagnostic.is_note)
         seams = [seam._asdict() for seam in folder.seams()]
         results = {"totals": totals, "seams": seams, **diagnostics_json(diagnostics), "notes": note_texts(diagnostics)}
         echo(json.dumps(summary | results | {"cost_errors": folder.cost_errors(), "security": security}, indent=2))
     else:
-        show_caution(diagnostics)
-        for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN if name in totals}).items():
-            echo(f"{name:<18} {value}")
-        for line in security_lines(security):
-            echo(line)
-        show_diagnostics((diagnostic for diagnostic in diagnostics if diagnostic.is_note), err=False)
+        currency = settings.market.asset
+        figures = total_texts(totals, currency, [name for name in _SHOWN if name in totals])
+        if "co2_shadow_price" in totals:
+            figures["CO2 shadow price"] = f"{totals['co2_shadow_price']:z,.2f} {currency}/t"
+        length = f"{count_of(days, '[day|days]')} in {count_of(len(spans), '[part|parts]')}"
+        result_line = f"{settings.name}: {length}, simulated without chains ({summary['seconds']} s)"
+        report = shlex.join(["gridaccord", "report", str(path)])
+        sections = [
+            doubt_section(diagnostics),
+            Section([*security_lines(security)], least=1),
+            whole(labelled({"study": result_line, **figures, "folder": str(path), "for a page": report})),
+            *remark_sections(diagnostics),
+        ]
+        show_screen(sections, details=details, command=f"{report} --details")
     settings.strictness.check(diagnostics, folder)
 
 

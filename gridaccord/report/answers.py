@@ -8,6 +8,7 @@ from gridaccord.report.claims import last_resorts, reservations
 from gridaccord.report.figures import Tables
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import doubts
 
 _QUESTIONS = {
@@ -35,9 +36,9 @@ _QUESTIONS = {
 _ANSWERS = {
     "complete": "every interval of the run has ended, with the offers and schedules of every area",
     "optimal": "no other dispatch of the same offers costs less, and the prices fit it",
-    "feasible": "supply meets demand, and no line carries more than its limit",
+    "feasible": "supply meets demand, and no line is overloaded",
     "paid": "every bill follows from schedule, price and meter, and all money adds up",
-    "committed": "every planned unit keeps its limits, and every side payment follows the rule",
+    "committed": "every planned unit keeps its limits, and all uplift follows the rule",
     "proven": "a quorum signed every block, and no copy of a ledger has a different one",
 }
 _ANSWERS_FOR_OWN_REGIONS = {
@@ -50,7 +51,7 @@ _OPTIMAL_FOR_ROWS = (
 )
 _ALSO_FEASIBLE = {
     "outages": ", also after a secured outage of lines",
-    "losses": "; the losses are produced",
+    "losses": "; generation covers losses",
     "voltages": "; the voltages and currents of feeders fit an AC power flow, and keep their limits",
 }
 
@@ -73,7 +74,7 @@ def answer_lines(verification: Verification, tables: Tables, diagnostics: Sequen
         if question == "committed" and not checks:
             continue
         if failed := sum(len(check.failures) for check in checks):
-            answer = f"NO: {failed:,} conditions fail"
+            answer = f"NO: {count_of(failed, '[condition fails|conditions fail]')}"
         elif is_incomplete and question != "proven":
             answer = "unknown: only a part of the run could be checked"
         elif checks:
@@ -90,9 +91,7 @@ def _answers(verification: Verification, tables: Tables) -> dict[str, str]:
     checked = {check.name for check in verification.checks if check.checked}
     claims = dict(_ANSWERS)
     if "positions" in checked:
-        claims["committed"] = (
-            "the positions are optimal and keep the units' limits, and every side payment follows the rule"
-        )
+        claims["committed"] = "the positions are optimal and keep the units' limits, and all uplift follows the rule"
     if "voltages" in checked:
         claims["optimal"] = _OPTIMAL_FOR_ROWS
     # Stores that no check covers may lack energy too.

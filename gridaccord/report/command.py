@@ -7,12 +7,12 @@ gets a page without a verification.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+import shlex
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
-import pyarrow.parquet as pq
 import typer
 
 from actors.fleet.roles import shown_names
@@ -32,7 +32,7 @@ from gridaccord.report.page import page
 from gridaccord.report.security import page_security, read_security_summary
 from gridaccord.report.stores import store_figures
 from gridaccord.report.study import study_lines, study_page, study_summary
-from gridaccord.report.totals import total_lines, totals_json
+from gridaccord.report.totals import total_texts, totals_json
 from gridaccord.runs import codes
 from gridaccord.runs.results.checks.ac import write_ac_check
 from gridaccord.runs.results.checks.audits import Auditors
@@ -45,19 +45,22 @@ from gridaccord.runs.results.performance import write_performance
 from gridaccord.runs.results.production import trusted_market
 from gridaccord.runs.results.tables import FOLDER, StoredTables
 from gridaccord.runs.runner.stored_diagnostics import Origin, has_diagnostics, stored_diagnostics
+from gridaccord.screen import Details, Priority, Section, doubt_section, labelled, remark_sections, show_screen, whole
 from gridaccord.simulation.security.verdict import security_lines
 from gridaccord.strictness import strictness_of
 from gridaccord.studies.adequacy.folder import AdequacyFolder
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
-from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, note_texts, restored
+from gridaccord_base.text import count_of, counted, some_of
 from gridaccord_base.verdicts import doubts
 from topology.ac.check import summary_lines
 
 REPORT = "report.html"
 _FAILURES_SHOWN = 20
-_PRINTED = ("production_cost", "flexed_cost", "stored_value", "total_cost", "shed_mwh", "curtailed_mwh")
+_COSTS = ("total_cost", "production_cost", "flexed_cost", "stored_value")
+_PRINTED = (*_COSTS, "shed_mwh", "missing_mwh", "curtailed_mwh", "spilled_mwh", "co2_t")
 
 RunPath = Annotated[
     Path,
@@ -73,6 +76,7 @@ def report(
     ac: WithAc = False,
     strict: Strict = False,
     accept: Accept = None,
+    details: Details = False,
 ) -> None:
     """Write an HTML report of a run, node or study. Build tables from any ledgers, and verify them independently."""
     strictness = strictness_of(strict, accept)
@@ -81,7 +85,7 @@ def report(
     if StudyFolder(run).exists():
         if ac:
             raise RunError(f"{run}: --ac needs the ledgers of a run; check a study with `Study.simulate(ac=True)`")
-        strictness.check(_report_study(run, as_json), run)
+        strictness.check(_report_study(run, as_json, details), run)
         return
     _check_has_one_market(run)
     show_progress = progress_printer(quiet)
@@ -100,7 +104,7 @@ def report(
         }
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:
-        show(verification, run / REPORT)
+        show(verification, run / REPORT, details)
     if strictness.strict and not has_diagnostics(run, Origin.INPUT):
         problem = "this folder has no diagnostics about its input, so --strict judges only its results"
         show_diagnostics([codes.INPUT_NOT_JUDGED(problem)])
@@ -120,7 +124,7 @@ def _check_has_one_market(folder: Path) -> None:
         raise RunError(f"{folder}: this folder has only samples of adequacy, which have no report; {remedy}")
 
 
-def _report_study(folder: Path, as_json: bool) -> list[Diagnostic]:
+def _report_study(folder: Path, as_json: bool, details: bool) -> list[Diagnostic]:
     """Write and print the report of a study, and return its diagnostics."""
     study = StoredStudy.read(folder, allow_unfinished=True)
     summary = study_summary(study)
@@ -130,13 +134,14 @@ def _report_study(folder: Path, as_json: bool) -> list[Diagnostic]:
     if as_json:
         echo(json.dumps({"report": str(file), **summary}, indent=2, allow_nan=False))
         return diagnostics
-    show_caution(diagnostics)
-    for label, text in study_lines(study, summary):
-        echo(f"{label:<16} {text}")
-    for line in security_lines(summary["security"]):
-        echo(line)
-    show_diagnostics(diagnostics, err=False)
-    _show_paths(file)
+    sections = [
+        doubt_section(diagnostics),
+        Section([*security_lines(summary["security"])], least=1),
+        whole(labelled(dict(study_lines(study, summary)))),
+        *remark_sections(diagnostics),
+        _paths(file),
+    ]
+    show_screen(sections, details=details)
     return diagnostics
 
 
@@ -154,9 +159,8 @@ def create_report(
     show_progress(f"reading the ledgers of {run}")
     record = read_run(run)
     counts = write_record(record)
-    show_progress(
-        f"verifying {len(record.outcomes or record.hub.ended)} intervals on {len(record.folder.chains)} chains"
-    )
+    intervals = count_of(len(record.outcomes or record.hub.ended), "[interval|intervals]")
+    show_progress(f"verifying {intervals} on {count_of(len(record.folder.chains), '[chain|chains]')}")
     verification = verify_record(record, auditors, tasks or DayTasks(show_progress))
     counts |= write_verification(run, verification)
     counts |= write_warnings(record, verification)
@@ -241,50 +245,62 @@ def verdict(verification: Verification) -> dict[str, object]:
     }
 
 
-def show(verification: Verification, file: Path) -> None:
-    """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
-    overview = run_overview(file.parent)
-    tables = StoredTables(file.parent / FOLDER)
-    diagnostics = read_diagnostics(file.parent)
-    show_caution(diagnostics)
-    for label, text in total_lines(overview, _PRINTED, unless_zero=("co2_t", "missing_mwh", "spilled_mwh")):
-        echo(f"{label:<16} {text}")
-    for line in answer_lines(verification, tables, diagnostics):
-        echo(line)
-    for line in security_lines(read_security_summary(file.parent)):
-        echo(line)
+def show(
+    verification: Verification,
+    file: Path,
+    details: bool = False,
+    printed: Collection[Diagnostic] = (),
+    proof: Sequence[str] = (),
+) -> None:
+    """Print the verdict on a run, its totals, and its paths. Only name the diagnostics that are `printed` already."""
+    run = file.parent
+    overview = run_overview(run)
+    tables = StoredTables(run / FOLDER)
+    diagnostics = read_diagnostics(run)
+    ac = read_ac_summary(run)
+    totals = total_texts(overview.totals, overview.currency, _PRINTED)
     if penalties := outage_penalties(tables):
-        echo(f"{'penalties':<16} {penalties:,.2f} {overview.currency} for overloads after secured outages")
-    # With all regions, the answer "optimal" has compared a central solution, which trusts less.
-    if verification.is_apart and verification.joint_optimum:
-        echo(f"{'optimum':<16} {verification.joint_optimum.claim}")
-    for line in filter(None, (verification.trust, verification.on_trust)):
-        echo(f"{'trust':<16} {line}")
-    for line in verification.unchecked:
-        echo(f"{'not checked':<16} {line}")
-    ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()
-    disputed = sorted({row["branch"] for row in ties if row["disputed"]})
-    if disputed:
-        echo(f"{'disputed':<16} the meters at both ends of these tie-lines disagree: {', '.join(disputed)}")
-    suspects = pq.read_table(file.parent / FOLDER / "suspects.parquet", columns=["bus"])["bus"].to_pylist()
-    if suspects:
-        echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
-    if ac := read_ac_summary(file.parent):
-        for line in summary_lines(ac):
-            echo(line)
-    of_ac_lines = {*stored_diagnostics(file.parent, Origin.AC_CHECK)} - {*doubts(diagnostics)}
-    of_input = {*stored_diagnostics(file.parent, Origin.INPUT)}
+        totals["penalties"] = f"{penalties:,.2f} {overview.currency} for overloads after secured outages"
+    # The lines of the AC check have its assumptions.
+    elsewhere = {*printed, *stored_diagnostics(run, Origin.AC_CHECK)}
+    of_input = {*stored_diagnostics(run, Origin.INPUT)}
     # A long list of events is cut, and shed demand matters more than a remark on the input.
-    ranked = sorted(diagnostics, key=lambda diagnostic: (diagnostic.is_note, diagnostic in of_input))
-    show_diagnostics((diagnostic for diagnostic in ranked if diagnostic not in of_ac_lines), err=False)
+    remarks = sorted((remark for remark in diagnostics if remark not in elsewhere), key=of_input.__contains__)
+    above = some_of([*dict.fromkeys(diagnostic.code for diagnostic in (*doubts(printed), *printed))])
+    sections = [
+        doubt_section(diagnostics, printed),
+        whole(answer_lines(verification, tables, diagnostics)),
+        Section([*security_lines(read_security_summary(run))], least=1),
+        Section([*summary_lines(ac)] if ac else [], Priority.HIGH, least=1),
+        whole(f"{label:<16} {text}" for label, text in _reservations(verification, tables)),
+        Section(labelled(totals), Priority.HIGH, least=2),
+        *remark_sections(remarks),
+        whole(labelled({"warned above": above})),
+        whole(proof),
+        _paths(file),
+    ]
+    show_screen(sections, details=details, command=shlex.join(["gridaccord", "report", str(run), "--details"]))
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
         echo(f"error: {failure}", err=True)
     if len(failures) > _FAILURES_SHOWN:
         echo(f"error: and {len(failures) - _FAILURES_SHOWN} more, in {FOLDER}/failures.parquet", err=True)
-    _show_paths(file)
 
 
-def _show_paths(file: Path) -> None:
-    echo(f"{'report':<16} {file}  (open it in a browser)")
-    echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
+def _reservations(verification: Verification, tables: StoredTables) -> Iterator[tuple[str, str]]:
+    """Yield a label and a text for all that the verdict takes on trust or leaves open."""
+    # With all regions, the answer "optimal" has compared a central solution, which trusts less.
+    if verification.is_apart and verification.joint_optimum:
+        yield "optimum", verification.joint_optimum.claim
+    yield from (("trust", line) for line in (verification.trust, verification.on_trust) if line)
+    yield from (("not checked", line) for line in verification.unchecked)
+    ties = tables["tie_lines"].select(["branch", "disputed"]).to_pylist()
+    if disputed := sorted({row["branch"] for row in ties if row["disputed"]}):
+        yield "disputed", counted("[tie-line has|tie-lines have] meters that disagree", disputed)
+    if suspects := {*tables["suspects"]["bus"].to_pylist()}:
+        yield "suspects", f"meters at {count_of(len(suspects), '[bus|buses]')} show too little; the report lists them"
+
+
+def _paths(file: Path) -> Section:
+    tables = f"{file.parent / FOLDER}  (Parquet, for pandas and others)"
+    return Section(labelled({"report": f"{file}  (open it in a browser)", "tables": tables}), Priority.HIGH, least=1)

@@ -17,7 +17,7 @@ from gridaccord.report.network import drawing
 from gridaccord.report.page import page
 from gridaccord.report.security import page_security
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
-from gridaccord.report.totals import page_totals, total_lines, totals_json
+from gridaccord.report.totals import page_totals, total_texts, totals_json
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
 from gridaccord.studies.study_folder.overview import StoredStudy
@@ -59,7 +59,7 @@ def study_summary(study: StoredStudy) -> dict[str, Any]:
 def study_lines(study: StoredStudy, summary: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield a label and a text for each line in the terminal."""
     yield "length", f"{study.overview.hours.sum():,.2f} h"
-    yield from total_lines(study.overview, _PRINTED, unless_zero=("co2_t",))
+    yield from total_texts(study.overview.totals, study.overview.currency, (*_PRINTED, "co2_t")).items()
     if adequacy := summary["adequacy"]:
         yield "LOLE", f"{adequacy['lole_h']:,.2f} ± {adequacy['lole_h_error']:,.2f} h"
         yield "EENS", f"{adequacy['eens_mwh']:,.2f} ± {adequacy['eens_mwh_error']:,.2f} MWh"

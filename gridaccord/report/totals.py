@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from math import isnan
 
 from gridaccord.figures.definitions import FIGURES
 from gridaccord.figures.overview import Overview
+
+_LABELS = {
+    "lmp_weighted": "price",
+    "co2_t": "CO2",
+    "flexed_cost": "cost of demand response",
+    "stored_value": "value of stored energy",
+}
+_RARE = ("flexed_cost", "stored_value", "co2_t", "missing_mwh", "spilled_mwh")
 
 
 def totals_json(overview: Overview) -> dict[str, object]:
@@ -20,11 +28,12 @@ def page_totals(overview: Overview) -> dict[str, object]:
     return {"region_totals": printed.pop("regions"), **printed}
 
 
-def total_lines(overview: Overview, names: Sequence[str], unless_zero: Sequence[str] = ()) -> Iterator[tuple[str, str]]:
-    """Yield a label and a text for each of these figures. Those in `unless_zero` must also be known."""
-    for name in (*names, *unless_zero):
-        total = overview.totals.get(name, float("nan"))
-        if name in names or not (isnan(total) or round(total, 2) == 0):
-            label = "price" if name == "lmp_weighted" else name.removesuffix("_mwh").replace("co2_t", "CO2")
-            text = "unknown" if isnan(total) else f"{total:z,.2f} {FIGURES[name].unit_in(overview.currency)}"
-            yield label.replace("_", " "), text
+def total_texts(totals: Mapping[str, float], currency: str, names: Sequence[str]) -> dict[str, str]:
+    """Return the text of each of these figures, by its label. Rare figures must be known, and not zero."""
+    texts = {}
+    for name in names:
+        total = totals.get(name, float("nan"))
+        if name not in _RARE or not (isnan(total) or round(total, 2) == 0):
+            label = _LABELS.get(name, name.removesuffix("_mwh").replace("_", " "))
+            texts[label] = "unknown" if isnan(total) else f"{total:z,.2f} {FIGURES[name].unit_in(currency)}"
+    return texts

@@ -53,6 +53,12 @@ UNBOUGHT_RESERVES = Code(
     "use a market with `day_ahead`",
     MARKET,
 )
+UNUSED_RESERVE_SERIES = Code(
+    "unused-reserve-series",
+    Kind.UNUSED_INPUT,
+    "the case has a series of required reserve, which only unit commitment uses",
+    "set `commitment` or `day_ahead`",
+)
 QUADRATIC_COST_STEPS = Code(
     "quadratic-cost-steps",
     Kind.INEXACT_RESULT,

@@ -29,8 +29,10 @@ from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.ledgers.reconciliation import differences_of, hub_ledger
 from gridaccord.ledgers.run_ledgers import chain_file, is_region
+from gridaccord.screen import Details, Priority, Section, labelled, show_screen, whole
 from gridaccord.terminal import AsJson, Quiet, echo
 from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import count_of
 
 if TYPE_CHECKING:
     from gridaccord.ledgers.market_audit import MarketAudit
@@ -70,6 +72,7 @@ def audit(
         bool, typer.Option("--bills/--no-bills", help="Compare bills and invoices with meter readings.")
     ] = True,
     checkpoint: CheckpointFile = None,
+    details: Details = False,
 ) -> None:
     """Verify a ledger's certificates, hashes, roots and invariants, and compare its bills, readings and hub.
 
@@ -89,6 +92,7 @@ def audit(
     market = MarketAudit()
     documents = {}
     findings = []
+    sections = []
     for file in files:
         started = time.monotonic()
         report = _audit_file(market, file, read_chain_id(chain_id), trusted, bills=bills, quiet=quiet)
@@ -102,8 +106,7 @@ def audit(
             "seconds": round(seconds, 3),
             "books": asdict(books),
         }
-        if not as_json:
-            _show(report, books, seconds, trusted=chain_id is not None or trusted is not None)
+        sections += _sections(report, books, seconds, trusted=chain_id is not None or trusted is not None)
         if report.finding is not None:
             findings.append(f"{file.parent.name}: {report.finding}" if is_node else str(report.finding))
     optimum = market.optimum()
@@ -111,8 +114,9 @@ def audit(
     if as_json:
         document = {"valid": not findings, "chains": documents} if is_node else documents[files[0].parent.name]
         echo(json.dumps(document | {"joint_optimum": optimum and asdict(optimum)}, indent=2, allow_nan=False))
-    elif optimum:
-        echo(f"{'optimum':<12}  {optimum.claim}")
+    else:
+        verdict = {"result": "NOT valid" if findings else "valid", "optimum": optimum.claim if optimum else ""}
+        show_screen([whole(labelled(verdict)), *sections], details=details, folded="every ledger, its path and speed")
     for finding in () if as_json else findings:
         echo(f"error: {finding}", err=True)
     if findings:
@@ -194,34 +198,41 @@ def read_chain_id(text: str | None) -> bytes | None:
     return value
 
 
-def _show(report: AuditReport, books: _Books, seconds: float, *, trusted: bool) -> None:
+def _sections(report: AuditReport, books: _Books, seconds: float, *, trusted: bool) -> list[Section]:
+    """Return the lines about one ledger. A ledger with a reservation is always shown."""
     first = f"snapshot at height {report.base_height}" if report.base_height else "genesis"
+    sizes = {"[transaction|transactions]": report.transactions, "[reading|readings]": report.readings}
+    content = " and ".join(count_of(count, noun) for noun, count in sizes.items())
+    pruned = f" ({report.readings_pruned:,} pruned)" if report.readings_pruned else ""
     pairs = {
-        "ledger": report.path,
-        "chain": f"{report.chain} {report.chain_id}"
-        + ("" if trusted else " (from the file; check it with --chain-id)"),
-        "verified": f"{first} to height {report.height}, {_rate(report.blocks, 'blocks', seconds)}",
-        "transactions": f"{report.transactions:,}",
-        "certificates": f"{report.certificates:,}",
-        "readings": _rate(report.readings, "readings", seconds) + f"; {report.readings_pruned:,} pruned",
-        **({"scope": report.scope} if report.scope else {}),
-        **({"books": f"not compared: {books.unchecked}"} if books.unchecked else {}),
-        **({"books": _compared(books)} if books.hub_height is not None else {}),
-        "result": "valid" if report.valid else "NOT valid",
+        "chain": f"{report.chain} {report.chain_id}" + ("" if trusted else " (check it with --chain-id)"),
+        "  verified": f"{first} to height {report.height}, with {content}{pruned}",
+        "  scope": report.scope,
+        "  books": f"not compared: {books.unchecked}" if books.unchecked else _compared(books),
     }
-    for name, value in pairs.items():
-        echo(f"{name:<12}  {value}")
-    for difference in books.differences:
-        echo(f"{'difference':<12}  {difference.text}")
     if report.disputed:
-        echo(f"{'disputed':<12}  {report.readings_disputed:,} readings lack their device's signature:")
-        echo("\n".join(f"  {line}" for line in report.disputed))
+        pairs["  disputed"] = count_of(report.readings_disputed, "[reading lacks its|readings lack their] signature")
+    faults = [f"  {'difference':<14} {difference.text}" for difference in books.differences]
+    faults += (f"    {line}" for line in report.disputed)
+    work = {
+        "  ledger": report.path,
+        "  certificates": f"{report.certificates:,}",
+        "  speed": f"{_rate(report.blocks, '[block|blocks]', seconds)}; "
+        + _rate(report.readings, "[reading|readings]", seconds),
+    }
+    has_reservation = bool(faults or report.scope) or not report.valid
+    return [
+        Section(["\n".join(labelled(pairs)), *faults], least=int(has_reservation)),
+        Section(labelled(work), Priority.DETAIL),
+    ]
 
 
 def _compared(books: _Books) -> str:
+    if books.hub_height is None:
+        return ""
     return f"{'differ from' if books.differences else 'agree with'} the hub's up to its height {books.hub_height}"
 
 
 def _rate(number: int, unit: str, seconds: float) -> str:
     rate = f", {number / seconds:,.0f}/s" if number and seconds > 0 else ""
-    return f"{number:,} {unit}{rate}"
+    return count_of(number, unit) + rate

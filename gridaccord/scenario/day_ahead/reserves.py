@@ -82,7 +82,9 @@ def shortfall(planned: Planned, days: Iterable[RegionDay]) -> str:
 def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[Diagnostic]:
     """Yield what a market without day-ahead prices leaves out. A plan still holds the upward reserve of all."""
     if names := [one.id for one in case.commitment.reserves if not (is_planned and one.id == RESERVE[1])]:
-        yield codes.UNBOUGHT_RESERVES.counted("reserves that only a market with day_ahead buys", names)
+        yield codes.UNBOUGHT_RESERVES.counted("required [reserve is|reserves are] not held in this market", names)
+    if not is_planned and RESERVE[1] not in names and any(case.commitment.series.get(RESERVE, ())):
+        yield codes.UNUSED_RESERVE_SERIES("the case's reserve is not held", [RESERVE[1]], "set `commitment` to hold it")
 
 
 def required_parts_w(

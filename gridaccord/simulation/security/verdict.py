@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from gridaccord_base.text import some_of
+from gridaccord_base.text import count_of, counted
 
 _LINES_SHOWN = 5
 _INTACT = ""
@@ -94,8 +94,8 @@ class SecurityLog:
     def _statement(self, failing: set[str], solved_in_ac: int | None) -> str:
         """Return the verdict on the intact grid and the secured outages alone, with its scope."""
         coverage = self._coverage
-        kind = "line outage" if coverage.secured_lines == coverage.secured else "selected outage"
-        scope = f"{coverage.secured:,} {kind}{'s' * (coverage.secured != 1)}"
+        kind = "line" if coverage.secured_lines == coverage.secured else "selected"
+        scope = count_of(coverage.secured, f"{kind} [outage|outages]")
         if _INTACT in failing:
             return "NOT secure: it fails even without an outage"
         if failing:
@@ -117,25 +117,27 @@ class SecurityLog:
     ) -> Iterator[str]:
         outages, secured, cutting_off_demand, unrated, unmonitored, *_ = self._coverage
         if intact := [violation.branch for violation in violations if not violation.outage]:
-            yield f"overloaded branches in the intact grid: {_counted(intact)}"
+            yield _counted("[branch is|branches are] overloaded in the intact grid", intact)
         if intact_fails:
             yield "the intact grid fails the AC check"
-        groups = (True, secured, "secured outages"), (False, outages - secured, "outages that the market leaves out")
-        for is_secured, count, words in groups:
+        harmless = []
+        for is_secured, count, kind in ((True, secured, "secured"), (False, outages - secured, "unsecured")):
             own = [violation for violation in violations if violation.outage and violation.secured == is_secured]
-            overloading = _counted(violation.outage for violation in own if violation.branch)
-            lacking = [violation.outage for violation in own if not violation.branch]
-            if count or own:
-                missing = f"; with missing power: {_counted(lacking)}" if lacking else ""
-                yield f"{words}: {count:,}; with an overload in the DC model: {overloading}{missing}"
+            if overloading := [violation.outage for violation in own if violation.branch]:
+                yield _counted(f"{kind} [outage overloads|outages overload] a line in the DC power flow", overloading)
+            elif count:
+                harmless.append(count_of(count, f"{kind} [outage overloads|outages overload] no line (DC power flow)"))
+            if lacking := [violation.outage for violation in own if not violation.branch]:
+                yield _counted(f"{kind} [outage needs|outages need] more reserve than the units have", lacking)
             if is_secured and failed_in_ac:
-                yield f"secured outages that fail the AC check: {_counted(failed_in_ac)}"
+                yield _counted("secured [outage fails|outages fail] the AC check", failed_in_ac)
         if cutting_off_demand:
-            yield f"outages that cut off demand, which no dispatch can prevent: {cutting_off_demand:,}"
+            yield count_of(cutting_off_demand, "[outage cuts|outages cut] off demand, which no dispatch can prevent")
         if unrated:
-            yield f"branches without a rating, which are not checked: {unrated:,}"
+            yield count_of(unrated, "[branch has|branches have] no rating, so [it is|they are] not checked")
         if unmonitored:
-            yield f"unmonitored branches, which are not checked after an outage: {unmonitored:,}"
+            yield count_of(unmonitored, "unmonitored [branch is|branches are] not checked after an outage")
+        yield from harmless
 
 
 def ac_failures(ac_summary: Mapping[str, Any] | None) -> tuple[Sequence[str], bool, int | None]:
@@ -145,9 +147,8 @@ def ac_failures(ac_summary: Mapping[str, Any] | None) -> tuple[Sequence[str], bo
     return ac_summary["failed_outages"], ac_summary["intact_fails"], ac_summary["solved_outages"]
 
 
-def _counted(names: Iterable[str]) -> str:
-    unique = [*dict.fromkeys(names)]
-    return f"{len(unique):,} ({some_of(unique, 3)})" if unique else "none"
+def _counted(problem: str, names: Iterable[str]) -> str:
+    return counted(problem, [*dict.fromkeys(names)])
 
 
 def _record(start: datetime, violation: Violation, intervals: int) -> dict[str, Any]:
@@ -167,7 +168,7 @@ def security_lines(summary: Mapping[str, Any] | None) -> Iterator[str]:
     for finding in summary["findings"]:
         yield f"  {'found':<14} {finding}"
     rest = len(summary["violations"])
-    for is_secured, label in ((True, "secured"), (False, "left out")):
+    for is_secured, label in ((True, "secured"), (False, "unsecured")):
         worst: dict[str, Mapping[str, Any]] = {}
         for row in summary["violations"]:
             if row["secured"] == is_secured and len(worst) < _LINES_SHOWN:

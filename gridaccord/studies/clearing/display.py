@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
-from functools import partial
 from typing import Any
 
 from rich.console import Console
 from rich.table import Table
 
 from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.screen import (
+    Priority,
+    Section,
+    doubt_section,
+    labelled,
+    remark_sections,
+    show_screen,
+    table_section,
+    whole,
+)
 from gridaccord.simulation.security.verdict import security_lines
 from gridaccord.studies.clearing.coupled import (
+    BranchFlow,
     BranchOverload,
     IntervalResult,
     LimitFlow,
@@ -35,14 +45,14 @@ from gridaccord.studies.clearing.output import records
 from gridaccord.studies.clearing.saved import SavedReport
 from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary, commitment_note
-from gridaccord.terminal import show_caution, show_diagnostics, table_console
+from gridaccord.terminal import echo, show_diagnostics, table_console
 from gridaccord_base.diagnostics import Diagnostic, restored, without
+from gridaccord_base.text import count_of, counted, some_of
 from topology import codes
 from topology.ac.check import summary_lines
 from topology.account import Entry, Use
 from topology.grid import Measure
 from topology.labels import Labels
-from topology.validation import counted
 
 CHANGE = "MWh of change"
 """Takes the place of the currency in a market that keeps a saved dispatch."""
@@ -50,7 +60,9 @@ _WIDTH_OF_FILES = 140
 _TIME_WIDTH = 25
 _LONGEST_UNFOLDED = 24
 _MOST_ROWS = 20
-_CONVENTIONS = (codes.FORMAT_CONVENTION, codes.ZERO_REACTANCE, codes.OUT_OF_SERVICE)
+_MOST_NAMES = 2
+_FOLDED = "conventions, rounds, bytes"
+Controls = Mapping[str, Mapping[str, float]]
 Checks = Mapping[str, Any]
 """The summaries `security` and `ac`, as far as these checks were made."""
 
@@ -69,78 +81,121 @@ def show_account(account: Sequence[Entry]) -> None:
 
 def show_case(facts: Json, warnings: Sequence[Diagnostic]) -> None:
     """Print the facts of a case and its warnings."""
-    console = _console()
     shown = dict(facts)
     sizes = shown["islands"] if isinstance(shown["islands"], list) else []
     shown["islands"] = f"{len(sizes)} (buses: {', '.join(map(str, sizes[:8]))}{', ...' if len(sizes) > 8 else ''})"
-    _show_pairs(console, {key.replace("_", " "): str(value) for key, value in shown.items()})
+    echo("\n".join(labelled({key.replace("_", " "): str(value) for key, value in shown.items()})))
     show_diagnostics(map(restored, warnings), err=False, in_full=True)
 
 
-def show_clear(report: ClearReport, case: str, checks: Checks | None = None) -> None:
-    """Print the verdicts on one interval, and then its tables."""
-    console = _console()
+def show_clear(
+    report: ClearReport,
+    case: str,
+    checks: Checks | None = None,
+    controls: Controls | None = None,
+    details: bool = False,
+) -> None:
+    """Print the summary of one interval, and then the tables that were asked for."""
     result = report.result
-    asset = report.settings.asset if report.saved is None else CHANGE
-    show_caution(map(restored, report.warnings))
-    if saved := report.saved:
-        # The tables below list the overloads, and the check of the redispatch makes the same assumptions.
-        brief = {"security": {**saved.security, "violations": []}, "ac": saved.ac and {**saved.ac, "assumptions": []}}
-        _show_checks(console, brief, "the saved point")
-    _show_checks(console, checks, "after the redispatch" if saved else "")
-    if saved:
-        _show_saved(console, saved, is_secure=bool(report.settings.security))
-    gap_share = "" if result.gap_relative is None else f" ({_relative(result.gap_relative)} of the objective)"
+    settings = report.settings
+    saved = report.saved
+    asset = CHANGE if saved else settings.asset
+    diagnostics = [*map(restored, report.warnings)]
+    # The prices of a redispatch are no money, so the tables of the saved point get their rows.
+    of_prices = Priority.DETAIL if saved else Priority.HIGH
+    overloads = [_named(overload, report.labels) for overload in result.overloads]
+    remedies = _remedies(result.penalties, "these prices", settings, is_secure=bool(settings.security))
+    sections = [
+        doubt_section(diagnostics),
+        *(_saved_sections(saved, is_secure=bool(settings.security)) if saved else ()),
+        *_check_sections(checks, "after the redispatch" if saved else ""),
+        whole(labelled(_main_figures(report, case, asset, details))),
+        Section(labelled(_prices(result, asset)), of_prices),
+        Section([*remedies]),
+        Section(labelled(_further_figures(report, asset, details))),
+        Section(labelled(_controls(result, controls or {}))),
+        Section(labelled(_method(report)), Priority.DETAIL),
+        _listed("[overload remains|overloads remain]", overloads),
+        table_section(_region_lines(result, asset, details), of_prices),
+        table_section(_congested_lines(result, asset), of_prices),
+        *_remark_sections(diagnostics),
+    ]
+    show_screen(sections, details=details, folded=_FOLDED)
+    if report.with_prices:
+        _show_prices(_console(), result, asset, with_voltage=settings.voltage)
+    for name in report.tables:
+        echo("\n".join(["", *_record_lines(records(result, name))]))
+
+
+def _main_figures(report: ClearReport, case: str, asset: str, details: bool) -> dict[str, str]:
+    result = report.result
+    unit = _per_hour(asset)
     pairs = {
+        "result": _verdict(result.gap, unit, is_shed=bool(result.shed), is_violated=bool(result.violations)),
         "case": f"{case} {result.interval.time}".rstrip(),
-        **({"redispatch": f"{sum(map(sum, saved.by_region.values())):,.2f} MW of change"} if saved else {}),
-        **_cost_pairs(result, _per_hour(asset), is_saved=asset == CHANGE),
-        **({"CO2": f"{result.co2_t_per_h:,.2f} t/h"} if result.co2_t_per_h else {}),
-        "certified gap": f"{result.gap:.6f} {_per_hour(asset)}{gap_share}",
     }
-    if report.central is not None:
-        central, difference = report.central, _relative(report.relative_difference)
+    if report.saved:
+        pairs["redispatch"] = f"{sum(map(sum, report.saved.by_region.values())):,.2f} MW of change"
+    pairs |= _cost_pairs(result, unit, is_saved=asset == CHANGE)
+    if central := report.central:
+        difference = _relative(report.relative_difference)
         pairs["central"] = (
-            f"{central.objective:,.2f} {_per_hour(asset)} in {central.seconds:.3f} s, relative difference {difference}"
+            f"{central.objective:,.2f} {unit} in {central.seconds:.3f} s, relative difference {difference}"
         )
-    total = report.bytes_setup + result.bytes_sent
-    pairs |= {
-        "rounds": str(result.rounds),
-        "regions": str(len({region.name for region in result.regions})),
-        "bytes": f"{total:,} ({report.bytes_setup:,} before the first round, hub {result.bytes_by_sender['hub']:,})",
-        "seconds": f"{result.seconds:.3f} on the critical path",
-    }
+    return pairs | {"shed": _powers(result.shed, details), "violated": _powers(result.violations, details)}
+
+
+def _verdict(gap: float, unit: str, *, is_shed: bool, is_violated: bool) -> str:
+    resorts = ["demand is SHED"] * is_shed + ["limits are VIOLATED"] * is_violated
+    served = f"but {' and '.join(resorts)}" if resorts else "and no demand is shed"
+    return f"the dispatch is optimal for its offers within {gap:.6f} {unit}, {served}"
+
+
+def _prices(result: IntervalResult, asset: str) -> dict[str, str]:
+    pairs = {}
     for carrier in result.carriers:
         own, measure = result.of_carrier(carrier), result.measures[carrier]
         low, high, mean = (_per_unit(price, measure) for price in (*own.real_range(), own.lmp_weighted))
         pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
             f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
-    if report.settings.losses:
-        pairs["losses"] = (
-            f"{result.loss_mw:,.3f} MW; their prices leave a surplus of {result.loss_surplus:,.2f} {_per_hour(asset)}"
-        )
-    pairs["convention"] = str(report.settings.convention)
-    pairs["commitment"] = COMMITTED if report.settings.commitment else commitment_note(report.relaxed_minimum)
-    _show_pairs(console, pairs)
-    _show_regions(console, result, asset)
-    _show_congested(console, result, asset)
-    console.print()
+    return pairs
+
+
+def _further_figures(report: ClearReport, asset: str, details: bool) -> dict[str, str]:
+    result = report.result
+    surplus = f"their prices leave a surplus of {result.loss_surplus:,.2f} {_per_hour(asset)}"
+    return {
+        "losses": f"{result.loss_mw:,.3f} MW; {surplus}" if report.settings.losses else "",
+        "CO2": f"{result.co2_t_per_h:,.2f} t/h" if result.co2_t_per_h else "",
+        "curtailed": _powers(result.curtailed, details),
+        "commitment": COMMITTED if report.settings.commitment else commitment_note(report.relaxed_minimum),
+    }
+
+
+def _controls(result: IntervalResult, controls: Controls) -> dict[str, str]:
+    """Return the positions of tap changers and phase shifters, reactive power, and the flows of links."""
+    pairs = {f"tap of {branch}": f"{position:g}" for branch, position in controls.get("taps", {}).items()}
+    pairs |= {f"shift of {branch}": f"{deg:z.3f} degrees" for branch, deg in controls.get("phase_shifts", {}).items()}
+    pairs |= {f"Mvar of {unit}": f"{mvar:.6f}" for unit, mvar in controls.get("reactive_power", {}).items() if mvar}
     measure_at = {price.bus: result.measures[price.carrier] for price in result.prices}
     for link in result.links:
         measure = measure_at[link.to_bus]
-        _line(console, f"{link.name}: {link.flow_mw / measure.mwh_per_unit:.1f} {measure.rate}")
-    for label, powers in (("shed", result.shed), ("curtailed", result.curtailed), ("violated", result.violations)):
-        _line(console, f"{label}: {_powers(powers)}")
-    if result.overloads:
-        console.print()
-        _show_first(console, "remaining overloads", [_named(overload, report.labels) for overload in result.overloads])
-    _show_remedies(console, result.penalties, "these prices", report.settings, is_secure=bool(report.settings.security))
-    if report.with_prices:
-        _show_prices(console, result, asset, with_voltage=report.settings.voltage)
-    for name in report.tables:
-        _show_records(console, records(result, name))
-    _show_warnings(report.warnings)
+        pairs[link.name] = f"{link.flow_mw / measure.mwh_per_unit:.1f} {measure.rate}"
+    return pairs
+
+
+def _method(report: ClearReport) -> dict[str, str]:
+    result = report.result
+    total = report.bytes_setup + result.bytes_sent
+    return {
+        "relative gap": _relative(result.gap_relative),
+        "rounds": str(result.rounds),
+        "regions": str(len({region.name for region in result.regions})),
+        "bytes": f"{total:,} ({report.bytes_setup:,} before the first round, hub {result.bytes_by_sender['hub']:,})",
+        "seconds": f"{result.seconds:.3f} on the critical path",
+        "convention": str(report.settings.convention),
+    }
 
 
 def _per_hour(asset: str) -> str:
@@ -167,33 +222,38 @@ def _cost_pairs(result: IntervalResult | RunSummary, unit: str, period: str = ""
     }
 
 
-def _show_checks(console: Console, checks: Checks | None, heading: str = "") -> None:
+def _check_sections(checks: Checks | None, heading: str = "") -> Iterator[Section]:
     if checks:
-        ac_lines = summary_lines(checks["ac"]) if checks.get("ac") else ()
-        _line(console, "\n".join([heading, *security_lines(checks.get("security")), *ac_lines, ""]).lstrip())
+        yield whole([heading] if heading else [])
+        yield Section([*security_lines(checks.get("security"))], least=1)
+        yield Section([*summary_lines(checks["ac"])] if checks.get("ac") else [], Priority.HIGH, least=1)
 
 
-def _show_remedies(console: Console, penalties: Penalties, prices: str, settings: Settings, *, is_secure: bool) -> None:
+def _remedies(penalties: Penalties, prices: str, settings: Settings, *, is_secure: bool) -> Iterator[str]:
     """Say which penalties set prices, and which of the options that change them are still unset."""
     sizes = {"the value of lost load": penalties.shed + penalties.curtailed, "the violation price": penalties.violated}
     if causes := " and ".join(name for name, money in sizes.items() if money):
         given = {"--value-of-lost-load": settings.value_of_lost_load, "--violation-price": settings.violation_price}
         unset = " and ".join(option for option, price in given.items() if price is None)
-        _line(console, f"penalties set {prices}: {causes}" + (f". Give your own with {unset}" if unset else ""))
+        yield f"penalties set {prices}: {causes}" + (f". Give your own with {unset}" if unset else "")
         if is_secure and not (settings.monitored or settings.monitored_from_kv or settings.emergency_factor):
-            _line(console, "--monitored, --monitored-from-kv and --emergency-factor choose the limits after an outage")
+            yield "--monitored, --monitored-from-kv and --emergency-factor choose the limits after an outage"
 
 
-def _show_first(console: Console, heading: str, rows: Sequence[Record]) -> None:
-    more = f"; the first {_MOST_ROWS} follow, and --json has all" if len(rows) > _MOST_ROWS else ""
-    _line(console, f"{heading}: {len(rows) or 'none'}{more}")
-    _show_records(console, rows[:_MOST_ROWS])
-    console.print()
+def _listed(heading: str, rows: Sequence[Record], priority: Priority = Priority.HIGH) -> Section:
+    """Return a table below the number of its rows, or nothing without rows."""
+    if not rows:
+        return Section([])
+    more = f"; --json has those after the first {_MOST_ROWS}" if len(rows) > _MOST_ROWS else ""
+    lines = [f"  {line}" for line in _record_lines(rows[:_MOST_ROWS])]
+    return Section([count_of(len(rows), heading) + more, "\n".join(lines[:2]), *lines[2:]], priority)
 
 
-def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> None:
-    """Print the worst overloads at the saved point, and the redispatch that the market has found."""
-    show = partial(_show_first, console)
+def _saved_sections(saved: SavedReport, *, is_secure: bool) -> Iterator[Section]:
+    """Yield the verdict on the saved point, its worst overloads, and the redispatch that the market has found."""
+    # The tables below list the overloads, and the check of the redispatch makes the same assumptions.
+    brief = {"security": {**saved.security, "violations": []}, "ac": saved.ac and {**saved.ac, "assumptions": []}}
+    yield from _check_sections(brief, "the saved point")
     labels = Labels(saved.grid)
     ends = {line.id: (line.from_bus, line.to_bus) for line in saved.grid.branches}
     pairs = zip(overload_records(saved), saved.overloads, strict=True)
@@ -206,15 +266,15 @@ def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> Non
         }
         for record, (outage, _, branch, flow_mw, limit_mw, *_) in pairs
     ]
-    show("overloads at the saved point", [one for one in records if not one["outage"]])
-    show("overloads after an outage", after_outage := [one for one in records if one["outage"]])
+    after_outage = [record for record in records if record["outage"]]
+    yield _listed("[overload|overloads] at the saved point", [record for record in records if not record["outage"]])
+    yield _listed("[overload|overloads] after an outage", after_outage)
     if saved.left_out:
-        _line(console, counted("outages that would split the grid", saved.left_out) + "\n")
+        yield Section([counted("[outage|outages] would split the grid", saved.left_out)], Priority.LOW)
     if after_outage and not is_secure:
-        _line(console, "the redispatch ignores outages; add --security n-1 to remove their overloads too\n")
-    show("regions with redispatch", region_records(saved))
-    if saved.redispatch:
-        show("units with redispatch", [one._asdict() for one in saved.redispatch])
+        yield whole(["the redispatch ignores outages; add --security n-1 to remove their overloads too"])
+    yield _listed("[unit is|units are] redispatched", [unit._asdict() for unit in saved.redispatch])
+    yield _listed("[region has|regions have] redispatch", region_records(saved), Priority.LOW)
 
 
 def _per_unit(price_per_mwh: float | None, measure: Measure) -> str:
@@ -226,33 +286,27 @@ def _region_prices(result: IntervalResult, region: RegionResult) -> list[str]:
     return [_money(price) for price in (low, region.lmp_weighted, high)]
 
 
-def _show_regions(console: Console, result: IntervalResult, asset: str) -> None:
+def _region_lines(result: IntervalResult, asset: str, details: bool) -> list[str]:
     lmps = (f"LMP {asset}/MWh min", "weighted", "max")
-    table = _table("region", "buses", "bytes", *lmps, "supply MW", "demand MW", "net export MW")
+    table = _table("region", "buses", *["bytes"] * details, *lmps, "supply MW", "demand MW", "net export MW")
     for region in result.regions:
         prices = _region_prices(result, region)
         powers = (f"{power:.1f}" for power in (region.supply_mw, region.demand_mw, region.net_position_mw))
-        table.add_row(region.label, str(region.buses), f"{region.bytes_sent:,}", *prices, *powers)
-    console.print()
-    console.print(table)
+        table.add_row(region.label, str(region.buses), *[f"{region.bytes_sent:,}"] * details, *prices, *powers)
+    return _lines(table)
 
 
-def _show_congested(console: Console, result: IntervalResult, asset: str) -> None:
+def _congested_lines(result: IntervalResult, asset: str) -> list[str]:
     if not (result.congested or result.outages or result.limits):
-        _line(console, "\ncongested: none")
-        return
+        return ["no line is congested"]
     table = _table("congested", "flow MW", "limit MW", f"shadow price {asset}/MWh")
-    for branch in by_shadow_price(result.congested):
-        limit = "none" if branch.limit_mw is None else f"{branch.limit_mw:.1f}"
-        table.add_row(branch.name, f"{branch.flow_mw:.1f}", limit, f"{branch.shadow_price:.4f}")
-    others: tuple[OutageFlow | LimitFlow, ...] = (*result.outages, *result.limits)
-    for one in others:
+    flows: list[BranchFlow | OutageFlow | LimitFlow] = [*result.congested, *result.outages, *result.limits]
+    for flow in sorted(flows, key=lambda flow: -abs(flow.shadow_price)):
         # The row of a voltage is a weighted sum that means nothing to a reader. Its name has the limit.
-        is_power = not (isinstance(one, LimitFlow) and one.kind == "voltage")
-        powers = (f"{power_mw:.1f}" * is_power for power_mw in (one.flow_mw, one.limit_mw))
-        table.add_row(one.name, *powers, f"{one.shadow_price:.4f}")
-    console.print()
-    console.print(table)
+        is_power = not (isinstance(flow, LimitFlow) and flow.kind == "voltage")
+        powers = ("none" if mw is None else f"{mw:.1f}" * is_power for mw in (flow.flow_mw, flow.limit_mw))
+        table.add_row(flow.name, *powers, f"{flow.shadow_price:.4f}")
+    return _lines(table)
 
 
 def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_voltage: bool) -> None:
@@ -270,9 +324,9 @@ def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_v
         console.print(table)
 
 
-def _show_records(console: Console, rows: Sequence[Record]) -> None:
+def _record_lines(rows: Sequence[Record]) -> list[str]:
     if not rows:
-        return
+        return []
     table = _table(*(column.replace("_mw", " MW").replace("_", " ") for column in rows[0]))
     for column, name in zip(table.columns, rows[0], strict=True):
         # Long ids, such as those of CGMES, must leave room for the numbers.
@@ -281,8 +335,7 @@ def _show_records(console: Console, rows: Sequence[Record]) -> None:
     for row in rows:
         cells = row.values()
         table.add_row(*(f"{cell + 0.0:.3f}" if isinstance(cell, float) else str(cell or "") for cell in cells))
-    console.print()
-    console.print(table)
+    return _lines(table)
 
 
 def interval_heading(regions: Sequence[str], asset: str) -> str:
@@ -303,15 +356,6 @@ def interval_line(result: IntervalResult) -> str:
     return f"{start} {result.seconds:>6.3f}  {prices}  {ties or '-'}{note}"
 
 
-def show_controls(controls: Mapping[str, Mapping[str, float]]) -> None:
-    """Print the positions of tap changers and phase shifters, and the reactive power of the units that use any."""
-    pairs = {f"tap of {branch}": f"{position:g}" for branch, position in controls.get("taps", {}).items()}
-    pairs |= {f"shift of {branch}": f"{deg:z.3f} degrees" for branch, deg in controls.get("phase_shifts", {}).items()}
-    pairs |= {f"Mvar of {unit}": f"{mvar:.6f}" for unit, mvar in controls.get("reactive_power", {}).items() if mvar}
-    if pairs:
-        _show_pairs(_console(), pairs)
-
-
 def show_summary(
     name: str,
     summary: RunSummary,
@@ -319,110 +363,114 @@ def show_summary(
     warnings: Sequence[Diagnostic],
     settings: Settings | None = None,
     checks: Checks | None = None,
+    details: bool = False,
 ) -> None:
-    """Print the totals of a scenario."""
-    console = _console()
-    _line(console, f"\n{name}")
-    show_caution(map(restored, warnings))
-    _show_checks(console, checks)
-    means = ", ".join(f"{name} {_money(mean)}" for name, mean in summary.region_lmp_weighted.items())
-    ties = _energies(summary.tie_hours, "h")
+    """Print the summary of a scenario."""
+    diagnostics = [*map(restored, warnings)]
+    verdict = _verdict(
+        summary.gap_max, _per_hour(asset), is_shed=bool(summary.shed_mwh), is_violated=bool(summary.violation_mwh)
+    )
+    main = {
+        "result": verdict,
+        **_cost_pairs(summary, asset, f" in {summary.hours:g} h", is_saved=asset == CHANGE),
+        "total cost": f"{summary.totals['total_cost']:z,.2f} {asset}" if summary.totals else "",
+        "LMP": f"{' to '.join(map(_money, summary.real_range))} {asset}/MWh",
+        "shed": _total(summary.shed_mwh, details),
+        "violated": _total(summary.violation_mwh, details),
+        "missing": f"{summary.missing_mwh:,.3f} MWh in stores" if summary.missing_mwh else "",
+    }
+    method = {
+        "relative gap": f"at most {_relative(summary.gap_relative_max)}",
+        "rounds": f"mean {summary.rounds_mean:.2f}, max {summary.rounds_max}; "
+        f"one round in {summary.one_round_share:.1%} of the intervals",
+        "bytes": f"{summary.bytes:,} in the rounds, {summary.bytes_setup:,} before the first",
+        "disclosed": f"{summary.disclosed_share:.1%} of the offers on average",
+        "seconds": f"{summary.seconds:.2f} on the critical path",
+        "bytes of plans": f"{summary.day_ahead.bytes:,}" if summary.day_ahead else "",
+        "convention": (settings and settings.convention) or "",
+    }
+    commitment = _day_ahead_pairs(summary.day_ahead, asset) if summary.day_ahead else _commitment_pairs(summary)
+    is_secure = bool(summary.outage_hours)
+    remedies = _remedies(summary.penalties, "the prices of some intervals", settings or Settings(), is_secure=is_secure)
+    sections = [
+        whole(["", name]),
+        doubt_section(diagnostics),
+        *_check_sections(checks),
+        whole(labelled(main)),
+        Section([*remedies]),
+        Section(labelled(_further_totals(summary, asset, details)), Priority.HIGH),
+        Section(labelled(commitment), Priority.HIGH),
+        Section(labelled(method), Priority.DETAIL),
+        *_remark_sections(diagnostics),
+    ]
+    show_screen(sections, details=details, folded=_FOLDED)
+
+
+def _further_totals(summary: RunSummary, asset: str, details: bool) -> dict[str, str]:
+    means = [f"{_money(mean)} in region {name}" for name, mean in summary.region_lmp_weighted.items()]
+    ties = _largest(summary.tie_hours.items(), "h", details)
+    surplus = f"their prices leave a surplus of {summary.loss_surplus:,.2f} {asset}"
+    return {
+        "mean LMP": f"{some_of(means, len(means) if details else 3)}, weighted by demand",
+        "losses": f"{summary.loss_mwh:,.1f} MWh; {surplus}" if summary.loss_mwh else "",
+        "CO2": f"{summary.co2_t:,.2f} t" if summary.co2_t else "",
+        "curtailed": _total(summary.curtailed_mwh, details),
+        "ties bind": f"in {summary.tie_bound_hours:g} of {summary.hours:g} h" + (f": {ties}" if ties else ""),
+        "outages bind": _largest(summary.outage_hours.items(), "h", details),
+        "limits bind": _largest(summary.limit_hours.items(), "h", details),
+        "spilled": f"{summary.spilled_mwh:,.3f} MWh" if round(summary.spilled_mwh, 3) else "",
+    }
+
+
+def _commitment_pairs(summary: RunSummary) -> dict[str, str]:
     commitment = summary.commitment
-    _show_pairs(
-        console,
-        {
-            **_cost_pairs(summary, asset, f" in {summary.hours:g} hours", is_saved=asset == CHANGE),
-            **({"total cost": f"{summary.totals['total_cost']:z,.2f} {asset}"} if summary.totals else {}),
-            **({"CO2": f"{summary.co2_t:,.2f} t"} if summary.co2_t else {}),
-            "certified gap": f"at most {summary.gap_max:.6f} {_per_hour(asset)}, "
-            f"{_relative(summary.gap_relative_max)} of the objective",
-            "rounds": f"mean {summary.rounds_mean:.2f}, max {summary.rounds_max}; "
-            f"one round in {summary.one_round_share:.1%} of the intervals",
-            "bytes": f"{summary.bytes:,} in the rounds, {summary.bytes_setup:,} before the first",
-            "disclosed": f"{summary.disclosed_share:.1%} of the offers on average",
-            "seconds": f"{summary.seconds:.2f} on the critical path",
-            "LMP": f"{' to '.join(map(_money, summary.real_range))} {asset}/MWh, "
-            f"demand-weighted average by region: {means}",
-            "ties bind": f"in {summary.tie_bound_hours:g} of {summary.hours:g} hours" + (f": {ties}" if ties else ""),
-            "curtailed": _total(summary.curtailed_mwh),
-            "shed": _total(summary.shed_mwh),
-            **({"missing": f"{summary.missing_mwh:,.3f} MWh in stores"} if summary.missing_mwh else {}),
-            **({"spilled": f"{summary.spilled_mwh:,.3f} MWh"} if round(summary.spilled_mwh, 3) else {}),
-            "violated": _total(summary.violation_mwh),
-            "commitment": f"{commitment.note}; {commitment.below_minimum_unit_hours:g} of "
-            f"{commitment.running_unit_hours:g} unit-hours of operation were below the published minimum, "
-            f"{commitment.ramp_breaches} ramp breaches",
-        }
-        | _outage_and_loss_pairs(summary, asset)
-        | ({} if summary.day_ahead is None else _day_ahead_pairs(summary.day_ahead, asset)),
-    )
-    _show_remedies(
-        console,
-        summary.penalties,
-        "the prices of some intervals",
-        settings or Settings(),
-        is_secure=bool(summary.outage_hours),
-    )
-    _show_warnings(warnings)
-
-
-def _outage_and_loss_pairs(summary: RunSummary, asset: str) -> dict[str, str]:
-    pairs = {"outages bind": _energies(summary.outage_hours, "h")} if summary.outage_hours else {}
-    if summary.limit_hours:
-        pairs["limits bind"] = _energies(summary.limit_hours, "h")
-    if summary.loss_mwh:
-        pairs["losses"] = (
-            f"{summary.loss_mwh:,.1f} MWh; their prices leave a surplus of {summary.loss_surplus:,.2f} {asset}"
-        )
-    return pairs
+    hours = f"{commitment.below_minimum_unit_hours:g} of {commitment.running_unit_hours:g} unit-hours"
+    ramps = count_of(commitment.ramp_breaches, "[ramp is|ramps are] exceeded")
+    return {"commitment": commitment.note, "limits of units": f"units run below their minimum in {hours}, and {ramps}"}
 
 
 def _day_ahead_pairs(report: DayAheadReport, asset: str) -> dict[str, str]:
     paid = ", ".join(f"{region} {money:,.2f}" for region, money in report.side_payments.items())
     return {
-        "commitment": f"{COMMITTED}; {report.broken_limits} limits broken; {report.bytes:,} bytes published",
+        "commitment": f"{COMMITTED}; {count_of(report.broken_limits, '[limit is|limits are] broken')}",
         "starts": f"{report.starts}; starts and stops cost {report.switching_cost:,.2f} {asset} of the totals above",
-        "side payments": f"{sum(report.side_payments.values()):,.2f} {asset}, by region: {paid}",
+        "uplift": f"{sum(report.side_payments.values()):,.2f} {asset}, by region: {paid}",
+        **({} if report.real_time is None else _real_time_pairs(report.real_time, asset)),
         **{
             f"plan {number}": f"from {one['time']}, {PlanCost(**one)}"
             for number, one in enumerate(report.plans, start=1)
         },
-    } | ({} if report.real_time is None else _real_time_pairs(report.real_time, asset))
+    }
 
 
 def _real_time_pairs(totals: Mapping[str, float], asset: str) -> dict[str, str]:
     money = {name: f"{round(total, 2) + 0.0:,.2f} {asset}" for name, total in totals.items()}
+    starts = count_of(round(totals["quick_starts"]), "unplanned [start|starts]")
     return {
         "day ahead": f"the positions cost {money['planned_cost']}, and earn {money['day_ahead_payments']}",
         "reserves": f"earn {money['reserve_payments']}",
-        "real time": f"deviations cost {money['forecast_error_cost']}; unplanned starts: {totals['quick_starts']:g}",
+        "real time": f"deviations cost {money['forecast_error_cost']}, with {starts}",
     }
 
 
-def _total(energy_mwh: Mapping[str, float]) -> str:
+def _total(energy_mwh: Mapping[str, float], details: bool) -> str:
     if not energy_mwh:
-        return "nothing"
+        return ""
     if (total_mwh := sum(energy_mwh.values())) < 1:
-        energy_kwh = {name: mwh * 1e3 for name, mwh in energy_mwh.items()}
-        return f"{total_mwh * 1e3:,.1f} kWh: {_energies(energy_kwh, 'kWh')}"
+        energy_kwh = [(name, mwh * 1e3) for name, mwh in energy_mwh.items()]
+        return f"{total_mwh * 1e3:,.1f} kWh: {_largest(energy_kwh, 'kWh', details)}"
     total = f"{total_mwh:,.1f} MWh" if total_mwh < 100 else f"{total_mwh / 1e3:,.2f} GWh"
-    return f"{total}: {_energies(energy_mwh, 'MWh')}"
+    return f"{total}: {_largest(energy_mwh.items(), 'MWh', details)}"
 
 
-def _energies(by_name: Mapping[str, float], unit: str) -> str:
-    largest_first = sorted(by_name.items(), key=lambda item: -item[1])
-    return ", ".join(f"{name} {value:,.1f} {unit}" for name, value in largest_first)
+def _largest(amounts: Iterable[tuple[str, float]], unit: str, details: bool, digits: int = 1) -> str:
+    texts = [f"{name} {amount:,.{digits}f} {unit}" for name, amount in sorted(amounts, key=lambda pair: -pair[1])]
+    return some_of(texts, len(texts) if details else _MOST_NAMES)
 
 
-def _powers(powers: Sequence[NamedPower]) -> str:
-    if not powers:
-        return "nothing"
-    total = sum(power.mw for power in powers)
-    more = ""
-    if len(powers) > _MOST_ROWS:
-        more = f" and {len(powers) - _MOST_ROWS:,} smaller ones, which --json has"
-        powers = sorted(powers, key=lambda power: -power.mw)[:_MOST_ROWS]
-    return f"{total:.3f} MW: " + ", ".join(f"{power.name} {power.mw:.3f} MW" for power in powers) + more
+def _powers(powers: Sequence[NamedPower], details: bool) -> str:
+    largest = _largest(((power.name, power.mw) for power in powers), "MW", details, digits=3)
+    return largest and f"{sum(power.mw for power in powers):,.3f} MW: {largest}"
 
 
 def _relative(value: float | None) -> str:
@@ -448,20 +496,12 @@ def _table(first: str, *numbers: str) -> Table:
     return table
 
 
-def _show_pairs(console: Console, pairs: Mapping[str, str]) -> None:
-    width = max(map(len, pairs))
-    for key, value in pairs.items():
-        _line(console, f"{key:<{width}}  {value}")
+def _lines(table: Table) -> list[str]:
+    return ["".join(segment.text for segment in line).rstrip() for line in _console().render_lines(table, pad=False)]
 
 
-def _show_warnings(warnings: Sequence[Diagnostic]) -> None:
+def _remark_sections(diagnostics: Sequence[Diagnostic]) -> list[Section]:
     """The lines of the AC check have its assumptions."""
-    others = without(map(restored, warnings), codes.AC_ASSUMPTION, codes.LOADING_NOT_CHECKED, codes.OUTAGES_NOT_CHECKED)
-    shown = without(others, *_CONVENTIONS)
-    show_diagnostics(shown, err=False)
-    if hidden := len(others) - len(shown):
-        _line(_console(), f"note: `gridaccord validate` says how the file was read ({hidden} more)")
-
-
-def _line(console: Console, text: str) -> None:
-    console.print(text, soft_wrap=True)
+    return remark_sections(
+        without(diagnostics, codes.AC_ASSUMPTION, codes.LOADING_NOT_CHECKED, codes.OUTAGES_NOT_CHECKED)
+    )
