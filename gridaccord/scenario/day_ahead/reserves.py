@@ -36,14 +36,14 @@ def named_holders(case: Case) -> set[str]:
 
 
 def stand_in_holders(case: Case, planned: Collection[str]) -> set[str]:
-    """Return the generators that hold a reserve for which no planned unit, store or named resource counts.
+    """Return the generators that hold a reserve for which no planned unit or named resource counts.
 
-    Such a reserve would be short beside any headroom. `planned` has the ids of the planned units.
+    Such a reserve would be short beside any headroom, or would tie up a store. `planned` has the ids of the planned units.
     """
     named = named_holders(case)
     units = [unit for unit in case.grid.resources if case.grid.carrier_of.get(unit.bus) == ELECTRICITY]
     holders = [(unit.id, unit.bus) for unit in units if unit.id in planned or unit.id in named]
-    holders += ((store.id, store.bus) for store in case.stores if case.grid.carrier_of.get(store.bus) == ELECTRICITY)
+    holders += ((store.id, store.bus) for store in case.stores if store.id in named)
     holders += ((load_name(bus.id), bus.id) for bus in case.grid.buses if load_name(bus.id) in named)
     unheld = {row.id for row in reserve_rows(case)}.difference(*(counted_for(case, *holder) for holder in holders))
     return {

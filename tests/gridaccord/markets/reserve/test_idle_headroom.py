@@ -30,3 +30,10 @@ def test_a_shortage_names_the_units_that_hold_no_reserve():
     diagnostics = with_reserve(60, 50).study().simulate().diagnostics
     (message,) = (diagnostic.message for diagnostic in diagnostics if diagnostic.code == "plan-shortfall")
     assert "by up to 10.000 MW; no reserve comes from gas, because a unit without a minimum" in message
+
+
+def test_a_small_store_does_not_take_the_reserve_from_generators():
+    store = {"add": "store", "id": "small", "bus": "a", "max_mwh": 10, "charge_mw": 5, "discharge_mw": 5}
+    result = with_reserve(0, 30).with_keys(changes=[store]).study().simulate()
+    assert result.reserve_prices["all"].tolist() == [0, 0]
+    assert result.totals["total_cost"] == pytest.approx(160 * 20, abs=0.01)
