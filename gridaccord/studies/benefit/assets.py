@@ -74,11 +74,11 @@ def use_of(change: Change, case: Case, study: StoredStudy) -> Use:
         is_full = (study.line_shadow_prices[columns] >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)
     else:
         dispatch = study.table("dispatch")
-        column, size_mw = _resource(change, case, dispatch.columns)
+        column, size_mw, charge_mw = _resource(change, case, dispatch.columns)
         earnings = study.table("profits")[column].sum()
         power_mw = dispatch[column].clip(lower=0) if change.kind == "store" else dispatch[column].abs()
         full_mw = pd.Series(size_mw, hours.index)
-        is_full = pd.Series(False, hours.index)
+        is_full = -dispatch[column] >= _FULL_SHARE * (charge_mw or inf)
     energy_mwh = float((power_mw * hours).sum())
     is_full |= (full_mw > 0) & (power_mw >= _FULL_SHARE * full_mw)
     full_mwh = float((full_mw * hours).sum())
@@ -151,14 +151,14 @@ def _circuits(change: Change, case: Case) -> list[Branch]:
     return [line for line in circuits if line.in_service] or circuits
 
 
-def _resource(change: Change, case: Case, columns: pd.Index) -> tuple[str, float]:
-    """Return the column of a unit or store in the results, and its highest power."""
+def _resource(change: Change, case: Case, columns: pd.Index) -> tuple[str, float, float]:
+    """Return the column of a unit or store in the results, its highest power, and its highest charging power."""
     if change.kind == "store":
         store = next(store for store in case.stores if store.id == change.id)
-        return store.resource if store.resource in columns else store.id, store.discharge_mw
+        return store.resource if store.resource in columns else store.id, store.discharge_mw, store.charge_mw
     unit = next(unit for unit in case.grid.resources if unit.id == change.id)
     name = case.grid.resource_names[unit.id]
-    return name if name in columns else unit.id, max(unit.max_mw, -unit.min_mw)
+    return name if name in columns else unit.id, max(unit.max_mw, -unit.min_mw), 0.0
 
 
 def _shown(value: object) -> str:

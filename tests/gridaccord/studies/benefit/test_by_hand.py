@@ -242,3 +242,9 @@ def test_a_line_is_at_its_limit_if_that_binds_after_an_outage(rating_mw, full_ho
     """The weaker of two lines limits the trade, because it must carry all power if the other fails."""
     result = valued({"add": "line", "id": "twin", "like": "tie", "rating_mw": rating_mw}, security="n-1")
     assert result.assets.loc["twin", ["energy_mwh", "full_hours"]].tolist() == near([min(rating_mw, 20), full_hours])
+
+
+def test_a_store_is_at_its_limit_while_it_charges_at_full_power():
+    """With the link, the east's price rises from 20 to 50. The store buys at its limit, and sells at half of it."""
+    assets = valued(LINK, STORE | {"discharge_mw": 10}).assets
+    assert assets.loc["hill", ["energy_mwh", "full_hours"]].tolist() == near([5, 1])
