@@ -69,6 +69,7 @@ def study(
     from gridaccord.simulation.security.verdict import security_lines
     from gridaccord.studies.parts.inputs import Inputs, SentScenario
     from gridaccord.studies.parts.jobs import run_study
+    from gridaccord.studies.study_folder.cost_errors import distance_text
     from gridaccord.studies.study_folder.folder import StudyFolder
 
     say = progress_printer(quiet)
@@ -112,6 +113,7 @@ def study(
         figures = total_texts(totals, currency, [name for name in _SHOWN if name in totals])
         if "co2_shadow_price" in totals:
             figures["CO2 shadow price"] = f"{totals['co2_shadow_price']:z,.2f} {currency}/t"
+        figures["the optimum"] = distance_text(folder.cost_errors() or {}, totals["total_cost"], dict(settings))
         length = f"{count_of(days, '[day|days]')} in {count_of(len(spans), '[part|parts]')}"
         result_line = f"{settings.name}: {length}, simulated without chains ({summary['seconds']} s)"
         report = shlex.join(["gridaccord", "report", str(path)])

@@ -7,9 +7,7 @@ from typing import Any, NotRequired, TypedDict
 
 from gridaccord.scenario.scenario import WEEK_H
 from gridaccord.studies import codes
-from gridaccord_base.diagnostics import (
-    Diagnostic,
-)
+from gridaccord_base.diagnostics import Diagnostic
 
 SOURCES = {
     "plans": "gaps of the commitment plans",
@@ -68,6 +66,14 @@ def doubt_about(saving: float, errors: Mapping[str, float], settings: Mapping[st
     problem = f"the saving of {saving:z,.0f} is within its error of {error:,.0f}, so it and the gains may be noise"
     remedy = f"most of that error is from the {SOURCES[source]}: {remedy_for(source, settings)}"
     return codes.SAVING_WITHIN_ERROR(problem, [source], remedy)
+
+
+def distance_text(errors: Mapping[str, Any], total_cost: float, settings: Mapping[str, Any]) -> str:
+    """Return how much cheaper the optimum of the whole period can be, or nothing if that is not notable."""
+    if (error := sum(errors.values())) <= max(_NOTABLE_SHARE * abs(total_cost), errors.get("rounding", 0)):
+        return ""
+    source = max(errors, key=errors.__getitem__)
+    return f"may cost up to {error:,.0f} less, mainly because of the {SOURCES[source]}; {remedy_for(source, settings)}"
 
 
 def first_energy_warnings(saving: float, error: float, stored_value: float) -> list[Diagnostic]:
