@@ -161,11 +161,13 @@ def _compare_books(ledger: Path) -> _Books:
 
 
 def _other_history(ledger: Path, checkpoint: TrustedCheckpoint) -> Finding | None:
-    try:
-        with Store.open(ledger, read_only=True) as store:
+    with Store.open(ledger, read_only=True) as store:
+        try:
             checkpoint.check_ledger(store)
-    except InvalidProof as error:
-        return Finding("blocks", None, "checkpoint", str(error))
+        except InvalidProof as error:
+            if checkpoint.chain_id == store.genesis.chain_id and checkpoint.size < store.first_height:
+                raise  # Erased blocks can neither confirm nor refute a checkpoint, so there is no verdict.
+            return Finding("blocks", None, "checkpoint", str(error))
     return None
 
 
@@ -205,7 +207,7 @@ def _sections(report: AuditReport, books: _Books, seconds: float, *, trusted: bo
     content = " and ".join(count_of(count, noun) for noun, count in sizes.items())
     pruned = f" ({report.readings_pruned:,} pruned)" if report.readings_pruned else ""
     pairs = {
-        "chain": f"{report.chain} {report.chain_id}" + ("" if trusted else " (check it with --chain-id)"),
+        "chain": f"{report.chain} {report.chain_id}" + ("" if trusted else " (from the file; see --chain-id)"),
         "  verified": f"{first} to height {report.height}, with {content}{pruned}",
         "  scope": report.scope,
         "  books": f"not compared: {books.unchecked}" if books.unchecked else _compared(books),

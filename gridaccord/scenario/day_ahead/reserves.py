@@ -38,7 +38,7 @@ def named_holders(case: Case) -> set[str]:
 def stand_in_holders(case: Case, planned: Collection[str]) -> set[str]:
     """Return the generators that hold a reserve for which no planned unit or named resource counts.
 
-    Such a reserve would be short beside any headroom, or would tie up a store. `planned` has the ids of the planned units.
+    Such a reserve would be short or tie up a store, despite headroom. `planned` has the ids of the planned units.
     """
     named = named_holders(case)
     units = [unit for unit in case.grid.resources if case.grid.carrier_of.get(unit.bus) == ELECTRICITY]

@@ -18,7 +18,9 @@ from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from gridaccord.ledgers.market_audit import MarketAudit
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
+from tests.gridaccord.support import gridaccord
 
 START_S, WINDOW_S = TIME_MS // 1000, 4 * QUARTER_S
 
@@ -140,6 +142,16 @@ def test_a_checkpoint_must_not_be_older_than_the_snapshot(good):
         TrustedCheckpoint.of(store).check_ledger(store)
         with pytest.raises(InvalidProof, match="older than the snapshot"):
             replace(TrustedCheckpoint.of(store), size=3).check_ledger(store)
+
+
+def test_a_checkpoint_before_the_snapshot_gives_no_verdict(good, monkeypatch):
+    with Store.open(good[1], read_only=True) as store:
+        old = replace(TrustedCheckpoint.of(store), size=3)
+    monkeypatch.setattr(TrustedCheckpoint, "read", lambda path: old)
+    monkeypatch.setattr(MarketAudit, "audit", lambda *_: audited(*good[:2]))
+    result = gridaccord("audit", good[1], "--checkpoint", "old")
+    assert (result.code, result.out) == (1, "")
+    assert "older than the snapshot, so get a newer one" in result.err
 
 
 def test_dropped_blocks_leave_no_bytes_in_the_files(tmp_path):

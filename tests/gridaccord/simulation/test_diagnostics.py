@@ -41,6 +41,13 @@ def study(tables=None, **keys):
             {"faults": []},
         ),
         ("unbought-reserves", "spin", SPIN, {}, {"day_ahead": True}),
+        (
+            "unused-reserve-series",
+            "all",
+            {"commitment/series": series({"reserve:all": [0, 5]})},
+            {},
+            {"commitment": True},
+        ),
         ("stores-in-one-interval", "lake", {"stores": LAKE}, {"idle_stores": True, "intervals": 1}, {"intervals": 2}),
         ("overload", "north-south", {"rating_mw": 20}, {"violation_price": 100}, {"violation_price": None}),
         (
@@ -74,6 +81,10 @@ def test_a_diagnostic_goes_with_its_cause(code, subject, tables, keys, remedy):
     assert (diagnostic in result.notes, diagnostic in result.warnings) == (diagnostic.is_note, not diagnostic.is_note)
     assert {*map(type, (*result.warnings, *result.notes))} == {str}
     assert code not in codes_of(study(tables, **keys | remedy).simulate().diagnostics)
+
+
+def test_a_reserve_of_zero_is_not_missed():
+    assert study({"commitment/series": series({"reserve:all": [0, 0]})}).simulate().diagnostics == ()
 
 
 def test_stores_that_end_as_they_began_or_fuller_on_request_have_exact_costs():

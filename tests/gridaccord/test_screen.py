@@ -1,0 +1,93 @@
+"""A summary begins with the answer, fits one screen, and says what it leaves out."""
+
+import json
+import shutil
+import textwrap
+
+import pytest
+
+from gridaccord.screen import Section, doubt_section, remark_sections, show_screen
+from gridaccord_base.diagnostics import Code, Kind
+from gridaccord_base.text import count_of, counted
+from tests.examples.support import EXAMPLES
+from tests.gridaccord.markets.support.markets import market_of
+from tests.gridaccord.support import gridaccord
+from topology.csv_folder import write_csv_folder
+
+JANUARY = EXAMPLES / "rts_gmlc/2020-01-27"
+
+
+def rows(text):
+    return sum(len(textwrap.wrap("x" * len(line), 120)) or 1 for line in text.splitlines())
+
+
+def code(name, kind):
+    return Code(name, kind, "", "mend it", ("costs",) * kind.casts_doubt)
+
+
+def test_a_count_chooses_singular_or_plural():
+    sentences = [count_of(count, "[line is|lines are] full [MW]") for count in (0, 1, 1000)]
+    assert sentences == ["0 lines are full [MW]", "1 line is full [MW]", "1,000 lines are full [MW]"]
+    assert counted("[line|lines]", ["[a|b]"]) == "1 line ([a|b])"
+
+
+def test_long_lists_share_the_screen_and_say_that_they_are_cut(capsys):
+    sections = [Section([name] * 50) for name in "ab"]
+    show_screen(sections, details=False)
+    *lines, last = capsys.readouterr().out.splitlines()
+    assert lines == [*"a" * 11, "a  (+38 lines)", *"b" * 10, "b  (+39 lines)"]
+    assert last.endswith("--details adds 77 lines")
+    show_screen(sections, details=True)
+    assert capsys.readouterr().out == "a\n" * 50 + "b\n" * 50
+
+
+def test_no_kind_of_doubt_is_hidden_and_hidden_input_is_named(capsys):
+    diagnostics = [code(f"c{number}", Kind.SUSPECT_INPUT)(f"{name}{number}") for number in range(30) for name in "ab"]
+    diagnostics.append(code("spare", Kind.UNUSED_INPUT)("a column is not used"))
+    show_screen([doubt_section(diagnostics), *remark_sections(diagnostics)], details=False)
+    first, *lines, last = capsys.readouterr().out.splitlines()
+    assert first == "CAUTION: costs may be wrong, because of 60 suspect inputs"
+    assert [line.split()[1] for line in lines] == [f"a{number};" for number in range(30)]
+    assert last.endswith("adds 31 lines (spare)")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", [["clear", "--regions", "12", "--ac"], ["couple", "--hours", "2", "--losses"]])
+def test_a_public_case_fits_and_loses_no_diagnostic(command):
+    arguments = [command[0], JANUARY, "--security", "n-1", "--quiet", *command[1:]]
+    summary = gridaccord(*arguments).out
+    everything = gridaccord(*arguments, "--details").out
+    assert rows(summary) <= 24 < rows(everything)
+    assert summary.index("security ") < summary.index("objective ")
+    assert "critical path" not in summary
+    assert "critical path" in everything
+    for name in ("outage-splits-grid", "n-1-only-branches", "unused-reserve-series"):
+        assert summary.count(name) == everything.count(name) == 1
+
+
+@pytest.mark.slow
+def test_a_run_prints_a_warning_once_and_its_audit_begins_with_the_result(tmp_path):
+    shutil.copytree(EXAMPLES / "five_buses/grid", tmp_path / "grid")
+    keys = {"case": "grid", "intervals": 1, "organizations": 1, "security": "n-1", "devices": {"meters": 20}}
+    (tmp_path / "day.yaml").write_text(json.dumps({"name": "day", **keys}))
+    run = gridaccord("run", tmp_path / "day.yaml", "--in-process", "-o", tmp_path / "run")
+    assert run.out.startswith("verified")
+    assert rows(run.out) <= 24
+    assert (run.out + run.err).count("[event: n-1-only-branches]") == 1
+    assert "n-1-only-branches" in run.out
+    node = next(tmp_path.glob("run/consortium/*/chains")).parent
+    assert gridaccord("audit", node).out.split()[:3] == ["result", "valid", "optimum"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("look_ahead_h", "total"), [(0, "360,000.00"), (168, "294,000.00")])
+def test_a_study_says_how_far_the_optimum_can_be(tmp_path, look_ahead_h, total):
+    """Coal saves 72,000 a day, so its start for 150,000 pays back only on the third day."""
+    units = {"coal": ("a", "coal", 50, 120, 0, 20), "gas": ("a", "gas", 0, 200, 0, 50)}
+    market = market_of({"a": "A"}, units, {"demand:a": [100] * 72}, starts={"coal": 150_000})
+    write_csv_folder(market.study().case, tmp_path / "grid")
+    keys = {"case": "grid", "commitment": True, "look_ahead_h": look_ahead_h, "devices": {"flexible_share": 0}}
+    (tmp_path / "days.yaml").write_text(json.dumps({"name": "days", **keys}))
+    summary = gridaccord("study", tmp_path / "days.yaml", "--workers", "1", "-o", tmp_path / "out").out
+    assert f"{total} EUR" in summary
+    assert ("may cost up to 66,000 less, mainly because of the short sight" in summary) == (look_ahead_h == 0)
