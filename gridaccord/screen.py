@@ -111,7 +111,7 @@ def _text(sections: Sequence[Section], counts: Sequence[int], folded: str, comma
             lines[-1] += f"  (+{count_of(len(entries) - count, '[line|lines]')})"
     if hidden:
         names = [*dict.fromkeys(entry.code for entry in hidden if isinstance(entry, Diagnostic))]
-        names = [name for name in names if not any(name in line for line in lines)]
+        names = [name for name in names if not any(f": {name}]" in line for line in lines)]
         subjects = "; ".join(filter(None, (folded, some_of(names))))
         added = f"{command} adds {count_of(len(hidden), '[line|lines]')}"
         lines += labelled({"more": f"{added} ({subjects})" if subjects else added})
