@@ -15,8 +15,8 @@ const CHECK_MEANINGS = {
   balance: "injections sum to zero",
   limits: "no line exceeds its limit",
   outages: "after any one secured outage of lines, no monitored line exceeds its emergency rating",
-  losses: "each area produces the losses of its lines",
-  voltages: "the stated voltages fit each bus's AC balance and keep their limits, and the priced rows are true there",
+  losses: "generation covers the losses of each area's lines",
+  voltages: "the stated voltages fit each bus's AC balance and keep their limits, and the priced constraints hold there",
   shadow_prices: "only lines at their limit have a shadow price",
   prices: "prices follow from the energy price and the shadow prices",
   acceptance: "no resource could earn more with a different schedule at its price",
@@ -36,7 +36,7 @@ const CHECK_MEANINGS = {
   unit_limits: checkNamed("positions")
     ? "day-ahead positions keep each unit's minimum, maximum and ramps; ramps in real time are not checked"
     : "schedules keep each unit's minimum, maximum and ramps, and leave the reserve free",
-  side_payments: "side payments follow from costs, schedules and meters, and sum to zero",
+  side_payments: "uplift follows from costs, schedules and meters, and sums to zero",
   audits: "every chain is valid from its genesis, block by block",
   tips: "no copy of a ledger has a different block, as far as it goes",
   complete: "a finished run has all its intervals, offers and schedules",
@@ -48,7 +48,7 @@ const MEANINGS_WITH_LAST_RESORTS = {
   balance: CHECK_MEANINGS.balance,
   limits: "the market knew of no overload without a penalty",
   outages: "each overload after a secured outage has its penalty",
-  voltages: "the stated voltages fit each bus's AC balance, and the priced rows are true there",
+  voltages: "the stated voltages fit each bus's AC balance, and the priced constraints hold there",
 };
 
 // Money.
@@ -147,7 +147,7 @@ function showBills() {
   // Contracts, deviations and suspended intervals move money between areas without a part of their own in `transfers`.
   const unexplained = ({ settled: paid, ...parts }) => Math.abs(paid - sum(Object.values(parts)));
   const isMixed = DATA.two_stages || DATA.regions.some((region) => unexplained(DATA.transfers[region]) >= 1e4);
-  const rent = `remainder: congestion rent${hasLinks ? " without links" : ""}${DATA.losses.length ? " and surplus of losses" : ""}`;
+  const rent = `remainder: congestion rent${hasLinks ? " without links" : ""}${DATA.losses.length ? " and loss surplus" : ""}`;
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
     grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [isMixed ? "remainder" : rent, "", ...left]),
@@ -177,7 +177,7 @@ function showVerdict() {
   const scope = DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : "";
   const passed = `${warning ? `⚠ ${warning}; rules` : "✓"} verified${scope}: ${number(checked)} conditions hold`;
   verdict.className = `verdict ${failed || !checked ? "bad" : warning ? "warned" : "good"}`;
-  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : passed);
+  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions ${failed === 1 ? "does" : "do"} not hold` : passed);
 }
 
 function showAgreement() {
@@ -192,7 +192,7 @@ function showAgreement() {
     money("Cost of accepted bids", "cost_eur", energy(objective), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
     money("Settled between areas", "moved_eur", moved / MICRO, "paid between their chains"),
     tile("Bills", ["bills", bills], number(bills), "", hasPassed("bills") && hasPassed("bills_paid") ? "verified to the micro-unit" : "not verified"),
-    tile("Distance from the optimum", ["optimum_worst", optimum ? optimum.worst : ""], optimum ? exponent(optimum.worst) : "–", "", optimum ? `relative, in the worst coupled interval, for the same offers${DATA.feeders ? " and rows; the AC optimum may differ" : ""}` : "not checked"));
+    tile("Distance from the optimum", ["optimum_worst", optimum ? optimum.worst : ""], optimum ? exponent(optimum.worst) : "–", "", optimum ? `relative, in the worst coupled interval, for the same offers${DATA.feeders ? " and constraints; the AC optimum may differ" : ""}` : "not checked"));
   if (labels.length) showPace();
   const rows = DATA.blocks.map((chain) => [chain.chain, number(chain.blocks), number(chain.transactions), number(chain.payload_bytes / 1000), number(chain.median_step_s, 2), number(chain.longest_step_s, 1),
     Object.entries(chain.signed).map(([name, count]) => `${name} ${percent(count / chain.certificates)}`).join(", ")]);
@@ -253,15 +253,15 @@ function showProof() {
     failures.length ? [el("h3", {}, "Failures"), grid(["check", "interval", "area", "element", "problem"], failures, "ttttt")] : []);
   const chains = DATA.chains.map((chain) => [
     chain.chain, el("code", { title: chain.chain_id }, `${chain.chain_id.slice(0, 16)}…`), number(chain.height), el("code", { title: chain.tip }, `${chain.tip.slice(0, 16)}…`),
-    el("span", { class: chain.valid ? "good-text" : "bad-text" }, chain.valid ? `✓ ${number(chain.certificates)} certificates` : `✗ ${chain.finding}`),
-    `${chain.agreeing.join(", ")} (the shortest has ${number(chain.common_height)} blocks)`,
+    el("span", { class: chain.valid ? "good-text" : "bad-text" }, chain.valid ? `✓ ${plural(chain.certificates, "certificate")}` : `✗ ${chain.finding}`),
+    `${chain.agreeing.join(", ")} (the shortest has ${plural(chain.common_height, "block")})`,
   ]);
   put("chains", grid(["chain", "id", "height", "tip", "audit from genesis", "ledgers that agree"], chains, "ttnttt"));
 }
 
 function showColumns() {
   put("columns", DATA.columns.map((one) => el("details", { id: `table-${one.table}` }, [
-    el("summary", {}, [el("code", {}, `${one.table}.parquet`), el("span", { class: "soft" }, `  ${number(one.rows)} rows, ${one.row}`)]),
+    el("summary", {}, [el("code", {}, `${one.table}.parquet`), el("span", { class: "soft" }, `  ${plural(one.rows, "row")}, ${one.row}`)]),
     grid(["column", "unit", "meaning"], one.columns.map((column) => [el("code", {}, column.name), column.unit.replace("EUR", CURRENCY), column.meaning.replace("EUR", CURRENCY)]), "ttt"),
   ])));
 }

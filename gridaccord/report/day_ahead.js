@@ -22,7 +22,7 @@ function showTwoStages() {
     return { kind, ...one, missed: energy(errors) };
   }).sort((one, other) => other.missed - one.missed);
   put("real-time-tiles",
-    money("Planned cost", "planned_eur", energy(planned), "of the positions: production, starts and flexed demand"),
+    money("Planned cost", "planned_eur", energy(planned), "of the positions: production, starts and demand response"),
     money("Actual cost", "actual_eur", energy(actual), "of the schedules; energy not served does not count"),
     money("Cost of forecast errors", "forecast_error_eur", energy(extra), "actual less planned; more wind than expected can make it negative"),
     forecasts.filter((one) => one.missed).slice(0, 2).map((one) => tile(`Error of ${name(one.kind)}`, [`error_mwh/${one.kind}`, one.missed],
@@ -65,10 +65,10 @@ function showDayAhead() {
   } else put("running", note("No planned unit ran."));
   const scale = moneyScale(regions.flatMap((region) => [areas[region].switching_micro, areas[region].paid_micro]));
   const figure = (name, region) => ({ "data-figure": `${name}/${region}`, "data-value": areas[region][name] });
-  put("day-ahead-areas", grid(["area", "units that ran", "starts", `starts and stops, ${scale.unit}`, `side payments, ${scale.unit}`], regions.map((region) => [
+  put("day-ahead-areas", grid(["area", "units that ran", "starts", `starts and stops, ${scale.unit}`, `uplift, ${scale.unit}`], regions.map((region) => [
     area(region), number(ran(region).length), el("span", figure("starts", region), number(areas[region].starts)),
     scale.cell(areas[region].switching_micro), scale.cell(areas[region].paid_micro, figure("paid_micro", region)),
   ]), "tnnnn"));
   const largest = paid.slice(0, PAID_UNITS_SHOWN).map((one) => [ownName(one.unit), area(one.region), scale.cell(one.micro)]);
-  put("side-payments", largest.length ? grid(["unit", "area", scale.unit], largest, "ttn") : note("No side payment has been made."));
+  put("side-payments", largest.length ? grid(["unit", "area", scale.unit], largest, "ttn") : note("No uplift has been paid."));
 }

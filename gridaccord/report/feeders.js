@@ -58,7 +58,7 @@ function showFeeders() {
   slider.max = labels.length - 1;
   slider.addEventListener("input", () => choose(Number(slider.value)));
   put("feeder-note", count > drawn.length ? `Of ${plural(count, "feeder")}, these ${drawn.length} curtailed most. The table of voltages has all. ` : "",
-    below_floor ? `At times, ${plural(below_floor, "connection")} got less than the floor of imports or exports, which was not safe.` : "");
+    below_floor ? `At times, ${plural(below_floor, "connection")} got less than the floor of imports or exports, because the floor was not safe.` : "");
   choices("feeder-choice", drawn.map((feeder) => [feeder.name, () => fit("feeder", (width) => drawFeeder(feeder, width))]));
   if (!curtailed.length) return put("curtailed", note("Nobody in a feeder was curtailed."));
   const kwh = (mwh) => number(mwh * 1000, mwh < 1 ? 1 : 0), lost = sum(curtailed.map((one) => one.mwh));

@@ -29,10 +29,10 @@ function showHead() {
 }
 
 function congestionCauses() {
-  if (STUDY) return "with a limit of the grid that binds";
-  const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`;
+  if (STUDY) return "with a binding grid limit";
+  const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} ${DATA.lines.binding === 1 ? "reaches" : "reach"} a limit`;
   const outages = DATA.outages.length ? [`${plural(DATA.outages.length, "outage")} would fill${DATA.outage_penalties ? " or overload" : ""} a line`] : [];
-  const limits = Object.entries(DATA.limits).map(([kind, count]) => `${plural(count, `${kind} limit`)} bind${count === 1 ? "s" : ""}`);
+  const limits = Object.entries(DATA.limits).map(([kind, count]) => plural(count, `${kind} limit binds`, `${kind} limits bind`));
   return [lines, ...outages, ...limits].join("; ");
 }
 
@@ -45,7 +45,7 @@ function showTiles() {
   const inHours = (value) => number(value, value % 1 ? (value < 0.1 ? 3 : 1) : 0);
   const emitted = TOTALS.co2_t ? ["; it emits ", el("data", { "data-figure": "co2_t", "data-value": TOTALS.co2_t }, number(TOTALS.co2_t)), " t CO₂"] : [];
   put("tiles",
-    markedIfDoubtful(money("Total cost", "total_cost_eur", TOTALS.total_cost_eur, "with flexed and shed demand, and stored energy"), "costs"),
+    markedIfDoubtful(money("Total cost", "total_cost_eur", TOTALS.total_cost_eur, "with demand response, load shedding and stored energy"), "costs"),
     markedIfDoubtful(money("Production cost", "production_eur", TOTALS.production_cost_eur, ["fuel and other costs of production", ...emitted]), "costs", ...(TOTALS.co2_t ? ["emissions"] : [])),
     markedIfDoubtful(tile(`Average price${electric}`, ["lmp_weighted", TOTALS.lmp_weighted], number(TOTALS.lmp_weighted, 2), PER_MWH, "demand-weighted average LMP"), "prices"),
     markedIfDoubtful(tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", PER_MWH, `lowest and highest ${STUDY && !DATA.has_map ? "price of an area" : "LMP of all buses"}`), "prices"),
@@ -237,7 +237,7 @@ function showInterval() {
     return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(0 - (DATA.mix[region]?.load?.[chosen] ?? 0)), scaled(made), scaled(out)];
   });
   const lines = (DATA.congested?.[chosen] ?? []).map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, scaled(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
-  const without = interval.excluded?.length ? `Excluded, with a market of its own: ${interval.excluded.map(area).join(", ")}.` : "";
+  const without = interval.excluded?.length ? `${plural(interval.excluded.length, "area was excluded and cleared its own market", "areas were excluded and cleared their own markets")} (${interval.excluded.map(area).join(", ")}).` : "";
   put("interval",
     grid(["area", PER_MWH, `demand ${POWER.unit}`, `supply ${POWER.unit}`, `export ${POWER.unit}`], rows, "snnnn"),
     STUDY || interval.coupled ? (without ? note(without) : []) : note("Not coupled: every area cleared its own market."),

@@ -82,7 +82,7 @@ function showNetwork() {
   const slider = document.getElementById("network-slider"), others = NETWORK.buses.length - NETWORK.located;
   slider.max = labels.length - 1;
   slider.addEventListener("input", () => choose(Number(slider.value)));
-  put("network-note", NETWORK.located ? `Buses are at their coordinates${others ? `, or else beside a neighbour (${number(others)})` : ""}.` : "Coordinates are not available, so the drawing is schematic.",
+  put("network-note", NETWORK.located ? `Buses are at their coordinates${others ? `; ${plural(others, "bus has none and is", "buses have none and are")} drawn beside a neighbour` : ""}.` : "Coordinates are not available, so the drawing is schematic.",
     " The width of a line shows its flow, and the colour its loading.");
   choices("network-choice", [...(DATA.ac ? [AC_VIEW] : []), MARKET_VIEW].map((view) => [view.name, () => fit("network", (width) => drawNetwork(view, width))]));
 }

@@ -43,7 +43,7 @@ function showSecurity() {
     violationTable("Intact grid and secured outages", true),
     penalties ? note(["The market accepted overloads after outages for penalties of ", figure("outage_penalties", penalties, number(penalties)), ` ${CURRENCY}. Penalties are no part of the production cost, but can set prices.`]) : [],
     violationTable("Outages that the market leaves out", false),
-    omitted ? note(withCode(`The table \`security_violations\` has ${number(omitted)} smaller findings too.`)) : []);
+    omitted ? note(withCode(`The table \`security_violations\` has ${plural(omitted, "smaller finding")} too.`)) : []);
   for (const heading of document.querySelectorAll("#h-areas, #buses > .titled, #h-loading")) {
     heading.after(note("These are the flows of the intact grid, before any of the outages under Security."));
   }

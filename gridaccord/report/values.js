@@ -20,7 +20,7 @@ const put = (id, ...children) => document.getElementById(id).replaceChildren(...
 const note = (text) => el("p", { class: "note" }, text);
 const known = (value) => value !== null && value !== undefined;
 const sum = (values) => values.reduce((total, value) => total + (value || 0), 0);
-const plural = (count, word) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
+const plural = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`;
 
 // Numbers.
 

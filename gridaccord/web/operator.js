@@ -40,7 +40,7 @@ function showMoney(nodes) {
   put("accounts", el("div", { class: "rows" }, grid(["Account", "State", "Balance", "Unpaid bills", "Free"], accounts.map((row) => [
     `${row.chain}:${row.owner} (${row.asset})`, state(row), ...[row.balance_micro, row.debt_micro, row.free_micro].map(units)]), "tsnnn")),
   newest(chains.map((chain) => [chain.name, chain])).flatMap((chain) => [
-    chain.more_short_accounts ? note(`${number(chain.more_short_accounts)} more accounts in ${chain.name} are low.`) : [],
+    chain.more_short_accounts ? note(`In ${chain.name}, ${plural(chain.more_short_accounts, "more account is", "more accounts are")} low.`) : [],
     chain.unsettled_micro ? note(`For suspended intervals, ${chain.name} still ${chain.unsettled_micro > 0 ? "expects" : "holds back"} ${units(Math.abs(chain.unsettled_micro))}.`) : [],
     chain.surplus_micro ? note(`A surplus of ${units(chain.surplus_micro)} can be paid out in ${chain.name}.`) : []].flat()));
 }

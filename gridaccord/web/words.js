@@ -27,7 +27,7 @@ function inWords(contract, asset, unitWh) {
   const units = {
     price: (value) => `${exact((value * unitWh) / 1e12, 2)} ${asset} per ${prefix}Wh`, money: (value) => `${exact(value / 1e6, 2)} ${asset}`,
     energy: (value) => `${exact(value / unitWh)} ${prefix}Wh`, power: (value) => `${exact(value / unitWh)} ${prefix}W`,
-    hour: (value) => `${two(value)}:00`, days: (value) => `${exact(value / 86400)} days`, share: (value) => `${exact(value / 1e4)} %`,
+    hour: (value) => `${two(value)}:00`, days: (value) => (value === 86400 ? "day" : `${exact(value / 86400)} days`), share: (value) => `${exact(value / 1e4)} %`,
   };
   // A further value could hide a fact of the same name, and so change the meaning of the formula.
   if (!sentences || ![...values.keys()].every((name) => sentences.join().includes(`{${name}:`))) return null;
@@ -50,7 +50,7 @@ function contractFacts(one, asset, unitWh, dayText, moneyText) {
     !words && ["Own formula", [el("code", {}, one.formula), note(`It gives the payment for each interval. Money is in millionths of ${asset}, prices are per MWh, and "billed" is the market's bill.`)]],
     !words && one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
     (one.payerDeposit || one.payeeDeposit) && ["Deposits", `${one.payer}: ${moneyText(one.payerDeposit)}; ${one.payee}: ${moneyText(one.payeeDeposit)}`],
-    ["Notice", `${number(Number(one.notice) / 86400, Number(one.notice) % 86400 ? 2 : 0)} days`],
+    ["Notice", Number(one.notice) % 86400 ? `${number(Number(one.notice) / 86400, 2)} days` : plural(Number(one.notice) / 86400, "day")],
     one.owed && ["Debt", `${one.owed > 0n ? one.payer : one.payee} owes ${moneyText(abs(one.owed))}`],
   ]);
 }
