@@ -98,7 +98,7 @@ def ledger_note(folder: Path, *, is_restored: bool) -> Diagnostic | None:
     with open_view(ledger_path(folder)) as view:
         last = SupplyBooks.of(view).last_number(SUPPLIER)
     remedy = codes.LAST_RESTORED_INVOICE.remedy
-    return codes.LAST_RESTORED_INVOICE(f"the ledger ends with number {last}", [str(last)], remedy)
+    return codes.LAST_RESTORED_INVOICE(f"the ledger ends with invoice number {last}", [str(last)], remedy)
 
 
 def _copy(backup: Path, prefix: str, target: Path, identity: Path | None) -> None:

@@ -159,7 +159,7 @@ PERIOD_SKIPPED = Code(
 PREVIEW_WOULD_STOP = Code(
     "preview-would-stop",
     Kind.EVENT,
-    "a preview has passed over an error that stops final invoices",
+    "a preview has skipped an error that stops final invoices",
     "correct the meter files, or give the options that the message names",
 )
 SOLE_INVOICE_VALIDATOR = Code(
@@ -350,7 +350,7 @@ PAYMENTS_NOT_READ = Code(
 REPLACEMENT_ORDERED_IN_FULL = Code(
     "replacement-ordered-in-full",
     Kind.SUSPECT_INPUT,
-    "an order has all of a new invoice, although the replaced one may be settled",
+    "a bank order covers a new invoice in full, although the replaced invoice may be settled",
     "add the old invoice's payment to payments.csv",
     ("payments",),
 )
@@ -400,7 +400,7 @@ ORDER_TOO_HIGH = Code(
 MANDATE_CHANGED = Code(
     "mandate-changed",
     Kind.EVENT,
-    "an invoice was printed again, because a mandate has come or gone",
+    "an invoice was printed again, because a direct debit mandate was added or removed",
     "pass on the new page",
 )
 CURRENCY_WITHOUT_SEPA = Code(

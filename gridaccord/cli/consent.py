@@ -32,7 +32,7 @@ from gridaccord.ledgers.verify import time as time_text
 from gridaccord.terminal import echo
 from gridaccord.web.holders import Series
 from gridaccord.web.visitor import Eventful, LinkError, Visitor
-from gridaccord_base.text import printable
+from gridaccord_base.text import count_of, printable
 
 
 def consent() -> None:
@@ -125,7 +125,8 @@ def read(
     (output / "readings.jsonl").write_text("".join(lines), encoding="utf-8")
     with (output / "readings.csv").open("w", encoding="utf-8", newline="") as stream:
         csv.writer(stream, lineterminator="\n").writerows(_table([readings[key] for key in sorted(readings)], events))
-    echo(f"{output / 'readings.csv'}: {len(readings):,} readings, proven on the chain {reader.chain_id.hex()}")
+    count = count_of(len(readings), "[reading|readings]")
+    echo(f"{output / 'readings.csv'}: {count}, proven on the chain {reader.chain_id.hex()}")
 
 
 def _table(readings: Sequence[Reading], events: Sequence[Eventful]) -> Iterator[Sequence[object]]:

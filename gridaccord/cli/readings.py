@@ -50,6 +50,7 @@ from gridaccord.terminal import (
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.quantities import QuantityError, read_quantity
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError
 from topology.tables.text import DateOrder, DecimalMark
 
@@ -377,8 +378,8 @@ def _amendments(ledger: RegionLedger, device: str, from_s: int, until_s: int) ->
     with ledger.meters() as (_, facts):
         marks = amendments_of(facts.view, device)
     if times_s := marks["at_s"][(marks["until_s"] > from_s) & (marks["at_s"] < until_s)].tolist():
-        amended = f"{device} has {len(times_s):,} amendments, {time_text(times_s[0])} to {time_text(times_s[-1])}"
-        problem = f"{amended}, which invoices use instead of readings"
+        amended = f"{device} has {count_of(len(times_s), '[amendment|amendments]')}, {time_text(times_s[0])}"
+        problem = f"{amended} to {time_text(times_s[-1])}, which invoices use instead of readings"
         yield codes.READINGS_AMENDED(problem, device, codes.READINGS_AMENDED.remedy)
 
 

@@ -75,14 +75,16 @@ class Languages:
         for file in (self._files[name] for name in dict.fromkeys((base, code)) if name in self._files):
             stated = _words_in(file)
             if unused := [repr(phrase) for phrase in stated if phrase not in phrases]:
-                self._warn(UNUSED_KEY.counted("phrases that no page has", unused).at(f"{LANGUAGES}/{file.name}"))
+                self._warn(
+                    UNUSED_KEY.counted("[phrase is|phrases are] on no page", unused).at(f"{LANGUAGES}/{file.name}")
+                )
             words |= {phrase: text for phrase, text in stated.items() if phrase in phrases}
             _check(words, str(file))
         # Only invoices on a market have these phrases, and the files of earlier releases lack them.
         needed = (phrase for phrase in phrases if not phrase.lower().endswith(("contract", "market account")))
         if base != "en" and (missing := [repr(phrase) for phrase in needed if phrase not in words]):
-            problem = f"{LANGUAGES}/{code}.yaml: {counted('missing phrases, which stay English', missing)}"
-            self._warn(codes.MISSING_TRANSLATION(problem, code))
+            problem = counted("[phrase is|phrases are] missing, so [it stays|they stay] English", missing)
+            self._warn(codes.MISSING_TRANSLATION(problem, code).at(f"{LANGUAGES}/{code}.yaml"))
         texts = {key: self._text(key, value, code) for key, value in self._settings if isinstance(value, dict)}
         if tax := texts["tax_name"]:
             usual = words.get("VAT", "VAT")

@@ -179,7 +179,7 @@ def _rival_accounts(table: Table, supplies: Sequence[Supply]) -> Iterator[Diagno
             if cell and supply.until_s == FOREVER_S:
                 stated[supply.customer].add("".join(cell.upper().split()))
         if customers := [customer for customer, cells in stated.items() if len(cells) > 1]:
-            problem = f"customers whose running contracts differ in `{column}`"
+            problem = f"[customer has|customers have] running contracts that differ in `{column}`"
             remedy = "the latest row counts for all, so give each account its own customer id"
             yield codes.RIVAL_BANK_DETAILS.counted(problem, customers, remedy).at(CUSTOMERS)
 

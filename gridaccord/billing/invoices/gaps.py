@@ -33,7 +33,7 @@ def judge_gaps(
     warnings = []
     errors = []
     for gap in gaps:
-        hours = f"{gap.steps * STEP_S / HOUR_S:g} hours"
+        hours = f"{gap.steps * STEP_S / HOUR_S:g} {'hour' if gap.steps * STEP_S == HOUR_S else 'hours'}"
         span = f"for {hours} between {local_text(gap.from_s, zone)} and {local_text(gap.until_s, zone)}"
         is_long = gap.steps > STEPS_PER_DAY
         if gap.lack is Lack.MEASUREMENT:

@@ -154,7 +154,8 @@ async def _difference(ledger: Ledger, month: Month, prices: Requests) -> Outdate
         return None
     changes = {customer: total / MICRO for customer, total in totals.items()}
     listed = [f"{customer} {change:+,.2f}" if change else customer for customer, change in changes.items()]
-    return Outdated(month.name, f"is out of date, {counted('with invoices to correct', listed)}", changes)
+    corrections = counted("[customer needs|customers need] a corrected invoice", listed)
+    return Outdated(month.name, f"is out of date, so {corrections}", changes)
 
 
 class _Inputs:

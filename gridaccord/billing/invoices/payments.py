@@ -66,7 +66,8 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
         for part in batched(payments, AT_ONCE):
             await ledger.submit([(kind, Payments(part).encode())])
     if unlisted:
-        still = counted("recorded payments that it lacks, and that still count", list(map(_text, unlisted.values())))
+        problem = "recorded [payment is|payments are] missing from the file, but still [counts|count]"
+        still = counted(problem, list(map(_text, unlisted.values())))
         payers = [customer for customer, _ in unlisted]
         warnings.append(codes.UNLISTED_PAYMENTS(f"{PAYMENTS}: {still}", payers, codes.UNLISTED_PAYMENTS.remedy))
     counting = books.payments(ledger.supplier)
@@ -101,7 +102,9 @@ def _unused_cells(column: str, unclear: Sequence[tuple[Payment, str, str]]) -> l
         return []
     first, problem, remedy = unclear[0]
     cell = first.id if column == "id" else first.target
-    rows = counted("rows booked without it", [f"{row.reference!r} of {row.customer}" for row, _, _ in unclear])
+    rows = counted(
+        "[row is|rows are] booked without it", [f"{row.reference!r} of {row.customer}" for row, _, _ in unclear]
+    )
     customers = sorted({row.customer for row, _, _ in unclear})
     message = f"{PAYMENTS}: {cell[:60]!r} in the column `{column}` {problem}; {rows}"
     return [codes.PAYMENT_CELL_UNUSED(message, customers, f"{remedy}. If the column is for people, name it `note`")]

@@ -83,9 +83,9 @@ def unlisted_contracts(books: SupplyBooks, supplier: str, customers: Customers, 
         f"{supply.customer} from {local_text(supply.from_s, zone)} until {local_text(supply.until_s, zone)}"
         for supply in kept
     ]
-    problem = f"{CUSTOMERS}: {counted('invoiced contracts that it lacks, and that still count', spans)}"
+    problem = counted("invoiced [contract is|contracts are] missing from the file, but still [counts|count]", spans)
     code = codes.UNLISTED_SUPPLY_CONTRACTS
-    return [code(problem, [supply.customer for supply in kept], code.remedy)] if kept else []
+    return [code(problem, [supply.customer for supply in kept], code.remedy).at(CUSTOMERS)] if kept else []
 
 
 async def send_connections(ledger: Ledger, connections: Sequence[Connection]) -> None:

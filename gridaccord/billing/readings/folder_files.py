@@ -114,7 +114,8 @@ class FolderFiles:
             remedy = ""
             if len(unused) == len(targets) and (meter := self._named_after(name)):
                 remedy = f"if these are columns of {meter}, name them like `import day kWh` and `import night kWh`"
-            yield codes.METER_WITHOUT_CUSTOMER.counted("unused meters, which no customer has", unused, remedy).at(name)
+            problem = "[meter has|meters have] no customer, so [it is|they are] not used"
+            yield codes.METER_WITHOUT_CUSTOMER.counted(problem, unused, remedy).at(name)
         label, *others = targets
         if others or not label or label in self._formats.meters or (meter := self._named_after(name)) in ("", label):
             return

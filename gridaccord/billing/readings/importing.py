@@ -65,8 +65,8 @@ _ADVICE: Mapping[str, tuple[Code, str, str]] = {
     ),
     ESTIMATED: (
         codes.ESTIMATES_LEFT_OUT,
-        "the file marks them as estimates",
-        "give --with-estimates to bill them as measured",
+        "the file marks that energy as estimated",
+        "give --with-estimates to bill it as measured",
     ),
     SUMMED: (
         codes.READINGS_SUPERSEDED,
@@ -93,14 +93,14 @@ _ADVICE: Mapping[str, tuple[Code, str, str]] = {
         "the meter is not in service",
         f"record its installation {_AGAIN}",
     ),
-    Flaw.TOO_LATE: (codes.READINGS_TOO_OLD, "they are older than the chain's late_limit_s allows", ""),
-    Flaw.TOO_EARLY: (codes.IMPOSSIBLE_READINGS, "they are in the future", "check --time-zone"),
+    Flaw.TOO_LATE: (codes.READINGS_TOO_OLD, "the chain's late_limit_s has passed", ""),
+    Flaw.TOO_EARLY: (codes.IMPOSSIBLE_READINGS, "that time is in the future", "check --time-zone"),
     Flaw.BAD_REGISTER: (codes.IMPOSSIBLE_READINGS, "no working meter sends such a value", ""),
 }
 """The code, the problem and the remedy for each reason to leave out a value."""
 _OTHER_TIMES = (
     codes.CONFLICTING_READINGS,
-    "they overlap readings with other times",
+    "that time overlaps readings with other intervals",
     "enter single values with `gridaccord readings correct`",
 )
 
@@ -132,11 +132,10 @@ class LeftOut:
 
     @property
     def diagnostic(self) -> Diagnostic:
-        which = (
-            f"the value at {self.first}" if self.values == 1 else f"{self.values:,} values, {self.first} to {self.last}"
-        )
+        several = f"{self.values:,} values from {self.first} to {self.last} are"
+        which = f"the value at {self.first} is" if self.values == 1 else several
         code, problem, remedy = _ADVICE.get(self.code, _OTHER_TIMES)
-        return code(f"{self.device}: left out {which}: {problem}", self.register, remedy)
+        return code(f"{self.device}: {which} left out, because {problem}", self.register, remedy)
 
 
 @dataclass

@@ -259,7 +259,7 @@ class Inventory:
                 else:
                     archived.add(name)
         if archived:
-            problem = "removed meter files, whose invoiced values still count"
+            problem = "meter [file was|files were] removed, but [its|their] invoiced values still count"
             self._archived = [codes.METER_FILES_REMOVED.counted(problem, sorted(archived))]
 
     def _left_by_format_1(self, today: Mapping[str, Mapping[str, Part]]) -> Iterator[tuple[str, Sequence[Span]]]:

@@ -113,7 +113,7 @@ class Sender:
         if interrupted := self.outbox.interrupted():
             self._check_doubts(self._invoices_in(interrupted), {order.customer: order for order in interrupted.orders})
             self.outbox.save()
-            problem = "this batch is that of an interrupted run"
+            problem = "this batch comes from an interrupted run"
             self._warnings.append(
                 codes.INTERRUPTED_BATCH(problem, interrupted.name, "run the command again for anything newer")
             )
@@ -304,7 +304,7 @@ class Sender:
             if not account.due or not self._can_order(customer, account.due):
                 continue
             if self._settings.currency != "EUR":
-                problem = f"no files for the bank are written: SEPA has no {self._settings.currency}"
+                problem = f"no files for the bank are written, because SEPA has no {self._settings.currency}"
                 self._warnings.append(codes.CURRENCY_WITHOUT_SEPA(problem, self._settings.currency))
                 return {}
             periods = {invoice.month for invoice in invoices.get(customer, ())} | self._to_repeat.get(customer, set())

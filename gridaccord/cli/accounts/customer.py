@@ -85,7 +85,7 @@ def erase(
                 raise InvoiceError(f"{name} is still supplied; set `until` in {CUSTOMERS}, and make the last invoice")
             prices, files = ledger.books.price_list(ledger.supplier), files_of(folder, ledger, name)
             if prices and (owed := ledger.books.account(ledger.supplier, name).owed):
-                problem = f"the account of {name} is open by {money(owed, prices.currency)}"
+                problem = f"{name} {'still owes' if owed > 0 else 'is still owed'} {money(abs(owed), prices.currency)}"
                 show_diagnostics([codes.ERASING_OPEN_ACCOUNT(problem, name)])
             for file in (file for file in files if file.suffix == ".xml"):
                 remedy = f"if the bank does not have it yet, replace it with `gridaccord send --cancel {file.name}`"

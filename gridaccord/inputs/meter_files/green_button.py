@@ -29,6 +29,7 @@ from gridaccord.inputs.meter_files.series import (
     series_of,
 )
 from gridaccord_base.grouping import grouped
+from gridaccord_base.text import count_of
 from topology.codes import UNUSED_RECORD
 from topology.errors import GridError
 
@@ -184,8 +185,9 @@ def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, fo
             for direction, sign in _NET_SIGNS.items():
                 side = values._replace(energy_wh=np.maximum(sign * values.energy_wh, 0))
                 series.append(series_of(channel._replace(direction=direction), side, error))
-    warnings = [UNUSED_RECORD.counted("ignored readings", skipped)] if skipped else []
-    warnings += [BLANK_METER_VALUES(f"readings without a value, which stay gaps: {missing}")] if missing else []
+    warnings = [UNUSED_RECORD.counted("series of readings [is|are] ignored", skipped)] if skipped else []
+    problem = count_of(missing, "[reading has|readings have] no value, so [it stays a gap|they stay gaps]")
+    warnings += [BLANK_METER_VALUES(problem)] if missing else []
     return MeterFile(tuple(series), tuple(warnings))
 
 

@@ -75,11 +75,10 @@ def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
             days.setdefault(Channel(meter, name, day.direction, "interval", ""), []).append(day)
         elif not suffix:
             skipped[f"{meter} {name}"] = None
-    warnings = (
-        [UNUSED_RECORD.counted("ignored channels, which are not energy E or B", list(skipped))] if skipped else []
-    )
+    problem = "[channel is|channels are] ignored, because only the energy channels E and B count"
+    warnings = [UNUSED_RECORD.counted(problem, list(skipped))] if skipped else []
     if lines := [str(day.line) for some in days.values() for day in some if _NULL in day.qualities]:
-        warnings.append(BLANK_METER_VALUES.counted("lines with missing values, which stay gaps", lines))
+        warnings.append(BLANK_METER_VALUES.counted("[line has|lines have] missing values, which stay gaps", lines))
     of_meter = grouped(((channel.meter, channel.direction), day) for channel, some in days.items() for day in some)
     for channel, some in days.items():
         some += list(_before_or_after(channel.name, some, of_meter[channel.meter, channel.direction]))

@@ -266,7 +266,8 @@ class _Reader:
         unused += self._registers_beside_energy(places)
         if unused and any(direction_in(table.names[place]) for place in places if place not in unused):
             others, places = tuple(one for one in others if one not in unused), sorted({*places} - {*unused})
-            self.warnings.append(UNUSED_COLUMN.counted("ignored columns", [table.names[place] for place in unused]))
+            ignored = [table.names[place] for place in unused]
+            self.warnings.append(UNUSED_COLUMN.counted("[column is|columns are] ignored", ignored))
         chosen = [table.position(self._form.column)] if self._form.column else []
         shares = self._totals_of_shares(places)
         names = [table.names[place] for place in (*chosen, *places) if place not in shares]
@@ -274,19 +275,19 @@ class _Reader:
         is_wide &= len(names) > 1 or not any(table.cells(*set(others) - set(places)).texts)
         self._ignored = sorted(set(others) - set(places))
         if self._ignored:
-            self.warnings.append(
-                UNUSED_COLUMN.counted("ignored columns without numbers", [table.names[one] for one in self._ignored])
-            )
+            problem = "[column has|columns have] no numbers, so [it is|they are] ignored"
+            self.warnings.append(UNUSED_COLUMN.counted(problem, [table.names[one] for one in self._ignored]))
         are_rates = len({*map(without_rate, names)}) == 1
         if not names and not others:
             raise self._ask("there is no column of values", "column", "NAME")
         if len(names) > 1 and not (chosen or is_wide or are_rates or all(map(direction_in, names))):
-            problem = counted("several columns have numbers", names)
+            problem = counted("columns have numbers", names)
             meter = table.notation.setting("meter_column", "NAME")
             both = "If they are the two directions, call them import and export"
             raise self._ask(problem, "column", f"NAME. {both}. If one of them names the meter, {meter}")
         if chosen and (unchosen := [table.names[place] for place in places if place not in chosen]):
-            self.warnings.append(UNUSED_COLUMN.counted("columns with numbers that `column` leaves out", unchosen))
+            problem = "[column has|columns have] numbers, but `column` leaves [it|them] out"
+            self.warnings.append(UNUSED_COLUMN.counted(problem, unchosen))
         if len(set(names)) < len(names):
             raise table.error(None, "two columns have the same name", "keep one of the two")
         return chosen or places or [others[-1]], is_wide
@@ -329,9 +330,8 @@ class _Reader:
                 texts, codes, _ = self._table.labels(status)
                 numbers[np.array([keyword(text) in invalid for text in texts])[codes] & is_marked] = np.nan
         if lines := self._table.lines[np.isnan(numbers).any(axis=1)].tolist():
-            self.warnings.append(
-                BLANK_METER_VALUES.counted("lines with missing values, which stay gaps", list(map(str, lines)))
-            )
+            problem = "[line has|lines have] missing values, which stay gaps"
+            self.warnings.append(BLANK_METER_VALUES.counted(problem, list(map(str, lines))))
         return numbers
 
     def _groups(self) -> list[_Rows]:
@@ -504,11 +504,8 @@ class _Reader:
                 problem, "interval_s", "SECONDS if all are alike, or use the columns start and end", rows[0]
             )
         if lines := self._table.lines[rows[1:][np.diff(shown_s) != 0]].tolist():
-            self.warnings.append(
-                METER_INTERVAL_CHANGES.counted(
-                    "lines at which the intervals change their length", list(map(str, lines))
-                )
-            )
+            problem = "[line changes|lines change] the length of the intervals"
+            self.warnings.append(METER_INTERVAL_CHANGES.counted(problem, list(map(str, lines))))
         return shown_s
 
     @cached_property
@@ -531,7 +528,7 @@ class _Reader:
                 )
                 marks = [keyword(text) not in no_estimates for text in texts]
                 if any(marks):
-                    problem = f"cells of {name} that mark estimates"
+                    problem = f"[label|labels] in the column {name} [marks|mark] estimates"
                     remedy = f"if not, {table.notation.setting('measured', 'TEXT,TEXT')}"
                     self.warnings.append(QUALITY_MARKS_ESTIMATES.counted(problem, [*compress(texts, marks)], remedy))
             elif name and is_notes(name):

@@ -243,7 +243,7 @@ def test_a_chosen_column_names_those_that_it_leaves_out(house):
     with pytest.raises(GridAccordError, match="call them import and export"):
         invoiced(house, "{per_kwh: 0.2}")
     (house / "meters/formats.yaml").write_text("column: usage kWh")
-    assert "`column` leaves out: 1 (PV kWh)" in invoiced(house, "{per_kwh: 0.2}")[1]
+    assert "1 column has numbers, but `column` leaves it out (PV kWh)" in invoiced(house, "{per_kwh: 0.2}")[1]
 
 
 @slow

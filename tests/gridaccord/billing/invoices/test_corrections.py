@@ -190,7 +190,8 @@ def test_a_removed_file_counts_only_if_it_is_invoiced(house):
     for file in house.glob("meters/*"):
         file.unlink()
     ran = invoice(house, JANUARY)
-    assert (owed(ran), "still count: 1 (M1_1.csv)" in raised("meter-files-removed", ran.err)) == ({"A": 111.60}, True)
+    warning = "1 meter file was removed, but its invoiced values still count (M1_1.csv)"
+    assert (owed(ran), warning in raised("meter-files-removed", ran.err)) == ({"A": 111.60}, True)
     assert "lacks readings for 672 hours" in refusal(house, FEBRUARY)
 
 
@@ -371,7 +372,7 @@ def test_an_old_ledger_uses_no_number_again(house, tmp_path):
     invoice(house, FEBRUARY)
     assert "--chain invoices" in gridaccord("restore", tmp_path / "backup", house).err
     restored = gridaccord("restore", tmp_path / "backup", house, "--chain", "invoices")
-    assert "ends with number 1" in raised("last-restored-invoice", restored.err)
+    assert "ends with invoice number 1" in raised("last-restored-invoice", restored.err)
     assert "--after-number 2" in refusal(house, MARCH)
     shutil.rmtree(house / "invoices" / FEBRUARY)
     assert "--after-number 2" in refusal(house, MARCH), "the table for accounting still has it"

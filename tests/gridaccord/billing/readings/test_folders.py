@@ -40,7 +40,7 @@ def test_files_are_found_by_their_names_and_read_once(street, monkeypatch):
     street.write("M3.csv", "end,usage Wh", {1: 2, 2: 1})
     street.write(".DS_Store", "", {})
     result = street.load()
-    assert (result.imported, result.warnings) == (5, ["M3.csv: unused meters, which no customer has: 1 (M3)"])
+    assert (result.imported, result.warnings) == (5, ["M3.csv: 1 meter has no customer, so it is not used (M3)"])
 
     street.write("later/M1_november.csv", "time,import register Wh", {2: 530, 3: 560, 4: 600})
     street.write("M2/first.csv", "end,EAN,usage Wh", {2: "5414,6", 3: "5414,4", 4: "5414,3"})

@@ -135,7 +135,7 @@ def test_a_user_adds_a_language(folder: Path) -> None:
     edit(file, "{mm}", "{mm}-{dd}")
     result = gridaccord.invoice(folder, "2025-02")
     assert all(invoice["new"] for invoice in result["invoices"])
-    assert re.search("no page has.*Totl.*stay English", " ".join(result["warnings"]))
+    assert re.search("1 phrase is on no page.*Totl.*stay English", " ".join(result["warnings"]))
     assert re.search("Faktura 8.*2025-02-01 to 2025-02-28", printed(folder, "D", "2025-02"))
 
 

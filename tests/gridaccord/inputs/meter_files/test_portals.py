@@ -215,7 +215,7 @@ def green_button(*meter_readings, commodity=1):
 def test_green_button_without_times_or_values(read):
     (series,), warnings = read(green_button((900, [(None, 100), (None, None), (None, 300)]), commodity=26))
     assert rows(series) == [(3600, 4500, 100), (5400, 6300, 300)]
-    assert warnings == ("readings without a value, which stay gaps: 1",)
+    assert warnings == ("1 reading has no value, so it stays a gap",)
     with pytest.raises(GridError, match="uom 72 and commodity 7"):
         read(green_button((900, [(None, 100)]), commodity=7))
 

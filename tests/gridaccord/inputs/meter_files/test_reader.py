@@ -91,7 +91,7 @@ def test_directions_gaps_estimates_and_fractions(read):
     assert (withdrawn.direction, withdrawn.energy_wh.tolist()) == ("withdrawn", [1001, 2000])
     assert (injected.direction, injected.energy_wh.tolist()) == ("injected", [0, 1, 1])
     assert withdrawn.estimated.tolist() == [False, True]
-    assert "lines with missing values, which stay gaps: 1 (3)" in warnings
+    assert "1 line has missing values, which stay gaps (3)" in warnings
 
 
 def test_rows_name_their_register_and_unit(read):
