@@ -41,6 +41,7 @@ from coordinator.ledger.machine.versions import VERSION_2
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.text import count_of
 
 _CARRIED = (
     *(PARTICIPANT, KEY, REPUTATION, MISCONDUCT),
@@ -163,7 +164,7 @@ def _left_behind(old: Store, view: View) -> Iterator[Diagnostic]:
     if committee(view, PENDING) != committee(view, CURRENT):
         yield PENDING_AT_MIGRATION("a change of validators had not taken effect", [old.genesis.name], "signal it again")
     if waiting := sum(1 for _ in old.state.tree.items(hub_books.PREFIX + b"exchange/")):
-        message = f"{waiting} intervals still waited for readings of tie-lines; their exchange stays paid as scheduled"
+        message = count_of(waiting, "[interval|intervals] lacked tie-line readings; exchange stays paid as scheduled")
         yield PENDING_AT_MIGRATION(message, [old.genesis.name])
 
 

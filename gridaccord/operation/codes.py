@@ -47,7 +47,7 @@ FORECAST_LACKS_REGIONS = Code(
 STORE_LEVEL_DIFFERS = Code(
     "store-level-differs",
     Kind.SUSPECT_INPUT,
-    "the forecast gives a store another first level than the day before leaves",
+    "a store's initial level in the forecast differs from its level at the end of the day before",
     "check `initial_mwh`, or leave it out to continue from the day before",
     MARKET,
 )

@@ -130,7 +130,7 @@ def _judge_budgets(run: Path) -> None:
 def _convictions(verification: Verification) -> Iterator[Diagnostic]:
     for name in sorted({name for proof in verification.chains for name in proof.convicted}):
         chains = ", ".join(proof.chain for proof in verification.chains if name in proof.convicted)
-        yield VALIDATOR_CONVICTED(f"{name} signed contradicting votes, and these chains hold proof: {chains}", [name])
+        yield VALIDATOR_CONVICTED(f"{name} signed contradicting votes, and the proof is on chain ({chains})", [name])
 
 
 def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:
@@ -145,14 +145,14 @@ def _beside_incidents(record: RunRecord) -> Iterator[Diagnostic]:
         if any(-line.amount > NOTABLE_UPLIFT_MICRO and not line.withdrawn_wh for line in region.side_payments(day))
     }
     if paying:
-        problem = "regions whose operator pays the side payments, because they have no consumers"
+        problem = "[region has|regions have] no consumers, so [its operator pays|their operators pay] the uplift"
         yield codes.OPERATOR_PAYS_UPLIFT.counted(problem, sorted(paying))
     limits = (signed.schedule.limits for region in record.regions for signed in region.schedules.values())
     if unsafe := [row for stated in limits if stated for row in stated.rows if row.is_below_floor]:
         market = trusted_market(run)
         shown = {name: unit for unit, name in market.case.grid.resource_names.items()} if market else {}
         counts = Counter("+".join(shown.get(name, name) for name in row.named_resources) for row in unsafe)
-        problem = "connections with a limit below its floor, which is not safe"
+        problem = "[connection has|connections have] a limit below the floor, because the floor is not safe"
         yield codes.CONNECTION_BELOW_FLOOR.counted(problem, [name for name, _ in counts.most_common()])
 
 

@@ -61,7 +61,7 @@ UNUSED_NETWORK_SETTING = Code(
 FEEDER_OFFERS_DISCLOSED = Code(
     "feeder-offers-disclosed",
     Kind.EVENT,
-    "the hub sees the rows and offers of feeders, because this run cannot send them as curves",
+    "the hub sees the constraints and offers of feeders, because this run cannot send them as curves",
     "remove the setting that the message names",
 )
 

@@ -61,14 +61,14 @@ READING_INTERPOLATED = Code(
 BILLED_TO_OTHER = Code(
     "billed-to-other",
     Kind.SUSPECT_INPUT,
-    "the market has billed this energy to somebody else than the supplier, so it may be paid twice",
+    "the market has billed this energy to somebody other than the supplier, so it may be paid twice",
     "if that is the customer, name it in the column `market_party` of customers.csv; otherwise check the dates",
     ("invoices",),
 )
 CONTRACT_ENERGY_UNSURE = Code(
     "contract-energy-unsure",
     Kind.INEXACT_RESULT,
-    "a contract's energy is unsure, because its bills differ from the readings, or its formula has another form",
+    "a contract's energy is uncertain, because its bills differ from the readings, or its formula has another form",
     "import the readings and wait for their bills; write the formula as ENERGY * (YOUR_PRICE - price)",
     ("invoices",),
 )

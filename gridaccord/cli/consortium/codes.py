@@ -12,7 +12,7 @@ UNLISTED_STORE = Code(
 UNSPLIT_LOAD = Code(
     "unsplit-load",
     Kind.INEXACT_RESULT,
-    "on the chains, a battery or a roof has the power factor of the load at its bus",
+    "on the chains, a battery or a rooftop plant has the power factor of the load at its bus",
     "set `split_loads: true`",
     (*MARKET, "voltages"),
 )

@@ -163,12 +163,12 @@ def _grid_diagnostics(case: Case, intervals: IntervalSettings, base: Path) -> li
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})
     listed = {one.name for one in intervals.resources} | {store.resource for store in case.unit_stores}
     stores = {name: f"{name} at bus {row.bus}" for row in case.stores if (name := store_name(row)) not in listed}
-    problem = "stores that the chains lack, because `intervals.resources` does not list them"
+    problem = "[store is|stores are] not on the chains, because `intervals.resources` does not list [it|them]"
     parts = [*case.reactive.parts] if intervals.voltage and not intervals.split_loads else []
-    merged = "batteries and roofs that share the power factor of a load"
+    merged = "[battery or rooftop plant shares|batteries or rooftop plants share] the power factor of a load"
     # Chains do not know nameplates, so no later result can show an overload.
     unrated = [line.id for line in case.grid.branches if line.in_service and line.id in case.grid.nameplates_mva]
-    unchecked = "branches with only a nameplate, which the chains neither keep nor check"
+    unchecked = "[branch has|branches have] only a nameplate rating, which the chains neither enforce nor check"
     return [
         *case.diagnostics,
         *voltage_warnings(case),

@@ -95,7 +95,7 @@ def show(home: HomePath, chain: RegionName = "", as_json: AsJson = False) -> Non
     skipped = list(
         dict.fromkeys(one for at_s in region.moments(region.planned) for one in region.version(at_s).skipped)
     )
-    diagnostics = [GRID_CHANGE_SKIPPED(f"skipped: {reason}", [region.name]) for reason in skipped]
+    diagnostics = [GRID_CHANGE_SKIPPED(f"the validators skip {reason}", [region.name]) for reason in skipped]
     if as_json:
         rows = [asdict(one) | {"until_s": None if one.until_s == FOREVER_S else one.until_s} for one in changes]
         summary = {"region": region.name, "open_s": region.open_s, "changes": rows, "skipped": skipped}

@@ -157,7 +157,7 @@ class DayInPlanning:
         follows_changes = Rule.PLANS_ON_CHANGED_GRIDS.applies(self._views.hub)
         if (any(changes) or summaries) and not follows_changes:
             remedy = f"raise the hub's protocol version to {Rule.PLANS_ON_CHANGED_GRIDS.since}"
-            self.warnings.append(codes.PLAN_ON_GENESIS_GRID("the plan has the grid of genesis", [self._region], remedy))
+            self.warnings.append(codes.PLAN_ON_GENESIS_GRID("the plan ignores grid changes", [self._region], remedy))
         starts_s = [timed.start_s for timed in self._horizon]
         bases_s = {self._terms.basis_s(day, start_s) for start_s in starts_s} - {day.start_s}
         knowledge = {day.start_s: self._known} | {basis_s: self._terms.knowledge(basis_s) for basis_s in bases_s}
@@ -171,7 +171,8 @@ class DayInPlanning:
         versions = list(map(version_at, starts_s))
         unused = [":".join(key) for key in self._horizon[0].changes if key[0] in FEEDER_SERIES.values()]
         if unused and self._known.grid.network.feeders:
-            self.warnings.append(codes.PLAN_IGNORES_GRID_SERIES.counted("series that do not change feeders", unused))
+            problem = "series [does|do] not change the plan's feeders"
+            self.warnings.append(codes.PLAN_IGNORES_GRID_SERIES.counted(problem, unused))
         self._grids = DayGrids(versions, summaries)
         self._ties_out = [self._terms.ties_out(day, start_s) for start_s in starts_s]
         has_new_terms = any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms())
@@ -181,10 +182,12 @@ class DayInPlanning:
         occupied = {*self._site_of.values(), *self._lines.buses}
         self._sites = PlanSites(lambda start_s: version_at(start_s).known, starts_s, occupied)
         if vacant := sorted(self._sites.vacant):
-            problem = "buses that come or go during the plan, and trade in real time only"
+            problem = (
+                "[bus comes or goes|buses come or go] during the plan, so [it trades|they trade] in real time only"
+            )
             self.warnings.append(codes.TEMPORARY_BUS.counted(problem, vacant))
         for reason in dict.fromkeys(reason for version in versions for reason in version.skipped):
-            self.warnings.append(codes.GRID_CHANGE_SKIPPED(f"not in the plan's grid: {reason}", [self._region]))
+            self.warnings.append(codes.GRID_CHANGE_SKIPPED(f"the plan skips {reason}", [self._region]))
 
     def _models(self, first: FirstStates) -> Models:
         expected = self._forecast.expected
@@ -194,7 +197,7 @@ class DayInPlanning:
         reports = self._request.reports
         stores = {store.name for store in expected.assets.stores}
         if unplanned := sorted(stores & {*reports.available_w, *reports.strategies}):
-            problem = "stores that have failed or have a strategy, and are not planned"
+            problem = "[store is|stores are] not planned, because [it has|they have] failed or [has|have] a strategy"
             self.warnings.append(codes.RESOURCE_NOT_PLANNED.counted(problem, unplanned))
         assets = _only(expected.assets, self._owned.keys() - unplanned)
         expected = replace(expected, assets=self._forecast.in_state(assets, first.of_units(assets)))
@@ -263,7 +266,7 @@ class DayInPlanning:
         self._say(f"region {self._region}: studying the trade under the coming terms")
         buses = {bus for start_s in starts_s for bus in self._terms.border_buses(start_s)}
         if not (expected := expected_interchange(self._forecast, self._lines, assets, lines, buses)):
-            problem = "the forecast lacks other regions, so units and stores expect no trade over coming lines"
+            problem = "future [line is|lines are] expected to carry no trade, because the forecast lacks other regions"
             names = sorted({name for names in lines for name in names})
             remedy = codes.FORECAST_LACKS_REGIONS.remedy
             self.warnings.append(codes.FORECAST_LACKS_REGIONS.counted(problem, names, remedy))
@@ -280,17 +283,17 @@ class DayInPlanning:
         foreign = (unit for unit in assets.units if unit.name not in self._owned)
         stranded = {*self._sites.stranded(self._registered, self._site_of)}
         unfit = {
-            "their owners have not registered them": self.unregistered(on_chain),
-            "the plan's grid lacks their buses": [name for name in names if name in stranded],
+            "[its owner has|their owners have] not registered [it|them]": self.unregistered(on_chain),
+            "the plan's grid lacks [its bus|their buses]": [name for name in names if name in stranded],
             f"the hub needs protocol version {Rule.ANY_STORE.since}": [
                 store.name for store in assets.stores if not (store.is_plain or self._applies(Rule.ANY_STORE))
             ],
-            "they cannot keep their own limits": [
+            "[it|they] cannot keep [its|their] own limits": [
                 unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
             ],
         }
         self.warnings += (
-            codes.RESOURCE_NOT_PLANNED.counted(f"not planned, because {why}", left)
+            codes.RESOURCE_NOT_PLANNED.counted(f"[resource is|resources are] not planned, because {why}", left)
             for why, left in unfit.items()
             if left
         )
@@ -316,7 +319,8 @@ class DayInPlanning:
         units = zip(registered.units, continued.units, strict=True)
         stores = list(zip(registered.stores, continued.stores, strict=True))
         if kept := [new.name for new, old in stores if new.name not in real and new != old]:
-            problem = f"before protocol version {Rule.REGISTERED_LEVELS.since}, stores begin at their planned levels"
+            cause = f"real levels need protocol version {Rule.REGISTERED_LEVELS.since}"
+            problem = f"[store begins|stores begin] at [its planned level|their planned levels], because {cause}"
             self.warnings.append(codes.PLAN_FROM_PLANNED_LEVELS.counted(problem, kept))
         return replace(
             registered,
@@ -383,10 +387,10 @@ class DayInPlanning:
         emptied = sorted(stores - reservoirs(forecast.case))
         ends_with_day = forecast.intervals[-1].end_s == self._request.day.end_s
         if emptied and ends_with_day:
-            problem = "stores that keep nothing for later, because the forecast ends with the day"
+            problem = "[store keeps|stores keep] nothing for later, because the forecast ends with the day"
             yield codes.FORECAST_ENDS_WITH_DAY.counted(problem, emptied)
         if not (ends_with_day or self._is_whole or self._request.alone):
-            problem = "the forecast lacks other regions, so stores value their energy as if the region did not trade"
+            problem = "[store values its|stores value their] energy without trade, as the forecast lacks other regions"
             remedy = codes.FORECAST_LACKS_REGIONS.remedy
             yield codes.FORECAST_LACKS_REGIONS.counted(problem, sorted(stores), remedy)
 

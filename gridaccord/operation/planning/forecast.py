@@ -172,7 +172,7 @@ class Forecast:
             problem = f"the actual values ({self.case.actual.name}) are not used; a plan knows only the forecast"
             yield UNUSED_FILE(problem, [self.case.actual.name])
         if series := [":".join(key) for key in of_network(self.rows[0].changes)]:
-            yield codes.PLAN_IGNORES_GRID_SERIES.counted("series that do not change the plan's grid", series)
+            yield codes.PLAN_IGNORES_GRID_SERIES.counted("series [does|do] not change the plan's grid", series)
 
 
 def read_priced_case(path: Path, co2_price: float, *, allow_unread: bool) -> Case:

@@ -15,6 +15,7 @@ from gridaccord.report.page import filled
 from gridaccord.studies.benefit.result import WITH, WITHOUT, Benefit
 from gridaccord.studies.study_folder.cost_errors import SOURCES, remedy_for
 from gridaccord_base.release import VERSION
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import diagnostic_lines
 
 PAGE = "benefit.html"
@@ -69,7 +70,7 @@ def benefit_lines(benefit: Benefit) -> Iterator[str]:
     for name, of_year, error in benefit.years.itertuples():
         rows.append([f"weather year {name}", f"{_stated(of_year, error, bool(sampled))} {currency}"])
     if money := benefit.appraisal:
-        terms = f"over {money['life_years']} years at {100 * money['discount_rate']:g} %"
+        terms = f"over {count_of(money['life_years'], '[year|years]')} at {100 * money['discount_rate']:g} %"
         rows.append(["net present value", f"{stated['net_present_value']} {currency}, {terms}"])
         rows.append(["benefit to cost", str(stated["benefit_cost_ratio"])])
     yield from aligned(rows, text_columns=2)

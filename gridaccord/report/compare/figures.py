@@ -265,7 +265,7 @@ def _mixed_causes(first: RunFigures, run: RunFigures, differing: Sequence[Differ
     if "changes" in keys and len(keys) > 1 and not is_sweep:
         others = ", ".join(key for key in keys if key != "changes")
         problem = f"{run.name} differs from {first.name} not only in its `changes`, but also in {others}"
-        remedy = "the saving is that of all together, and `study --benefit` gives that of the changes"
+        remedy = "the saving includes all these differences, and `study --benefit` isolates the changes"
         yield codes.MIXED_CAUSES(problem, [run.name], remedy)
 
 

@@ -868,7 +868,7 @@ OPTIONAL_TABLES = (
             Column("up_mw", _REAL, "MW", "its award of upward reserve"),
             Column("down_mw", _REAL, "MW", "its award of downward reserve"),
             Column("price_eur_per_mwh", _REAL, "EUR/MWh", "day-ahead price at its bus"),
-            Column("cost_eur_per_h", _REAL, "EUR/h", "cost of its planned production, starts and flexed demand"),
+            Column("cost_eur_per_h", _REAL, "EUR/h", "cost of its planned production, starts and demand response"),
             Column(
                 "day_ahead_eur", _REAL, "EUR", "what it receives for the position; null until paid, or if it lapsed"
             ),

@@ -20,7 +20,7 @@ from gridaccord.scenario.parties import MEMBERS_MAX, Community, Event, Household
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.text import suggestion
+from gridaccord_base.text import count_of, suggestion
 
 
 class _BuiltInTerms(ContractTerms):
@@ -74,7 +74,8 @@ def baseline_warnings(scenario: Scenario, intervals: Sequence[Interval]) -> list
             earlier_s = range(interval.start_s - DAY_S, intervals[0].start_s - 1, -DAY_S)
             days = sum(at_s // DAY_S not in event_days for at_s in earlier_s)
             if days < event.baseline_days:
-                problem = f"the run has this time on {days} earlier days without an event, and the baseline needs"
+                earlier = count_of(days, "earlier [day|days]")
+                problem = f"the run has this time on {earlier} without an event, and the baseline needs"
                 place = f"events[{number}]"
                 remedy = "begin later, or it pays no premium"
                 warnings.append(codes.SHORT_BASELINE(f"{place}: {problem} {event.baseline_days}", [place], remedy))

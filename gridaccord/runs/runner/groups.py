@@ -52,7 +52,7 @@ def runs_as_tree(
         _check_fits_tree(scenario, has_changes)
         feeders_of(cut)
     except (ConfigurationError, GridError) as error:
-        problem = f"the hub sees the rows and offers of feeders, not their curves: {error}"
+        problem = f"the hub sees the constraints and offers of feeders, not their curves: {error}"
         return False, [codes.FEEDER_OFFERS_DISCLOSED(problem, ["groups"])]
     return True, []
 

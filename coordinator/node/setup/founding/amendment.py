@@ -211,7 +211,9 @@ class Amendment:
     def _check_sites(self, views: Views, hub: View) -> Iterator[Diagnostic]:
         for chain, view in views.items():
             if not Rule.NEW_SITES.applies(view) and (change := self.new_sites(chain, view, hub)):
-                problem = "converters and buses whose new carriers or efficiencies do not reach the bills"
+                problem = (
+                    "[converter or bus has|converters or buses have] a new carrier or efficiency that bills ignore"
+                )
                 remedy = f"raise the chain's protocol version to {Rule.NEW_SITES.since}, and repeat this"
                 names = [name for name, _ in change.sites]
                 yield codes.SETTING_NOT_AMENDED.counted(problem, names, remedy).at(f"chain {chain}")
@@ -223,7 +225,7 @@ class Amendment:
             remedy = f"raise the hub's protocol version to {needed}, and repeat this"
             yield codes.SETTING_NOT_AMENDED("intervals.tie_meters: is not used", ["tie_meters"], remedy)
         if settings is not None and settings.tie_meters is None and Exchanges.of(hub).rules is not None:
-            problem = "intervals.tie_meters: is missing, so the section from the founding applies"
+            problem = "intervals.tie_meters: is missing, so the section of the first terms applies"
             yield codes.SETTING_NOT_AMENDED(problem, ["tie_meters"])
 
     def _check_resources(self, name: str, view: View) -> list[Diagnostic]:
@@ -238,7 +240,7 @@ class Amendment:
                 problem = f"its new grid lacks the bus {entry.bus} of resource {resource}"
                 raise ConfigurationError(f"region {name}: {problem}; its operator must prepare again with that bus")
         new = [one["name"] for one in own.resources if one["name"] not in registered]
-        problem = "resources that still need `gridaccord contract connect`"
+        problem = "[resource still needs|resources still need] `gridaccord contract connect`"
         return [codes.RESOURCE_NOT_CONNECTED.counted(problem, new).at(f"region {name}")] if new else []
 
 

@@ -119,7 +119,8 @@ def prepare_region(
     check_contracts(own.contracts, resources)
     market = own_market(settings, grid, secret, resources)
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
-    unused = [UNUSED_RECORD.counted("units and loads in other regions, which are left out", foreign)] if foreign else []
+    problem = "[unit or load is|units or loads are] outside this region, so [it is|they are] left out"
+    unused = [UNUSED_RECORD.counted(problem, foreign)] if foreign else []
     warnings = [*unused, *contract_warnings(own.contracts, resources, grid.network)]
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
     return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(warnings), trial, case)

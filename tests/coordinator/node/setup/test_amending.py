@@ -180,7 +180,7 @@ def test_new_terms_change_no_balance_and_say_what_they_leave_unused(grown):
     assert grown.prepare("alpha").code == 0
     warnings = grown.amend("alpha", "--dry-run").err
     assert "chain north: new terms do not change its accounts" in raised("setting-not-amended", warnings)
-    assert "resources that still need `gridaccord contract connect`: 1 (battery)" in warnings
+    assert "1 resource still needs `gridaccord contract connect` (battery)" in warnings
     assert raised("resource-not-connected", warnings)
     genesis = Home(grown.folder / "alpha").genesis("north")
     write_files(grown, "alpha")

@@ -415,7 +415,7 @@ def test_a_slip_is_refused_before_the_part_is_sent(founding, market, keys, line)
 @pytest.mark.slow
 def test_a_region_may_use_the_whole_grid_and_is_told_what_is_left_out(founding):
     write_region(founding.folder, "north", whole_grid())
-    assert "units and loads in other regions, which are left out: 4" in founding.prepare("alpha").err
+    assert "4 units or loads are outside this region, so they are left out" in founding.prepare("alpha").err
     assert founding.fingerprint("alpha") == founding.fingerprint("beta")
 
 

@@ -190,7 +190,7 @@ def test_stores_that_expect_no_trade_get_a_warning(tmp_path):
         (partial,) = live.plan(hours(0, 4), ["town"], "own", is_priced=False, give_up_s=0)
         (alone,) = live.plan(hours(4, 4), ["town"], "own", is_priced=False, alone=True)
         _, whole = live.plan(hours(8, 4), is_priced=False)
-    warning = "as if the region did not trade: 1 (storage-bat)"
+    warning = "1 store values its energy without trade, as the forecast lacks other regions (storage-bat)"
     assert [warning in " ".join(result.warnings) for result in (partial, alone, whole)] == [True, False, False]
     assert raised("forecast-lacks-regions", partial.diagnostics).subjects == ("storage-bat",)
 
@@ -204,8 +204,8 @@ def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeyp
         _, town = live.plan(hours(4, 4), is_priced=False)
     assert not town.left_out
     assert town.planned.assets.stores[0].initial_wh < 100
-    assert "grid of genesis" in raised("plan-on-genesis-grid", town.diagnostics)
-    assert "stores begin at their planned levels" in raised("plan-from-planned-levels", town.diagnostics)
+    assert "the plan ignores grid changes" in raised("plan-on-genesis-grid", town.diagnostics)
+    assert "1 store begins at its planned level" in raised("plan-from-planned-levels", town.diagnostics)
 
 
 @pytest.mark.heavy

@@ -118,9 +118,9 @@ class DayAheadChecks:
         if day.lines is not None:
             self._side_payments(region, day, day.lines)
         if day.lines is not None or all(map(region.bills_of, planned.intervals_of(region.parameters.duration_s))):
-            self._expect(day.lines is not None, intervals[0], region.name, "a day without its side payments")
+            self._expect(day.lines is not None, intervals[0], region.name, "a day without its uplift")
         else:
-            self._gaps["the side payments of a day that is not billed yet"] += 1
+            self._gaps["the uplift of a day that is not billed yet"] += 1
 
     def _registered(self, region: str, day: PlannedDay, model: Unit | Store, before: State | Fraction | None) -> None:
         """Check that a plan rests on the owner's model, and begins where the day before has ended.

@@ -43,7 +43,8 @@ class StoreChecks:
         days = (day for region in regions for day in region.day_ahead.days.values())
         names |= {store.name for day in days for store in day.planned.assets.stores}
         unknown = sorted(names - {store.name for store in self._stores})
-        return [counted("the real levels of stores whose exact limits no file gives", unknown)] if unknown else []
+        stores = counted("[store|stores] whose exact limits no file gives", unknown)
+        return [f"the real levels of {stores}"] if unknown else []
 
     def run(self) -> None:
         """Check every schedule of a store."""
