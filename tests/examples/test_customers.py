@@ -15,7 +15,7 @@ WALK = ["guides/customers"]
 ANNOUNCED = {
     "this permission was revoked": "error: this permission was revoked",
     "this link is no longer valid": "error: this link is no longer valid",
-    "the account of C2 is open by 18.29 EUR": "warning: the account of C2 is open by 18.29 EUR",
+    "C2 still owes 18.29 EUR": "warning: C2 still owes 18.29 EUR",
 }
 
 

@@ -116,7 +116,8 @@ def test_a_chain_of_version_5_takes_the_boiler_after_its_upgrade(tmp_path, monke
         pilot.serve(*MEMBERS)
         write_boiler(pilot, 0.5)
         parts = prepared(pilot, opens_s)
-        assert "do not reach the bills: 2 (steam, boiler); raise the chain's protocol version" in amend(pilot, parts)
+        problem = "2 converters or buses have a new carrier or efficiency that bills ignore"
+        assert f"{problem} (steam, boiler); raise the chain's protocol version" in amend(pilot, parts)
         assert heat_per_100_wh(pilot, opens_s) is None
         succeed("signal", pilot.home("grid"), "version", '{"version": 6}', "--chain", "east")
         pilot.until(lambda: Rule.NEW_SITES.applies(pilot.view("east")))

@@ -24,4 +24,5 @@ def test_unread_files_and_unlisted_stores_are_reported(tmp_path):
     ran = gridaccord("init", tmp_path / "stores.yaml", "-o", tmp_path / "homes")
     assert ran.code == 0, ran.err
     assert "note: ignored files in the folder: 1 (flywheels.csv)" in ran.err
-    assert "`intervals.resources` does not list them: 1 (storage-pond at bus lake)" in ran.err
+    problem = "1 store is not on the chains, because `intervals.resources` does not list it"
+    assert f"{problem} (storage-pond at bus lake)" in ran.err
