@@ -14,7 +14,7 @@ import typer
 
 from gridaccord.screen import Details, Section, doubt_section, labelled, remark_sections, show_screen, whole
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, NewFolder, TaskOptions, Workers
-from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
+from gridaccord.terminal import Accept, Quiet, Strict, echo, progress_printer, show_diagnostics
 from gridaccord_base.diagnostics import diagnostics_json, note_texts
 from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError
@@ -85,7 +85,7 @@ def study(
         costs = costs_of(*money)
         with _writing(path, say):
             result = value_changes(settings, source.case, path, tasks, weather=weather, costs=costs, take_out=take_out)
-        _show_benefit(result, path, as_json=as_json)
+        _show_benefit(result, path, as_json=as_json, details=details)
         settings.strictness.check(result.diagnostics, result)
         return
     folder = StudyFolder(path)
@@ -140,13 +140,12 @@ def _writing(folder: Path, say: Callable[[str], None]) -> Iterator[None]:
         raise typer.Exit(INTERRUPTED) from None
 
 
-def _show_benefit(result: Benefit, folder: Path, *, as_json: bool) -> None:
-    from gridaccord.report.compare.benefit import benefit_lines, write_benefit
+def _show_benefit(result: Benefit, folder: Path, *, as_json: bool, details: bool) -> None:
+    from gridaccord.report.compare.benefit import benefit_sections, write_benefit
 
     page = write_benefit(result, folder)
-    show_diagnostics(diagnostic for diagnostic in result.diagnostics if not diagnostic.is_note)
     if as_json:
+        show_diagnostics(diagnostic for diagnostic in result.diagnostics if not diagnostic.is_note)
         echo(json.dumps(result.summary() | {"folder": str(folder), "page": str(page)}, indent=2, allow_nan=False))
     else:
-        show_caution(result.diagnostics)
-        echo("\n".join((*benefit_lines(result), f"page: {page}")))
+        show_screen([*benefit_sections(result), whole([f"page: {page}"])], details=details)

@@ -78,7 +78,7 @@ def switching_cost(tables: Tables) -> FloatArray:
     return tables.by_region(tables.switching_cost)
 
 
-@figure("value of flexed demand", MONEY)
+@figure("cost of demand response", MONEY)
 def flexed_cost(tables: Tables) -> FloatArray:
     """Return the value of the demand that loads gave up because of high prices."""
     return tables.by_region(tables.forgone_value, tables.resources.is_load)
@@ -138,7 +138,7 @@ def operator_surplus(tables: Tables) -> FloatArray:
     return np.asarray(-tables.by_region(tables.payment).sum(axis=1))
 
 
-@figure("side payments", MONEY)
+@figure("uplift", MONEY)
 def side_payments(tables: Tables) -> FloatArray:
     """Return the payments that keep committed units from a loss. They are part of profits."""
     return tables.by_region(np.maximum(tables.side_payment, 0))
@@ -164,7 +164,7 @@ def loss_refund(tables: Tables) -> FloatArray:
 
 @figure("surplus of consumers", MONEY)
 def consumer_surplus(tables: Tables) -> FloatArray:
-    """Return the bids of served elastic demand, less `consumer_payments` and the value of flexed and shed demand.
+    """Return the bids of served elastic demand, less `consumer_payments` and the cost of demand response and shedding.
 
     Served loads have no value, so only the difference between variants with the same loads has a meaning.
     """
@@ -215,7 +215,7 @@ def wanted_mwh(tables: Tables) -> FloatArray:
     return tables.by_region(tables.wanted_mw, tables.resources.is_load) * tables.hours
 
 
-@figure("flexed demand", ENERGY)
+@figure("demand response", ENERGY)
 def flexed_mwh(tables: Tables) -> FloatArray:
     """Return the demand that loads gave up because of high prices."""
     flexed_mw = tables.wanted_mw + np.minimum(tables.power_mw, 0) - tables.shed_mw

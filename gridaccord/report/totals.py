@@ -8,12 +8,6 @@ from math import isnan
 from gridaccord.figures.definitions import FIGURES
 from gridaccord.figures.overview import Overview
 
-_LABELS = {
-    "lmp_weighted": "price",
-    "co2_t": "CO2",
-    "flexed_cost": "cost of demand response",
-    "stored_value": "value of stored energy",
-}
 _RARE = ("flexed_cost", "stored_value", "co2_t", "missing_mwh", "spilled_mwh")
 
 
@@ -34,6 +28,6 @@ def total_texts(totals: Mapping[str, float], currency: str, names: Sequence[str]
     for name in names:
         total = totals.get(name, float("nan"))
         if name not in _RARE or not (isnan(total) or round(total, 2) == 0):
-            label = _LABELS.get(name, name.removesuffix("_mwh").replace("_", " "))
-            texts[label] = "unknown" if isnan(total) else f"{total:z,.2f} {FIGURES[name].unit_in(currency)}"
+            figure = FIGURES[name]
+            texts[figure.label] = "unknown" if isnan(total) else f"{total:z,.2f} {figure.unit_in(currency)}"
     return texts

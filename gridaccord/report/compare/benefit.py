@@ -12,11 +12,11 @@ from gridaccord.figures.definitions import FIGURES, MONEY
 from gridaccord.report.compare.gains import aligned, digits_within, gain_rows, rounded
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.page import filled
+from gridaccord.screen import Priority, Section, doubt_section, remark_sections, table_section
 from gridaccord.studies.benefit.result import WITH, WITHOUT, Benefit
 from gridaccord.studies.study_folder.cost_errors import SOURCES, remedy_for
 from gridaccord_base.release import VERSION
 from gridaccord_base.text import count_of
-from gridaccord_base.verdicts import diagnostic_lines
 
 PAGE = "benefit.html"
 SUMMARY = "benefit.json"
@@ -59,26 +59,28 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
     return folder / PAGE
 
 
-def benefit_lines(benefit: Benefit) -> Iterator[str]:
+def benefit_sections(benefit: Benefit) -> Iterator[Section]:
     currency = benefit.currency
     mean = f", as the mean of {len(benefit.years)} weather years" if len(benefit.years) > 1 else ""
     sampled = f", weighted from {benefit.sampled_hours:,g} h" if benefit.sampled_hours else ""
     stated = _headline(benefit)
-    rows = [["project", description] for description in benefit.assets["description"]]
-    rows.append(["benefit", f"{stated['benefit']} {currency} in {benefit.hours:,g} h{sampled}{mean}"])
-    rows += [["uncertain", benefit.doubt]] if benefit.doubt else []
-    for name, of_year, error in benefit.years.itertuples():
-        rows.append([f"weather year {name}", f"{_stated(of_year, error, bool(sampled))} {currency}"])
+    rows = [["benefit", f"{stated['benefit']} {currency} in {benefit.hours:,g} h{sampled}{mean}"]]
     if money := benefit.appraisal:
         terms = f"over {count_of(money['life_years'], '[year|years]')} at {100 * money['discount_rate']:g} %"
         rows.append(["net present value", f"{stated['net_present_value']} {currency}, {terms}"])
         rows.append(["benefit to cost", str(stated["benefit_cost_ratio"])])
-    yield from aligned(rows, text_columns=2)
+    least = len(rows) + 1
+    rows += (["project", description] for description in benefit.assets["description"])
+    for name, of_year, error in benefit.years.itertuples():
+        rows.append([f"weather year {name}", f"{_stated(of_year, error, bool(sampled))} {currency}"])
+    yield doubt_section(benefit.diagnostics)
+    yield Section([*aligned(rows, text_columns=2)], Priority.HIGH, least)
     gains = gain_rows(benefit.summary()["regions"], benefit.benefit_error)
-    yield from ("", f"gains in {currency}", *aligned(gains, text_columns=1))
+    heading, *lines = aligned(gains, text_columns=1)
+    yield table_section([f"gains in {currency}\n{heading}", *lines])
     for table in (_asset_rows(benefit), _effect_rows(benefit)):
-        yield from ("", *aligned(table, text_columns=1))
-    yield from ("", *diagnostic_lines([note for note in benefit.diagnostics if note.is_note], in_full=True))
+        yield table_section([*aligned(table, text_columns=1)], Priority.NORMAL)
+    yield from remark_sections(benefit.diagnostics)
 
 
 def _headline(benefit: Benefit) -> dict[str, _Stated]:

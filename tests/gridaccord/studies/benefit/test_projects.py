@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.report.compare.benefit import benefit_lines
+from gridaccord.report.compare.benefit import benefit_sections
 from gridaccord.report.compare.gains import with_error
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report_of_links import data_of
@@ -76,7 +76,7 @@ def test_each_year_is_discounted_in_its_own_year():
     network.investment_period_weightings["objective"] = [10, 7]
     result = ga.Study(network, changes=[TWIN]).benefit(workers=1, investment=240e6, life_years=20)
     assert result.appraisal["net_present_value"] == pytest.approx(-19_580_174, abs=100)
-    assert "net present value  about -20 million EUR, over 20 years at 4 %" in benefit_lines(result)
+    assert "net present value  about -20 million EUR, over 20 years at 4 %" in [*benefit_sections(result)][1].entries
 
 
 @pytest.mark.heavy
@@ -85,7 +85,7 @@ def test_a_battery_on_typical_days():
     result = ga.Study(network, changes=[BATTERY]).benefit(workers=1)
     assert result.benefit == near(40 * 40 * 200 + 30 * 40 * 165)
     assert "weights let 4 h stand for 730 h" in raised("scaled-period", result.diagnostics)
-    assert "benefit  about 520,000 EUR in 730 h, weighted from 4 h" in benefit_lines(result)
+    assert "benefit  about 520,000 EUR in 730 h, weighted from 4 h" in [*benefit_sections(result)][1].entries
 
 
 def test_a_larger_line_keeps_the_shape_of_its_ratings():
