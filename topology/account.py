@@ -20,7 +20,10 @@ from topology.errors import GridError, counted
 ALLOW = "give --allow-unread, or set allow_unread to true"
 OTHER_FILES = "files in the folder"
 NO_PROFILES = "files that are no CGMES profile"
-_CODE_OF_KIND = {OTHER_FILES: codes.UNUSED_FILE, NO_PROFILES: codes.UNUSED_FILE}
+_IGNORED_FILES = {
+    OTHER_FILES: "[file|files] in the folder [is|are] ignored",
+    NO_PROFILES: "[file|files] without a CGMES profile [is|are] ignored",
+}
 _POWER = re.compile(r"(^|[\W_])([mk]w|p|x|in_service|status)($|[\W_])", re.IGNORECASE)
 _SHOWN = 5
 _BESIDE_MODEL = ("autoTap*", "COD", "MODSW", "automatic control", "EV??", "cq?_*")
@@ -51,7 +54,11 @@ class Entry(NamedTuple):
 
     @property
     def text(self) -> str:
-        return counted(f"{self.kind}, {self.part}" if self.part else self.kind, self.examples, self.records)
+        return self.sentence("[entry|entries]")
+
+    def sentence(self, words: str) -> str:
+        place = f"{self.kind}, {self.part}" if self.part else self.kind
+        return f"{place}: {counted(words, self.examples, self.records)}"
 
 
 class Known(NamedTuple):
@@ -114,7 +121,8 @@ def reported(entries: Iterable[Entry], uses: Container[Use] = (Use.UNUSED, Use.C
             columns.setdefault(entry.kind, []).append(entry.part)
         elif entry.use in uses:
             of_records.append(_ignored(entry))
-    of_columns = (codes.UNUSED_COLUMN.counted(f"ignored columns in {kind}", names) for kind, names in columns.items())
+    problem = "[column is|columns are] ignored"
+    of_columns = (codes.UNUSED_COLUMN.counted(problem, names).at(kind) for kind, names in columns.items())
     return [*of_records, *of_columns]
 
 
@@ -122,8 +130,10 @@ def _ignored(entry: Entry) -> Diagnostic:
     # An entry names only its first records. Accepting these must not accept the others.
     subjects = entry.examples if len(entry.examples) == entry.records else (entry.kind,)
     if entry.use is Use.CHANGES_POWER:
-        return codes.IGNORED_ACTIVE_POWER(f"ignored, although it changes active power: {entry.text}", subjects)
-    return _CODE_OF_KIND.get(entry.kind, codes.UNUSED_RECORD)(f"ignored {entry.text}", subjects)
+        return codes.IGNORED_ACTIVE_POWER(entry.sentence("ignored [entry|entries] would change active power"), subjects)
+    if entry.kind in _IGNORED_FILES:
+        return codes.UNUSED_FILE(counted(_IGNORED_FILES[entry.kind], entry.examples, entry.records), subjects)
+    return codes.UNUSED_RECORD(entry.sentence("[entry is|entries are] ignored"), subjects)
 
 
 def unmodelled(entries: Iterable[Entry]) -> list[str]:

@@ -136,7 +136,7 @@ def _read_case(
         case = with_unread_tables(with_actual(with_reactive(case, folder), folder), folder)
         if unread := sorted(commitment_files(path)):
             remedy = "give these rules in the PyPSA network, or use a copy from `convert`"
-            problem = "files that are not read beside a PyPSA network"
+            problem = "[file is|files are] not read beside a PyPSA network"
             case = replace(case, warnings=(*case.warnings, UNUSED_FILE.counted(problem, unread, remedy)))
         return _as_before(case, has_resistances=False) if as_before else case
     if not path.is_dir():

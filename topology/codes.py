@@ -227,7 +227,7 @@ ZERO_REACTANCE = Code(
 FORMAT_CONVENTION = Code(
     "format-convention",
     Kind.EVENT,
-    "a reader says how it has understood a part of another tool's file",
+    "a part of another tool's file is interpreted as the message states",
     "to change it, write the case as a folder with `gridaccord convert`, and edit that",
 )
 PHASE_SHIFT_IGNORED = Code(
@@ -282,7 +282,7 @@ RESERVOIR_IGNORED = Code(
 ACTUAL_FILE_MISSING = Code(
     "actual-file-missing",
     Kind.SUSPECT_INPUT,
-    "a real-time file of RTS-GMLC is missing, so its forecast holds",
+    "a real-time file of RTS-GMLC is missing, so its forecast is used instead",
     "add the file, or remove its rows from timeseries_pointers.csv",
     MARKET,
 )
@@ -525,7 +525,7 @@ FEEDER_HEAD_LIMITS_IGNORED = Code(
 DEMAND_PARTS_MERGED = Code(
     "demand-parts-merged",
     Kind.INEXACT_RESULT,
-    "a series of demand replaces the power of batteries and roofs at its bus",
+    "a demand series replaces the power of batteries and rooftop PV at its bus",
     "to keep their reactive power apart, give their share in ac/part_series.csv",
     _AC,
 )

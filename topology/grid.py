@@ -21,6 +21,7 @@ import numpy as np
 
 from gridaccord_base.diagnostics import Code, Diagnostic, restored
 from gridaccord_base.grouping import grouped
+from gridaccord_base.text import count_of
 from topology import codes
 from topology.account import Entry, reported
 from topology.arrays import FloatArray, IntArray, component_labels
@@ -888,18 +889,18 @@ class ReactiveData:
         yield from _gaps(
             codes.REACTIVE_DATA_GUESSED,
             {
-                f"buses: a power factor of {POWER_FACTOR}, lagging": {
+                f"[bus|buses], the power factor is taken as {POWER_FACTOR}, lagging": {
                     bus: self.bus(bus).demand_mvar is None for bus in buses
                 },
-                f"buses: limits of {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": {
+                f"[bus|buses], the limits are taken as {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": {
                     bus: bus not in self.buses or bus in self.without_limits for bus in buses
                 },
-                "units: hold 1 pu if they look like power stations, and have no Mvar otherwise": {
+                "[unit|units], a likely power station holds 1 pu and any other supplies no Mvar": {
                     unit.id: unit.id not in self.units
                     for unit in grid.resources
                     if unit.in_service and unit.bus in buses
                 },
-                "branches above 1 kV: no charging": {
+                "[branch|branches] above 1 kV, no charging is assumed": {
                     line.id: line.id not in self.charging_pu
                     for line in branches
                     if not 0 < buses[line.from_bus].base_kv <= 1
@@ -914,14 +915,10 @@ class ReactiveData:
         unrated = {line.id: line.ratings.normal_mw is None and line.id not in rated_by_series for line in branches}
         are_couplers = not any(line.reactance_pu or line.resistance_pu for line in branches if unrated[line.id])
         yield from self.guesses(grid)
-        yield from _gaps(
-            codes.AC_ASSUMPTION,
-            {
-                "branches: no resistance, so no losses": {line.id: not line.resistance_pu for line in branches},
-            },
-        )
+        lossless = {line.id: not line.resistance_pu for line in branches}
+        yield from _gaps(codes.AC_ASSUMPTION, {"[branch|branches], there is no resistance, so no losses": lossless})
         code = codes.AC_ASSUMPTION if are_couplers else codes.LOADING_NOT_CHECKED
-        yield from _gaps(code, {"branches: no rating, so no overload": unrated})
+        yield from _gaps(code, {"[branch|branches], there is no rating, so no overload": unrated})
         yield from map(restored, self.warnings)
 
 
@@ -932,7 +929,7 @@ def _electric_branches(grid: Grid) -> list[Branch]:
 def _gaps(code: Code, lacking: Mapping[str, Mapping[str, bool]]) -> Iterator[Diagnostic]:
     for text, elements in lacking.items():
         if subjects := [name for name, lacks in elements.items() if lacks]:
-            yield code(f"{len(subjects):,} of {len(elements):,} {text}", subjects)
+            yield code(f"for {len(subjects):,} of {count_of(len(elements), text)}", subjects)
 
 
 class Budget(NamedTuple):

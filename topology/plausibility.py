@@ -74,7 +74,7 @@ def check_plausibility(case: Case, source: str, *, can_import: bool = False) -> 
         *without(case.diagnostics, codes.UNIT_WITHOUT_COST, codes.DEMAND_ABOVE_CAPACITY, codes.AVAILABLE_CAPPED)
     ]
     if repaired:
-        problem = counted("costs repaired, because a rounding error made them non-convex", [*repaired.values()])
+        problem = counted("cost [curve was|curves were] made convex again after a rounding error", [*repaired.values()])
         warnings.append(codes.COST_CURVE_REPAIRED(problem, repaired))
     warnings += [
         *(() if can_import else _unserved_warnings(case, source)),
@@ -95,9 +95,8 @@ def voltage_warnings(case: Case) -> Iterator[Diagnostic]:
         yield from map(codes.VOLTAGE_DATA_NOT_APPLIED, data.beside_model)
         yield from map(restored, data.warnings)
     elif controlled := [*data.taps, *data.curves]:
-        yield codes.CONTROLLER_NOT_USED.counted(
-            "controllers that act only with `voltage` and in the AC check", controlled
-        )
+        problem = "[controller acts|controllers act] only with `voltage` and in the AC check"
+        yield codes.CONTROLLER_NOT_USED.counted(problem, controlled)
 
 
 def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[Diagnostic, ...]:
@@ -115,27 +114,27 @@ def _outage_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     splitting = [name for name in splitting if name not in secured]
     requested = {grid.security} if isinstance(grid.security, str) else set(grid.security)
     named = outages_by_name(grid)
-    problem = "outages that would split the grid, and are left out"
-    yield codes.OUTAGE_SPLITS_GRID.counted(problem, [name for name in splitting if name not in named])
-    yield codes.NAMED_OUTAGE_SPLITS_GRID.counted(problem, [name for name in splitting if name in named])
+    problem = "[outage|outages] would split the grid, so [it is|they are] not secured"
+    yield codes.OUTAGE_SPLITS_GRID.counted(f"line {problem}", [name for name in splitting if name not in named])
+    yield codes.NAMED_OUTAGE_SPLITS_GRID.counted(f"named {problem}", [name for name in splitting if name in named])
     if "n-1" in requested:
-        problem = "links and units whose outage `n-1` leaves out, because it secures only branches"
+        problem = "link or unit [outage is|outages are] not secured, because `n-1` covers only branches"
         yield codes.N_1_ONLY_BRANCHES.counted(problem, _unsecured(grid))
     monitored = monitored_branches(grid)
     yield codes.EMERGENCY_RATING_BELOW_NORMAL.counted(
-        "branches whose emergency rating is below their normal one, and "
-        + ("applies" if grid.keeps_low_ratings else "is passed over"),
+        "[branch has|branches have] an emergency rating that is below the normal one and "
+        + ("applies" if grid.keeps_low_ratings else "is ignored"),
         [line.id for line in grid.branches if line.in_service and line.id in monitored and _falls_after_outage(line)],
     )
     if grid.monitoring.emergency_factor is None:
         rated = (line for line in grid.branches if line.in_service and line.ratings.normal_mw is not None)
         yield codes.NO_EMERGENCY_RATING.counted(
-            "branches without an emergency rating, which keep their normal one after an outage",
+            "[branch has|branches have] no emergency rating, so the normal one applies after an outage",
             [line.id for line in rated if line.id in monitored and line.ratings[1:] == (None, None)],
         )
     if grid.monitoring.from_kv is not None:
         yield codes.MONITORED_WITHOUT_BASE_KV.counted(
-            "branches at buses without `base_kv`, which stay monitored",
+            "[branch stays|branches stay] monitored, because [its|their] buses have no `base_kv`",
             [name for name, kv in branch_levels_kv(grid).items() if not kv],
         )
 
@@ -150,16 +149,17 @@ def _loss_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
         return
     if grid.drops_negative_resistance:
         negative = [branch.id for branch in grid.branches if branch.in_service and branch.resistance_pu < 0]
-        yield codes.NEGATIVE_RESISTANCE.counted("branches whose negative resistance counts as zero", negative)
+        problem = "negative [resistance counts|resistances count] as zero"
+        yield codes.NEGATIVE_RESISTANCE.counted(problem, negative)
     if not network.resistance.any():
-        problem = "branches without a resistance, so that the grid has no losses"
+        problem = "[branch has|branches have] no resistance, so the grid has no losses"
         yield codes.LOSSES_WITHOUT_RESISTANCE.counted(problem, network.branch_ids)
 
 
 def unsecured_warnings(grid: Grid) -> list[Diagnostic]:
     """Return a warning if units or links are to fail on chains. No region could compute that without all grids."""
     names = [] if grid.terminals else injection_outages(grid)
-    problem = "outages of units or links, which the market does not secure"
+    problem = "unit or link [outage is|outages are] not secured by the market"
     return [codes.INJECTION_OUTAGE_NOT_SECURED.counted(problem, names)] if names else []
 
 
@@ -178,7 +178,7 @@ def convention_warnings(grid: Grid) -> tuple[Diagnostic, ...]:
     chosen = {shifter.element for shifter in grid.shifters}
     fixed = (branch for branch in grid.branches if branch.in_service and branch.id not in chosen)
     shifted = [branch.id for branch in fixed if branch.shift_deg and grid.convention == "pglib"]
-    problem = "phase shifts that the convention pglib ignores"
+    problem = "phase [shift is|shifts are] ignored under the convention pglib"
     remedy = "choose the convention matpower to apply them"
     return (codes.PHASE_SHIFT_IGNORED.counted(problem, shifted, remedy),) if shifted else ()
 
@@ -193,7 +193,7 @@ def _cost_warnings(case: Case) -> Iterator[Diagnostic]:
     ]
     if free:
         remedy = "give each a cost, even if it is 0"
-        yield codes.UNIT_WITHOUT_COST.counted("units without a cost, which produce for free", free, remedy)
+        yield codes.UNIT_WITHOUT_COST.counted("[unit|units] without a cost [produces|produce] for free", free, remedy)
 
 
 def _repaired(cost: CostRow) -> tuple[tuple[Point, ...], float]:
@@ -240,7 +240,7 @@ def copy_warnings(case: Case) -> list[Diagnostic]:
     lost = sorted({doubt.code for doubt in doubts if doubt.kind is Kind.INEXACT_RESULT or doubt.code in misnamed})
     if any(unit.part_load_co2 for unit in case.grid.resources):
         lost.append("emissions at part load")
-    problem = f"the copy loses for good what was left out, and its results will not warn of it: {', '.join(lost)}"
+    problem = f"the copy loses for good what was left out, and its results will not warn of it ({', '.join(lost)})"
     return [codes.LOST_IN_COPY(problem, lost, codes.LOST_IN_COPY.remedy)] if lost else []
 
 
@@ -291,9 +291,8 @@ def _available_warnings(case: Case) -> Iterator[Diagnostic]:
     available = case.table.of_element("available")
     units = sorted(unit for unit, values in available.items() if np.nanmax(values) > _FAR * most_mw[unit] > 0)
     if units:
-        yield codes.AVAILABLE_FAR_TOO_HIGH.counted(
-            f"units whose power in series.csv is over {_FAR} times their max_mw (is it in kW?)", units
-        )
+        problem = f"[unit has|units have] over {_FAR} times [its|their] max_mw in series.csv, which may be in kW"
+        yield codes.AVAILABLE_FAR_TOO_HIGH.counted(problem, units)
     capped = {unit for unit, values in available.items() if np.nanmax(values) > _ROUNDED_UP * most_mw[unit] > 0}
     if capped := capped - {*units}:
-        yield codes.AVAILABLE_CAPPED.counted("units whose available power is cut at their max_mw", sorted(capped))
+        yield codes.AVAILABLE_CAPPED.counted("availability series [is|are] capped at the unit's max_mw", sorted(capped))

@@ -88,6 +88,5 @@ def fixed_shifter_warnings(grid: Grid, network: DcNetwork | None) -> Iterator[Di
     if fixed and network is not None:
         fixed &= {*compress(network.branch_ids, ~splitting_branches(network))}
     if in_loops := [branch.id for branch in grid.branches if branch.id in fixed and branch.in_service]:
-        yield codes.PHASE_SHIFTER_FIXED.counted(
-            "phase shifters that keep their stated angle, so costs may be too high", in_loops
-        )
+        problem = "phase [shifter keeps its|shifters keep their] stated angle, so costs may be too high"
+        yield codes.PHASE_SHIFTER_FIXED.counted(problem, in_loops)

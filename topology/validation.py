@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.text import suggestion
+from gridaccord_base.text import count_of, suggestion
 from topology import codes
 from topology.errors import GridError
 from topology.errors import counted as counted
@@ -343,16 +343,17 @@ def _warnings(grid: Grid) -> Iterator[Diagnostic]:
     yield from _unserved_islands(grid)
     couplers = [b.id for b in grid.branches if b.in_service and b.reactance_pu == 0]
     if couplers:
-        yield codes.ZERO_REACTANCE.counted("branches without reactance, taken as bus couplers", couplers)
+        problem = "[branch has|branches have] no reactance, and [is a bus coupler|are bus couplers]"
+        yield codes.ZERO_REACTANCE.counted(problem, couplers)
     unlimited = [b.id for b in grid.branches if b.in_service and b.ratings.normal_mw is None]
     if unlimited:
-        yield codes.WITHOUT_LIMIT.counted("branches in service without a normal rating, taken as unlimited", unlimited)
+        yield codes.WITHOUT_LIMIT.counted("[branch|branches] without a normal rating [is|are] unlimited", unlimited)
     closed = [b.id for b in grid.branches if b.in_service and 0 in (b.ratings.normal_mw, (b.reverse or b.ratings)[0])]
     if closed:
-        problem = "branches in service that carry nothing because their normal rating is 0 (blank means unlimited)"
+        problem = "[branch carries|branches carry] nothing, as [its|their] normal rating is 0 (blank means unlimited)"
         yield codes.ZERO_RATING.counted(problem, closed)
     if free := [one.id for one in grid.interfaces if one.min_mw is None and one.max_mw is None]:
-        yield codes.WITHOUT_LIMIT.counted("interfaces without a limit", free)
+        yield codes.WITHOUT_LIMIT.counted("[interface has|interfaces have] no limit", free)
     if error := outage_rate_problem(grid):
         yield codes.OUTAGE_RATE_UNUSABLE(
             f"{error.where}: {error.problem}", [error.where], f"for `adequacy`, {error.remedy}"
@@ -372,7 +373,7 @@ def _unserved_islands(grid: Grid) -> Iterator[Diagnostic]:
         total_mw = math.fsum(load_mw[bus] for bus in island)
         if total_mw > 0:
             first = min(island, key=grid.bus_position.__getitem__)
-            size = "1 bus" if len(island) == 1 else f"{len(island)} buses"
+            size = count_of(len(island), "[bus|buses]")
             yield codes.ISLAND_WITHOUT_SUPPLY(
                 f"the island that contains bus {first} ({size}) has {total_mw:g} MW of demand, but "
                 "no unit in service and no link: only a store can serve its load",

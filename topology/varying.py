@@ -382,7 +382,7 @@ class Emissions:
                 if not is_convex(points):
                     concave.append(bent.id)
         if concave:
-            problem = "units whose cost with `co2_price` is not convex, and counts with its lower convex envelope"
+            problem = "[unit has|units have] a non-convex cost with `co2_price`, so its lower convex envelope is used"
             case = replace(case, warnings=(*case.warnings, codes.COST_NOT_CONVEX.counted(problem, concave)))
         series = Series(case.table.times, self.priced_values(case.table.columns, price_per_t))
         return replace(case, costs=tuple(costs.values()), series=series)

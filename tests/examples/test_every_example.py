@@ -60,7 +60,7 @@ def logged(level: str, event: str, **fields: str) -> str:
         ("output", "paid 4.00", "town  load-town  -50.000 estimated  0.00"),
         ("output", '{"alerts": []}', "  ALERT: the meter is not read"),
         ("output", "  peer beta         NOT connected: Connection refused", "the chain refused the offers"),
-        ("output", "shed: nothing", "warning: stores that stay idle"),
+        ("output", "shed: nothing", "warning: 1 store stays idle"),
         ("a/gateway.log", logged("info", "readings final"), logged("warning", "readings refused")),
         ("a/node.log", logged("warning", "trying again"), logged("warning", "alert", reason="there is no plan")),
         ("run/events.jsonl", '{"kind": "interval_ended"}', '{"kind": "refused_readings"}'),

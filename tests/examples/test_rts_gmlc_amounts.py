@@ -49,7 +49,7 @@ def test_the_main_scenario_has_the_optimal_prices() -> None:
 def test_the_secure_hours_survive_outages_produce_their_losses_and_keep_minimums(name) -> None:
     announced = {
         "split the grid": "unless that splits the grid",
-        "secures only branches": "the outage of a unit or link",
+        "covers only branches": "the outage of a unit or link",
     }
     result = simulated(f"rts_gmlc/{name}.yaml", announced, intervals=2, look_ahead_h=0)
     lines = lines_of(JANUARY)

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 
 WALK = ["guides/village"]
-ANNOUNCED = {"available power is cut at their max_mw": "A warning names the capped roofs"}
+ANNOUNCED = {"capped at the unit's max_mw": "A warning names the capped roofs"}
 TEXT = text_of(*WALK)
 SERIES = series("village/grid")
 SUN_MW = SERIES.filter(like="available:roof-").rename(columns=lambda name: name.removeprefix("available:roof-"))

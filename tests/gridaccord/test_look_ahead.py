@@ -58,7 +58,7 @@ def test_a_unit_ramps_down_for_an_outage_at_midnight():
 
 @pytest.mark.heavy
 def test_without_a_look_ahead_the_outage_cuts_the_unit_off():
-    with pytest.warns(StudyWarning, match="break a ramp or minimum time at once: 1 .unit-coal"):
+    with pytest.warns(StudyWarning, match="1 unit has series that break a ramp or minimum time at once .unit-coal"):
         assert simulated(midnight_outage(), look_ahead_h=0).totals["production_cost"] == pytest.approx(84_000)
 
 

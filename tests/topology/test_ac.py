@@ -120,7 +120,7 @@ def test_the_last_unit_that_holds_a_voltage_has_its_limit_too():
 def test_a_file_with_zeros_for_all_reactive_limits_has_no_data_of_units():
     path = Path(__file__).parents[1] / "gridaccord/markets/costs/cases/phase_shifter.m"
     grid = read_matpower(path).grid
-    assert any("units: hold 1 pu" in line for line in read_reactive(path, grid).guesses(grid))
+    assert any("power station holds 1 pu" in line for line in read_reactive(path, grid).guesses(grid))
 
 
 def lane(roof, supply_kv=0.4):
@@ -168,7 +168,9 @@ def test_only_complete_data_needs_no_guess(tmp_path):
     grid, _ = lane(Resource("roof", "", 0, 0))
     save(tmp_path, "units.csv", "id,min_mvar,max_mvar\nsupply,,\nroof,0,0\n")
     save(tmp_path, "buses.csv", "id,demand_mvar,min_voltage_pu,max_voltage_pu\na,0,0.9,1.1\nb,0,0.9,\n")
-    assert list(read_reactive(tmp_path, grid).guesses(grid)) == ["1 of 2 buses: limits of 0.95 to 1.05 pu"]
+    assert list(read_reactive(tmp_path, grid).guesses(grid)) == [
+        "for 1 of 2 buses, the limits are taken as 0.95 to 1.05 pu"
+    ]
     save(tmp_path, "buses.csv", "id,demand_mvar,min_voltage_pu,max_voltage_pu\na,0,0.9,1.1\nb,0,0.9,1.05\n")
     assert not list(read_reactive(tmp_path, grid).guesses(grid))
 

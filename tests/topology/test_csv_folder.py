@@ -52,7 +52,7 @@ FILES = {
     ),
 }
 
-ZERO_RATING = "branches in service that carry nothing because their normal rating is 0 (blank means unlimited): 1 (a)"
+ZERO_RATING = "1 branch carries nothing, as its normal rating is 0 (blank means unlimited) (a)"
 
 
 def folder(path: Path, changed: dict[str, str | None] | None = None) -> Path:
@@ -190,7 +190,7 @@ def test_only_four_files_and_their_required_columns_are_needed(tmp_path: Path) -
     case = read_csv_folder(folder(tmp_path / "small case", files))
     assert case.grid == Grid("small case", 100.0, (Bus("1"), Bus("2")), (Branch("a", "1", "2", 0, 0.1),))
     assert (case.costs, case.series) == ((), ())
-    assert case.warnings == ("branches in service without a normal rating, taken as unlimited: 1 (a)",)
+    assert case.warnings == ("1 branch without a normal rating is unlimited (a)",)
 
 
 def test_a_byte_order_mark_and_blank_lines_are_ignored(tmp_path: Path) -> None:
@@ -201,7 +201,7 @@ def test_a_byte_order_mark_and_blank_lines_are_ignored(tmp_path: Path) -> None:
 
 def test_an_unread_file_gives_a_warning(tmp_path: Path) -> None:
     case = read_csv_folder(folder(tmp_path, {"tielines.csv": "id\n"}))
-    assert case.warnings == ("ignored files in the folder: 1 (tielines.csv)", ZERO_RATING)
+    assert case.warnings == ("1 file in the folder is ignored (tielines.csv)", ZERO_RATING)
 
 
 @pytest.mark.parametrize("name", ["system.csv", "buses.csv", "branches.csv", "units.csv"])

@@ -91,5 +91,5 @@ def test_a_misplaced_table_is_named(tmp_path, name):
     (tmp_path / "ac").mkdir()
     saved(tmp_path / name, TAPS)
     (warning,) = voltage_warnings(case_with(tmp_path).operated_with((), False, True))
-    assert warning.message.endswith(f"1 ({name})")
+    assert warning.message.endswith(f"1 file is ignored ({name})")
     assert raised("reactive-file-misplaced", [warning]).subjects == (name,)

@@ -67,13 +67,13 @@ def test_a_wrong_interface_is_refused_with_its_line(tmp_path, rows, message):
 
 
 def test_an_interface_without_a_limit_is_reported(tmp_path):
-    assert "interfaces without a limit: 1 (a)" in read_case(folder_with(tmp_path, "a,inner,,,\n")).warnings
+    assert "1 interface has no limit (a)" in read_case(folder_with(tmp_path, "a,inner,,,\n")).warnings
 
 
 def test_matpower_counts_a_negative_branch_backwards(tmp_path):
     case = matpower_with(tmp_path, "1 1; 1 -2; 2 1", "1 -Inf 120")
     assert case.grid.interfaces == (Interface("1", (("1", 1), ("2", -1)), None, 120),)
-    assert "interfaces ignored because mpc.if.lims has no row for them: 1 (2)" in case.warnings
+    assert "1 interface without a row in mpc.if.lims is ignored (2)" in case.warnings
 
 
 @pytest.mark.parametrize(

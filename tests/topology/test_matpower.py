@@ -127,12 +127,12 @@ def test_every_value_of_a_small_case(read: Read) -> None:
         CostRow("gen3", polynomial=(7, 30)),
     )
     assert case.warnings == (
-        "branches out of service: 1 (4)",
-        "branches with a tap other than 1: 1 (2)",
-        "branches with a phase shift: 1 (3)",
-        "generators out of service: 1 (gen3)",
-        "DC lines read as controllable links: 1 (dc1)",
-        "branches in service without a normal rating, taken as unlimited: 1 (2)",
+        "1 branch is out of service (4)",
+        "1 branch has a tap other than 1 (2)",
+        "1 branch has a phase shift (3)",
+        "1 generator is out of service (gen3)",
+        "1 DC line is read as controllable (dc1)",
+        "1 branch without a normal rating is unlimited (2)",
     )
 
 
@@ -146,7 +146,7 @@ def test_a_truncated_file_is_an_error_or_loses_only_costs_with_a_warning(read: R
         assert case.grid.bus_position == whole.grid.bus_position
         assert case.grid.branches == whole.grid.branches
         assert case.grid.resources == whole.grid.resources
-        assert case == whole or "no mpc.gencost: the 3 generators have no costs" in case.warnings
+        assert case == whole or "3 generators have no costs, because mpc.gencost is missing" in case.warnings
 
 
 @pytest.mark.heavy
@@ -296,8 +296,8 @@ def test_missing_costs_and_unread_fields_give_warnings(read: Read) -> None:
     case = read(HEADER + BUSES + gens(1) + LINE + "mpc.areas = [ 1 1 ];\nmpc.convdc = [ 1 2 ];\n")
     assert case.costs == ()
     assert case.warnings == (
-        "no mpc.gencost: the 1 generators have no costs",
-        "ignored, although it changes active power: fields in the file: 1 (mpc.convdc)",
+        "1 generator has no costs, because mpc.gencost is missing",
+        "fields in the file: 1 ignored entry would change active power (mpc.convdc)",
     )
 
 
@@ -310,21 +310,21 @@ def test_isolated_buses_are_dropped_with_their_elements(read: Read) -> None:
     assert grid.links == ()
     assert [cost.resource for cost in case.costs] == ["gen1"]
     assert case.warnings[:2] == (
-        "isolated buses (type 4) dropped: 1 (203)",
-        "dropped because their bus is isolated: 3 branches, 2 units, 1 DC lines",
+        "1 isolated bus of type 4 is left out (203)",
+        "3 branches, 2 units and 1 DC line are left out, because their bus is isolated",
     )
 
 
 def test_a_dc_line_out_of_service_stays_out(read: Read) -> None:
     case = read(replaced("\t101\t203\t1\t0", "\t101\t203\t0\t0"))
     assert not case.grid.links[0].in_service
-    assert "DC lines out of service: 1 (dc1)" in case.warnings
+    assert "1 DC line is out of service (dc1)" in case.warnings
     assert raised("out-of-service", case.diagnostics).subjects == ("4",)
 
 
 def test_at_most_five_ids_are_listed(read: Read) -> None:
     warnings = read(HEADER + BUSES + gens(1, 0, 0, 0, 0, 0, 0) + LINE).warnings
-    assert "generators out of service: 6 (gen2, gen3, gen4, gen5, gen6, ...)" in warnings
+    assert "6 generators are out of service (gen2, gen3, gen4, gen5, gen6, ...)" in warnings
 
 
 @pytest.mark.slow

@@ -38,7 +38,7 @@ def test_a_rounding_error_in_published_costs_is_repaired_with_a_warning() -> Non
     assert cost.points == (PUBLISHED[0], PUBLISHED[2], PUBLISHED[3])
     assert raised("cost-curve-repaired", case.diagnostics).subjects == ("gen74",)
     assert case.warnings == (
-        "costs repaired, because a rounding error made them non-convex: 1 (unit gen74 by 0.000046 per hour)",
+        "1 cost curve was made convex again after a rounding error (unit gen74 by 0.000046 per hour)",
     )
     assert check_plausibility(replace(case, warnings=()), "case.m") == replace(case, warnings=())
 
@@ -68,7 +68,7 @@ def test_demand_in_kw_is_an_error_with_the_likely_cause() -> None:
     [
         (with_series("demand", "b", 500.0), "is 500 MW, and all units in service produce 400 MW at most"),
         (with_series("demand", "b", 0.05), "is the file in GW?"),
-        (with_series("available", "gen74", 300_000.0), "(is it in kW?): 1 (gen74)"),
+        (with_series("available", "gen74", 300_000.0), "its max_mw in series.csv, which may be in kW (gen74)"),
         (Case(replace(GRID, buses=(Bus("a", demand_mw=900.0), Bus("b"))), COSTS), "demand of all buses is 900 MW"),
     ],
 )

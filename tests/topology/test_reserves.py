@@ -28,7 +28,7 @@ def test_reserves_are_read_and_written_again(tmp_path):
     assert case.commitment.reserves == (low, ReserveRow("varied"), ReserveRow("idle"))
     assert case.commitment.reserve_offers == (ReserveOffer("load-south", None, 3, 1.5),)
     assert case.commitment.series == {("reserve", "varied"): (1, 2, 3, 4, 5)}
-    assert "reserves without required_mw and without a series: 1 (idle)" in case.warnings
+    assert "1 reserve has neither required_mw nor a series (idle)" in case.warnings
     write_csv_folder(case, tmp_path / "again")
     assert read_case(tmp_path / "again").commitment == case.commitment
 

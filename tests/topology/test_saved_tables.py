@@ -84,7 +84,12 @@ def test_settings_decide_what_a_file_leaves_open(read):
 def test_assumptions_give_warnings(read):
     buses = "id,demand_mw,Eigentümer\nnorth,1,a\nsouth,2,b\nSum,3,\n".encode("cp1252")
     warnings = "\n".join(read(buses=buses, series="time,south\n2031-05-05 00:00,60\n").warnings)
-    for part in ("read as cp1252", "line 4 is a row of totals", "in buses.csv: 1 (Eigentümer)", "read as UTC"):
+    for part in (
+        "read as cp1252",
+        "line 4 is a row of totals",
+        "buses.csv: 1 column is ignored (Eigentümer)",
+        "read as UTC",
+    ):
         assert part in warnings
 
 

@@ -188,8 +188,8 @@ def test_unlimited_and_zero_ratings_of_branches_in_service_give_warnings() -> No
     off = Branch("off", "1", "2", 0, 0.1, in_service=False)
     zero = Branch("zero", "1", "2", 0, 0.1, ratings=Ratings(0.0))
     assert validate(replace(GRID, branches=(*lines, off, zero))) == (
-        "branches in service without a normal rating, taken as unlimited: 6 (u0, u1, u2, u3, u4, ...)",
-        "branches in service that carry nothing because their normal rating is 0 (blank means unlimited): 1 (zero)",
+        "6 branches without a normal rating are unlimited (u0, u1, u2, u3, u4, ...)",
+        "1 branch carries nothing, as its normal rating is 0 (blank means unlimited) (zero)",
     )
 
 

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from gridaccord_base.diagnostics import Diagnostic, records
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.text import count_of
 from topology import codes
 from topology.ac.newton import NoSolutionError
 from topology.ac.outages import AcOutage, with_emergency_ratings
@@ -25,6 +26,7 @@ from topology.varying import Values, is_off, varied_grid, varied_reactive
 
 _TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
 """A voltage and a loading may exceed their limits by this much, per unit."""
+_INTERVALS = "[interval|intervals]"
 _NO_VERDICT = "no verdict, because data is missing"
 _GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name)
 _METHOD = "ratings limit the current, {taps}, and the slack or the units that hold a voltage supply the losses"
@@ -214,29 +216,30 @@ def summary(
     high = max(known["highest_voltage_pu"], default=None)
     loading = max(known["highest_loading"], default=None)
     outside, overloaded = (sum(row[name] > 0 for row in solved) for name in ("violated_buses", "violated_branches"))
-    findings = [f"the power flow converged in {len(solved)} of {len(hours)} intervals"]
+    findings = [f"the power flow converged in {len(solved):,} of {count_of(len(hours), _INTERVALS)}"]
     if failed:
         findings.append(
             f"it did NOT converge in {len(failed)}, first at {failed[0]['interval']:%Y-%m-%d %H:%M} UTC"
             f" ({failed[0]['problem']}): the grid may be unable to carry this dispatch, or reactive data is wrong"
         )
     if len(hours) > len(checked):
-        findings.append(f"not checked in {len(hours) - len(checked)}; repeat `report --ac` when the run has ended")
+        unchecked = count_of(len(hours) - len(checked), "[interval is|intervals are] not checked")
+        findings.append(f"{unchecked}; repeat `report --ac` when the run has ended")
     violations = violations or Violations()
     if low is not None:
-        where = f"{outside} of {len(solved)} intervals{violations.named('bus')}"
-        findings.append(f"voltages of {low:.3f} to {high:.3f} pu; outside their limits in {where}")
+        where = f"{outside:,} of {count_of(len(solved), _INTERVALS)}{violations.named('bus')}"
+        findings.append(f"voltages are {low:.3f} to {high:.3f} pu, and outside their limits in {where}")
     if loading is not None:
-        where = f"{overloaded} of {len(solved)} intervals{violations.named('branch')}"
-        findings.append(f"loadings up to {100 * loading:.1f} %; above a rating in {where}")
+        where = f"{overloaded:,} of {count_of(len(solved), _INTERVALS)}{violations.named('branch')}"
+        findings.append(f"loadings reach {100 * loading:.1f} %, and are above a rating in {where}")
     if solved:
-        findings.append(f"losses of {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
+        findings.append(f"losses are {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
     harmful = failed_outages(outages)
     count = len({row["outage"] for row in outages})
+    solved_outages = count_of(count, "[outage|outages]")
     if outages:
-        findings.append(
-            f"outages solved: {count:,}, in {len(outages):,} power flows; a limit is broken after {len(harmful)}"
-        )
+        flows = count_of(len(outages), "power [flow|flows]")
+        findings.append(f"a limit is broken after {len(harmful):,} of {solved_outages} ({flows})")
         findings += [*harmful.values()][:_OUTAGES_SHOWN]
     guesses = [str(line) for line, is_guess in assumptions.items() if is_guess]
     is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded and not harmful
@@ -246,7 +249,7 @@ def summary(
     return {
         "within_limits": is_clean and not guesses,
         "verdict": verdict,
-        "statement": verdict.replace("each critical outage", f"{count:,} outage{'s' * (count > 1)}"),
+        "statement": verdict.replace("each critical outage", solved_outages),
         "guesses": guesses,
         "converged": len(solved),
         "not_converged": len(failed),
@@ -301,7 +304,7 @@ def _assumptions(case: Case, data: ReactiveData) -> dict[Diagnostic, bool]:
     if case.grid.security:
         monitored = monitored_branches(case.grid)
         if unmonitored := [line.id for line in case.grid.branches if line.in_service and line.id not in monitored]:
-            problem = "unmonitored branches, which may carry anything after an outage"
+            problem = "[branch is|branches are] not monitored, and may carry any flow after an outage"
             assumptions.append(codes.LOADING_NOT_CHECKED.counted(problem, unmonitored))
         scope = "the AC check covers only the intact grid and the secured outages"
         assumptions.append(codes.OUTAGES_NOT_CHECKED(scope, ["security"]))

@@ -54,7 +54,8 @@ def with_parts_apart(case: Case) -> Case:
         if bus.id in data.loads
     }
     warning = codes.DEMAND_PARTS_MERGED.counted(
-        "batteries and roofs that the series of demand at their bus must include, because it replaces their power",
+        "[battery or rooftop PV unit is|batteries or rooftop PV units are] replaced by the demand series"
+        " at [its|their] bus, which must include [it|them]",
         merged,
         codes.DEMAND_PARTS_MERGED.remedy,
     )

@@ -94,33 +94,35 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
     netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
     dependent = {bus for bus, model in data.loads.items() if model.current_q or model.impedance_q} & inside
-    unkept = "" if data.keeps_guessed_minimums else " (the market does not keep an assumed minimum)"
+    unkept = "" if data.keeps_guessed_minimums else ", but the market does not keep an assumed minimum"
     if any(feeder.guessed_minimum_pu is not None for feeder in network.feeders):
-        unkept = " (the market sheds no demand for an assumed minimum)"
+        unkept = ", but the market sheds no demand for an assumed minimum"
     checked = checked_heads(grid, data, network.feeders, network)
     weak = [head for head in _weak_heads(grid, data, network.feeders) if head not in checked]
     checks = (
         codes.BUSES_OUTSIDE_FEEDERS.counted(
-            "buses in no feeder, whose voltages the market ignores", [bus for bus in free if bus not in inside]
+            "[bus lies|buses lie] in no feeder, so the market ignores [its voltage|their voltages]",
+            [bus for bus in free if bus not in inside],
         ),
         codes.REACTIVE_DATA_GUESSED.counted(
-            f"buses of feeders with assumed limits of voltage{unkept}", [one for one in free if one in assumed]
+            f"feeder [bus has|buses have] assumed voltage limits{unkept}", [one for one in free if one in assumed]
         ),
         codes.REACTIVE_DATA_GUESSED.counted(
-            "loads in feeders with an assumed power factor", [one for one in loads if data.bus(one).demand_mvar is None]
+            "feeder [load has|loads have] an assumed power factor",
+            [one for one in loads if data.bus(one).demand_mvar is None],
         ),
         codes.REACTIVE_DEMAND_FIXED.counted(
-            f"loads in feeders with more than {MOST_VAR_PER_W} var per W, whose reactive power counts as fixed", netted
+            f"feeder [load has|loads have] over {MOST_VAR_PER_W} var per W, so [its|their] Mvar count as fixed", netted
         ),
         codes.REACTIVE_DEMAND_FIXED.counted(
-            "loads in feeders without active power, whose reactive power counts as fixed at any voltage",
+            "feeder [load has|loads have] no active power, so [its|their] Mvar count as fixed at any voltage",
             [bus.id for bus in grid.buses if bus.id in dependent and demand_mvar(bus, data, 0.0)],
         ),
         codes.FEEDER_HEAD_LIMITS_IGNORED.counted(
-            "heads of feeders that may exceed their reactive limits, which only the AC check tests", weak
+            "feeder [head|heads] may exceed [its|their] reactive limits, which only the AC check tests", weak
         ),
         codes.CONTROLLER_NOT_USED.counted(
-            "tap changers and inverters that act in no feeder",
+            "[tap changer or inverter acts|tap changers or inverters act] in no feeder",
             sorted({*data.taps, *data.ranges, *data.curves} - acting),
         ),
     )
@@ -143,8 +145,9 @@ def loss_warnings(grid: Grid, data: ReactiveData, network: DcNetwork) -> Iterato
         if line.in_service and line.resistance_pu and line.id not in exact and {line.from_bus, line.to_bus} <= stated:
             found |= {line.from_bus, line.to_bus}
     if inside := [bus.id for bus in grid.buses if bus.id in found]:
-        problem = "buses in feeders, where `losses` may miss half of the true losses, as it counts only active flows"
-        yield codes.DISTRIBUTION_LOSSES_TOO_LOW.counted(f"{problem} at 1 pu", inside, "the AC check has all losses")
+        problem = "[bus lies|buses lie] in feeders, where `losses` may miss half of the true losses"
+        problem += ", as it counts only active flows at 1 pu"
+        yield codes.DISTRIBUTION_LOSSES_TOO_LOW.counted(problem, inside, "the AC check has all losses")
 
 
 def checked_heads(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder], network: DcNetwork) -> list[str]:

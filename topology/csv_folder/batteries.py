@@ -25,7 +25,7 @@ def with_batteries_for_one_hour(case: Case) -> Case:
     if units == case.grid.resources:
         return case
     limited = [new.id for new, old in zip(units, case.grid.resources, strict=True) if new != old]
-    problem = "batteries whose content limits their power for one hour, which pandapower's `rundcopp` ignores"
+    problem = "[battery|batteries] cannot keep full power for one hour, which pandapower's `rundcopp` ignores"
     note = codes.FORMAT_CONVENTION.counted(problem, limited)
     return replace(case, grid=replace(case.grid, resources=units), warnings=(*case.warnings, note))
 
@@ -48,12 +48,12 @@ def with_batteries_as_stores(case: Case) -> Case:
     stores = {battery.id: battery for battery in case.batteries if battery.id not in described | stopped}
     warnings = [*case.diagnostics]
     if endless := [battery.id for battery in case.batteries if battery.id in described]:
-        problem = "batteries that never get full or empty, because they have series of a unit"
+        problem = "[battery never gets|batteries never get] full or empty, because [it has|they have] series of a unit"
         warnings.append(codes.BATTERY_WITHOUT_ENERGY_LIMIT.counted(problem, endless))
     priced = (cost for cost in case.costs if cost.resource in stores and (cost.points or any(cost.polynomial)))
     costs = {} if case.costs_assumed else {cost.resource: cost for cost in priced}
     if concave := [name for name, cost in costs.items() if not is_convex_cost(cost)]:
-        problem = "batteries whose cost is not convex, and counts with its lower convex envelope"
+        problem = "[battery has|batteries have] a cost that is not convex, so its lower convex envelope is used"
         warnings.append(codes.COST_NOT_CONVEX.counted(problem, concave))
     with_mvar = {name: store for name, store in stores.items() if name in case.reactive.units}
     return replace(

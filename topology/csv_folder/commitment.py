@@ -68,9 +68,8 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None, *,
         tuple((earlier | found).values()), series | _series(folder, case, reserves), reserves, offers
     )
     if idle := [one.id for one in reserves if not one.required_mw and (RESERVE[0], one.id) not in commitment.series]:
-        folder.warnings.append(
-            codes.RESERVE_WITHOUT_REQUIREMENT.counted("reserves without required_mw and without a series", idle)
-        )
+        problem = "[reserve has|reserves have] neither required_mw nor a series"
+        folder.warnings.append(codes.RESERVE_WITHOUT_REQUIREMENT.counted(problem, idle))
     folder.warnings.sort()
     return folder.entered(replace(case, commitment=commitment))
 

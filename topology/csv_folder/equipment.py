@@ -65,7 +65,7 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
     parts = {name: _part(row, grid, max_mw) for name, row in by_id(rows["parts.csv"], None)}
     loads = {name: _load_model(row) for name, row in by_id(rows["load_models.csv"], grid.bus_position)}
     if large := dict.fromkeys(_implausible([*rows["ranges.csv"], *rows["curves.csv"]], max_mw)):
-        problem = "ranges or curves far beyond the unit's power (are they in kvar or kW?)"
+        problem = "[unit has|units have] a range or curve far beyond [its|their] power, perhaps in kvar or kW"
         folder.warnings.append(codes.REACTIVE_RANGE_TOO_LARGE.counted(problem, [*large]))
     series = series_of(
         folder, dict.fromkeys(("demand", REACTIVE_DEMAND), frozenset(parts or data.parts)), (), _PART_SERIES

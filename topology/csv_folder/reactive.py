@@ -127,9 +127,8 @@ def _misplaced(path: Path, files: Iterable[str]) -> Iterator[Diagnostic]:
     names = [f"{FOLDER}/{file.name}" for file in sorted((path / FOLDER).glob("*")) if file.stem.lower() in lacking]
     names += [file.name for name, file in csv_files(path).items() if name in EQUIPMENT_LAYOUTS]
     if names:
-        yield codes.REACTIVE_FILE_MISPLACED.counted(
-            "ignored files", names, f"save them as CSV files in the folder `{FOLDER}`"
-        )
+        problem = "[file is|files are] ignored"
+        yield codes.REACTIVE_FILE_MISPLACED.counted(problem, names, f"save each as a CSV file in the folder `{FOLDER}`")
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:

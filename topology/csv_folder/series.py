@@ -88,9 +88,8 @@ def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow], file: str 
     ids |= {name: ids[name] | grid.left_out for name, kind in QUANTITIES.items() if kind.owner in ("unit", "store")}
     series = series_of(folder, ids, grid.measures, file)
     if unused := sorted({name for _, name in series.columns} & grid.left_out):
-        folder.warnings.append(
-            codes.UNUSED_RECORD.counted(f"ignored series in {file} of units that are out of service", unused)
-        )
+        problem = "[unit is|units are] out of service, so [its|their] series are ignored"
+        folder.warnings.append(codes.UNUSED_RECORD.counted(problem, unused).at(file))
         return Series(series.times, {key: values for key, values in series.columns.items() if key[1] not in unused})
     return series
 

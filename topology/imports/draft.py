@@ -28,7 +28,7 @@ from topology.grid import (
 from topology.validation import counted, validate
 
 BASE_MVA = 100.0
-LEFT_OUT = "elements that are disconnected or switched off, and left out"
+LEFT_OUT = "[element is|elements are] disconnected or switched off, so [it is|they are] left out"
 _LEAST_UNLIMITED_MW = 1000.0
 _NO_LIMIT_MW = 1e6
 """Tools write this much or more for a unit without a limit."""
@@ -122,7 +122,7 @@ class Draft:
         if guessed_mw is not None:
             self._guessed_limits_mw |= dict.fromkeys((link.id, link.id + BACK), guessed_mw)
         self.add_link(link, None if efficiency == 1 else efficiency)
-        problem = "DC lines that the market controls, with the efficiency at their set point"
+        problem = "DC [line is|lines are] controlled by the market, with the efficiency at [its|their] set point"
         self.note(problem, link.id, codes.FORMAT_CONVENTION, f"up to {link.max_mw:g} MW")
 
     def add_link(self, link: ControllableLink, efficiency: float | None = None) -> None:
@@ -146,7 +146,7 @@ class Draft:
         most_mw = self.ample_mw()
         for unit in list(self.units.values()):
             if _largest_mw(unit) >= _NO_LIMIT_MW:
-                self.note(f"units without a limit, taken as {most_mw:,.0f} MW", unit.id, codes.WITHOUT_LIMIT)
+                self.note(f"unlimited [unit is|units are] capped at {most_mw:,.0f} MW", unit.id, codes.WITHOUT_LIMIT)
                 self.units[unit.id] = replace(unit, min_mw=max(unit.min_mw, -most_mw), max_mw=min(unit.max_mw, most_mw))
 
     def case(self) -> Case:

@@ -107,7 +107,8 @@ class _Net:
                 self._draft.add_bus(Bus(row.index, area=area, base_kv=row.positive("vn_kv"), name=row.text("name")))
                 self._draft.limit_voltage(row.index, *_voltage_limits_pu([row, *generators_at.get(row.index, ())]))
             else:
-                self._draft.note("buses out of service, left out with their elements", row.index, codes.OUT_OF_SERVICE)
+                problem = "[bus is|buses are] out of service, and left out with [its|their] elements"
+                self._draft.note(problem, row.index, codes.OUT_OF_SERVICE)
         self._add_units()
         self._add_other_demand()
         steps = self._rows("trafo_characteristic_table")
@@ -165,7 +166,7 @@ class _Net:
             if min(-data.units[unit.id].min_mvar, data.units[unit.id].max_mvar) < _NO_LIMIT_MVAR
         ]
         if limited:
-            problem = "units that keep their limits of reactive power, which pandapower's runpp ignores"
+            problem = "[unit keeps its|units keep their] limits of reactive power, which pandapower's runpp ignores"
             data.warnings.append(codes.FORMAT_CONVENTION.counted(problem, limited))
 
     def _with_parts(self, case: Case) -> Case:
@@ -245,9 +246,8 @@ class _Net:
             saved_mw = sign * row.number("p_mw") * scaling if "p_mw" in row.cells else None
             if self._keeps_set_point(row):
                 low_mw = high_mw = row.number("p_mw") * scaling
-                self._draft.note(
-                    "generators without limits and costs, which keep their p_mw", row.id, codes.FORMAT_CONVENTION
-                )
+                problem = "[generator has|generators have] no limits or costs, and [keeps its|keep their] p_mw"
+                self._draft.note(problem, row.id, codes.FORMAT_CONVENTION)
             elif self._profiles.times and is_store(row) and not self._draft.is_before_0_5:
                 high_mw, discharge_mw = store_limits_mw(row)
                 low_mw = -discharge_mw
@@ -387,12 +387,8 @@ class _Net:
             efficiency = 1 / (1 + row.number("loss_percent", 0) / 100)
             link = ControllableLink(row.id, tail.id, head.id, 0.0, most_mw, saved_mw=max(set_mw - loss_mw, 0.0))
             self._draft.add_link(link, efficiency)
-            self._draft.note(
-                "DC lines that carry power one way",
-                row.id,
-                codes.FORMAT_CONVENTION,
-                f"up to {most_mw:g} MW to bus {head.id}",
-            )
+            problem = "DC [line carries|lines carry] power one way"
+            self._draft.note(problem, row.id, codes.FORMAT_CONVENTION, f"up to {most_mw:g} MW to bus {head.id}")
 
     def _cost_rows(self) -> list[Element]:
         return [row for row in self._rows("poly_cost", "pwl_cost") if row.text("power_type", "p") == "p"]
@@ -423,7 +419,7 @@ class _Net:
         if sign > 0 or self._draft.is_before_0_6 or is_convex_cost(cost):
             return cost
         problem = (
-            "costs that count as stated for the power drawn, although pandapower's solver reverses their curvature"
+            "[cost counts|costs count] as stated for the power drawn, but pandapower's solver reverses the curvature"
         )
         self._draft.note(problem, unit.id, codes.FORMAT_CONVENTION)
         stated = _cost(row, replace(unit, min_mw=-unit.max_mw, max_mw=-unit.min_mw), 1)

@@ -35,7 +35,7 @@ def add_load_models(draft: Draft, elements: Iterable[Element], varying_buses: Co
             if bus in varying_buses:
                 draft.account.add(Use.AC_ONLY, "changing mix of loads that depend on voltage, at buses", "", [bus])
         if len({*model_of.values()}) > 1:
-            problem = "buses at which each element keeps its own dependence on voltage, while pandapower takes a mean"
+            problem = "[bus keeps|buses keep] each element's dependence on voltage, while pandapower takes a mean"
             draft.note(problem, bus, codes.FORMAT_CONVENTION)
 
 

@@ -53,7 +53,7 @@ class ControlledSeries:
                     self.read.add(row.id)
                 if row.id not in self.read:
                     draft.note(
-                        "unreadable series of a ConstControl, so the saved values stay",
+                        "ConstControl series cannot be read, so the saved values stay",
                         row.id,
                         codes.IGNORED_ACTIVE_POWER,
                     )

@@ -36,7 +36,7 @@ def with_stores(case: Case, batteries: Sequence[Element], folder: Path) -> Case:
     remedies = {name: remedy for name, store in stores.items() if (remedy := store_remedy(store, case.grid))}
     valid = tuple(store for store in stores.values() if store.id not in remedies)
     case = with_batteries_settled(replace(case, series=series, batteries=valid))
-    endless = "batteries that never get full or empty"
+    endless = "[battery never gets|batteries never get] full or empty"
     faults = [f"{name}: {remedy}" for name, remedy in remedies.items()]
     charging = (store.id for store in (*case.stores, *case.batteries) if store.charge_mw)
     checks = (
@@ -45,9 +45,9 @@ def with_stores(case: Case, batteries: Sequence[Element], folder: Path) -> Case:
             [row.id for row in batteries if row.id not in stores],
             "a store needs max_e_mwh, and must be able to idle",
         ),
-        codes.BATTERY_WITHOUT_ENERGY_LIMIT(counted(f"{endless}, because they are no valid stores", faults), remedies),
+        codes.BATTERY_WITHOUT_ENERGY_LIMIT(counted(f"{endless}, because of invalid store data", faults), remedies),
         codes.FORMAT_CONVENTION.counted(
-            "stores that charge at their rated power, although max_p_mw is 0",
+            "[store charges|stores charge] at rated power, although max_p_mw is 0",
             [name for name in charging if rows[name].cells.get("max_p_mw") == 0],
         ),
     )

@@ -167,7 +167,8 @@ class _Conversion:
         shares: dict[str, float] = {}
         for unit, own in machines.items():
             if len(own) > 1:
-                self._draft.note("generating units whose machines share their limits", unit, codes.FORMAT_CONVENTION)
+                problem = "generating [unit divides its|units divide their] limits among several machines"
+                self._draft.note(problem, unit, codes.FORMAT_CONVENTION)
                 sizes = [row["rated_s"] if all(0 < one["rated_s"] < _NO_RATING for one in own) else 1.0 for row in own]
                 shares |= {row["id"]: size / sum(sizes) for row, size in zip(own, sizes, strict=True)}
         return shares
@@ -254,7 +255,8 @@ class _Conversion:
                 self._draft.limit_voltage(name, *VOLTAGE_RANGE_PU)
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))
-                self._draft.note("boundary points whose exchange is fixed", point.name or name, codes.FORMAT_CONVENTION)
+                problem = "boundary [point has|points have] a fixed exchange"
+                self._draft.note(problem, point.name or name, codes.FORMAT_CONVENTION)
 
     def add_links(self) -> None:
         kinds = ("lcc_converter_stations", "vsc_converter_stations")

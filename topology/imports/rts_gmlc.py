@@ -209,7 +209,7 @@ def _with_outage_rates(case: Case, tables: Mapping[str, Sequence[Row]]) -> Case:
         links=tuple(replace(link, **links.get(link.id, {})) for link in case.grid.links),
     )
     stores = [name for name in units if name not in grid.resource_names]
-    warnings = [codes.UNUSED_RECORD.counted("stores whose outage rate is not used", stores)] if stores else []
+    warnings = [codes.UNUSED_RECORD.counted("[store has|stores have] an unused outage rate", stores)] if stores else []
     return replace(case, grid=grid, warnings=(*case.warnings, *warnings))
 
 
@@ -279,9 +279,8 @@ def _commitment(folder: Folder, tables: Mapping[str, Sequence[Row]], draft: Draf
         name, is_down = row.text("reserve_product"), keyword(row.text("direction")) != "up"
         found = _requirement_mw(folder, pointers[name], series) if name in pointers else None
         if found is None:
-            draft.note(
-                "reserves without a series for all times, taken as constant", name, codes.RESERVE_SERIES_INCOMPLETE
-            )
+            problem = "[reserve lacks|reserves lack] a complete series, and [is|are] taken as constant"
+            draft.note(problem, name, codes.RESERVE_SERIES_INCOMPLETE)
             found = np.full(len(series.times), row.number("requirement_mw", 0.0))
         own = tuple(area for area in _listed(row, "eligible_regions") if area in areas)
         reserves = [ReserveRow(_DOWN if is_down else RESERVE[1], is_down)]
@@ -381,7 +380,7 @@ def _actual(path: Path, draft: Draft, unit_of_reservoir: Mapping[str, str]) -> t
     folder = Folder(path, Notation())
     pointers, files = _later_pointers(rows := _rows(folder, _POINTERS)), _real_time(folder, rows)
     missing = sorted({row.text("data_file").rpartition("/")[2] for row in pointers if row.line not in files})
-    problem = "real-time files that are missing, so that their forecasts hold"
+    problem = "real-time [file is|files are] missing, so the forecasts are used instead"
     warnings = [codes.ACTUAL_FILE_MISSING.counted(problem, missing)] if missing else []
     return _series(folder, [row for row in pointers if row.line in files], draft, unit_of_reservoir), warnings
 
@@ -445,5 +444,5 @@ def _columns(draft: Draft, pointer: Row, name: str, values_mw: FloatArray) -> It
     if name not in draft.units:
         raise pointer.error(f"unit {name} is not in gen.csv", "add it, or remove this row")
     if parameter == "natural_inflow":
-        draft.note("units that use their inflow at once, without their reservoir", name, codes.RESERVOIR_IGNORED)
+        draft.note("[unit uses its|units use their] inflow at once, without a reservoir", name, codes.RESERVOIR_IGNORED)
     yield (_QUANTITIES[parameter], name), values_mw

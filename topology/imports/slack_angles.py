@@ -42,7 +42,8 @@ def with_slack_angles(case: Case, angles_deg: Mapping[str, float]) -> Case:
     }
     units = tuple(replace(unit, saved_mw=saved_mw.get(unit.id, unit.saved_mw)) for unit in grid.resources)
     warning = codes.FORMAT_CONVENTION.counted(
-        "slacks in one island, whose angles set the saved point but do not bind the market", [*saved_mw]
+        "[slack shares|slacks share] an island, where angles set the saved point but do not bind the market",
+        [*saved_mw],
     )
     account = Account()
     account.add(Use.AC_ONLY, "fixed angles of several slacks", "", saved_mw)

@@ -55,7 +55,7 @@ def with_losses_and_costs(case: Case, dcline: Table, costs: Sequence[CostRow]) -
         links=tuple(link for one in mixes for link in one.links),
         converters=tuple(converter for one in mixes for converter in one.converters),
     )
-    problem = "DC lines that also lose power in reverse, where MATPOWER's formula would gain power"
+    problem = "DC [line also loses|lines also lose] power in reverse, where MATPOWER's formula would gain power"
     warnings = (codes.FORMAT_CONVENTION.counted(problem, reversible),) if reversible else ()
     return replace(case, grid=grid, costs=(*case.costs, *added), warnings=case.warnings + warnings)
 

@@ -39,6 +39,8 @@ def interface_warnings(members: Table, interfaces: Sequence[Interface]) -> Itera
     """Yield what a user should know about the interfaces of a file."""
     limited = [one.id for one in interfaces]
     if limited:
-        yield codes.FORMAT_CONVENTION.counted("interfaces of mpc.if, enforced as after toggle_iflims", limited)
+        problem = "[interface|interfaces] of mpc.if [is|are] enforced, as after toggle_iflims"
+        yield codes.FORMAT_CONVENTION.counted(problem, limited)
     if unused := [name for name in dict.fromkeys(members.ids("ifnum")) if name not in limited]:
-        yield codes.UNUSED_RECORD.counted("interfaces ignored because mpc.if.lims has no row for them", unused)
+        problem = "[interface|interfaces] without a row in mpc.if.lims [is|are] ignored"
+        yield codes.UNUSED_RECORD.counted(problem, unused)

@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.text import count_of
 from topology import codes
 from topology.csv_folder.reactive import with_usable_reactive, without_reactive
 from topology.errors import GridError
@@ -197,7 +198,8 @@ def _places(grid: Grid, bus: Table) -> Mapping[str, tuple[str, str]]:
 
 def _cost_warnings(rows: int, units: int) -> Iterator[Diagnostic]:
     if not rows:
-        yield codes.CASE_WITHOUT_COSTS(f"no mpc.gencost: the {units} generators have no costs", ["mpc.gencost"])
+        problem = "[generator has|generators have] no costs, because mpc.gencost is missing"
+        yield codes.CASE_WITHOUT_COSTS(count_of(units, problem), ["mpc.gencost"])
     elif rows > units:
         yield codes.UNUSED_RECORD(
             f"mpc.gencost rows {units + 1} to {rows} are ignored: they are costs of reactive power", ["mpc.gencost"]
@@ -207,28 +209,27 @@ def _cost_warnings(rows: int, units: int) -> Iterator[Diagnostic]:
 def _isolation_warnings(isolated: set[str], bus: Table, rows: tuple[int, int, int], grid: Grid) -> Iterator[Diagnostic]:
     if not isolated:
         return
-    yield codes.OUT_OF_SERVICE.counted(
-        "isolated buses (type 4) dropped", [bus_id for bus_id in bus.ids("BUS_I") if bus_id in isolated]
-    )
+    problem = "isolated [bus|buses] of type 4 [is|are] left out"
+    yield codes.OUT_OF_SERVICE.counted(problem, [bus_id for bus_id in bus.ids("BUS_I") if bus_id in isolated])
     counts = [count - len(left) for count, left in zip(rows, (grid.branches, grid.resources, grid.links), strict=True)]
     if any(counts):
-        problem = "dropped because their bus is isolated: {} branches, {} units, {} DC lines".format(*counts)
+        elements = map(count_of, counts, ("[branch|branches]", "[unit|units]", "DC [line|lines]"))
+        problem = "{}, {} and {} are left out, because their bus is isolated".format(*elements)
         yield codes.OUT_OF_SERVICE(problem, sorted(isolated))
 
 
 def _grid_warnings(grid: Grid, idle: list[str]) -> Iterator[Diagnostic]:
+    tapped = [branch.id for branch in grid.branches if branch.tap != 1]
+    shifted = [branch.id for branch in grid.branches if branch.shift_deg != 0]
+    out = "[is|are] out of service"
     kinds = (
-        (codes.ZERO_REACTANCE, "branches without reactance, which carry almost nothing, as in PGLib's model", idle),
-        (codes.OUT_OF_SERVICE, "branches out of service", [b.id for b in grid.branches if not b.in_service]),
-        (codes.FORMAT_CONVENTION, "branches with a tap other than 1", [b.id for b in grid.branches if b.tap != 1]),
-        (codes.FORMAT_CONVENTION, "branches with a phase shift", [b.id for b in grid.branches if b.shift_deg != 0]),
-        (
-            codes.OUT_OF_SERVICE,
-            "generators out of service",
-            [unit.id for unit in grid.resources if not unit.in_service],
-        ),
-        (codes.FORMAT_CONVENTION, "DC lines read as controllable links", [link.id for link in grid.links]),
-        (codes.OUT_OF_SERVICE, "DC lines out of service", [link.id for link in grid.links if not link.in_service]),
+        (codes.ZERO_REACTANCE, "[branch|branches] without reactance [carries|carry] almost nothing, as in PGLib", idle),
+        (codes.OUT_OF_SERVICE, f"[branch|branches] {out}", [b.id for b in grid.branches if not b.in_service]),
+        (codes.FORMAT_CONVENTION, "[branch has|branches have] a tap other than 1", tapped),
+        (codes.FORMAT_CONVENTION, "[branch has|branches have] a phase shift", shifted),
+        (codes.OUT_OF_SERVICE, f"[generator|generators] {out}", [u.id for u in grid.resources if not u.in_service]),
+        (codes.FORMAT_CONVENTION, "DC [line is|lines are] read as controllable", [link.id for link in grid.links]),
+        (codes.OUT_OF_SERVICE, f"DC [line|lines] {out}", [link.id for link in grid.links if not link.in_service]),
     )
     return (code.counted(what, ids) for code, what, ids in kinds if ids)
 
@@ -241,4 +242,4 @@ def _limit_warnings(gen: Table, dcline: Table, unlimited_mw: float) -> Iterator[
         if any(map(math.isinf, limits))
     ]
     if unlimited:
-        yield codes.WITHOUT_LIMIT.counted(f"infinite limits, taken as {unlimited_mw:,.0f} MW", unlimited)
+        yield codes.WITHOUT_LIMIT.counted(f"infinite [limit is|limits are] taken as {unlimited_mw:,.0f} MW", unlimited)

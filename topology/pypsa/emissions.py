@@ -50,7 +50,7 @@ class EmissionReader:
 
     def warnings(self) -> Iterator[Diagnostic]:
         if self._without_efficiency:
-            problem = "generators whose emission counts as 0 where their efficiency is 0"
+            problem = "[generator counts|generators count] as emitting nothing where [its|their] efficiency is 0"
             yield codes.ZERO_EFFICIENCY.counted(problem, self._without_efficiency, codes.ZERO_EFFICIENCY.remedy)
 
     def of_content(self, store: Element) -> FloatArray:

@@ -59,10 +59,8 @@ from topology.varying import CO2, COSTS, EFFICIENCIES, FIXED_CO2, STORE_CO2
 
 BASE_MVA = 100.0
 NETCDF = ".nc"
-_EXPANDED = "capacities that are taken from the saved results, without capital costs"
-_NOT_EXPANDED = (
-    "the network is not solved, so nothing is expanded; extendable elements that keep their existing capacity"
-)
+_EXPANDED = "[capacity is|capacities are] taken from the saved results, without capital costs"
+_NOT_EXPANDED = "extendable [element keeps its|elements keep their] existing capacity, as the network is not solved"
 
 
 def is_pypsa(path: Path) -> bool:
@@ -185,7 +183,8 @@ class _Reader:
                 self._plan = Plan(elements, self._snapshots.cost_hours)
                 return elements
         for (_, name), rule in reasons.items():
-            self._named[codes.RARE_RULE_IGNORED, f"{cause}, so the market leaves out rules of {rule}"].append(name)
+            problem = f"[element ignores its|elements ignore their] rules of {rule}, because {cause}"
+            self._named[codes.RARE_RULE_IGNORED, problem].append(name)
         return elements
 
     def _is_edited(self, elements: Elements) -> bool:
@@ -199,7 +198,7 @@ class _Reader:
         for one in self._elements.of("generators"):
             unit = self._add_at_bus(one, self._operation(one), "generator")
             if self._units[unit].sheds_load:
-                problem = "generators for load shedding, whose energy is not reported as shed demand"
+                problem = "[generator stands|generators stand] for load shedding, which is not reported as shed demand"
                 self._named[codes.SHEDDING_GENERATOR, problem].append(unit)
             if has_rules(one) and (one.kind, one.name) not in self._reasons:
                 self._commitment.add(one, self._units[unit])
@@ -272,7 +271,7 @@ class _Reader:
         """Return why an element follows the plan, if it does, and tell the user."""
         reason = self._reasons.get((element.kind, element.name), "")
         if reason:
-            problem = f"elements that follow {self._origin}, because of {reason}"
+            problem = f"[element follows|elements follow] {self._origin}, because of {reason}"
             self._named[codes.PYPSA_RESULTS_USED, problem].append(element.name)
         return reason
 
@@ -348,7 +347,7 @@ class _Reader:
         tail, outputs = self._buses[first], [(self._buses[bus], ratio / -drawn) for bus, ratio in others]
         head, efficiency = outputs[0]
         if operation.low.min() < 0 and efficiency.min() < 1:
-            problem = "links that gain energy when they run backwards, as in PyPSA"
+            problem = "[link gains|links gain] energy when [it runs|they run] backwards, as in PyPSA"
             self._named[codes.LINK_GAINS_ENERGY, problem].append(element.name)
         co2_t_per_mwh = self._elements.link_co2_t_per_mwh.get(element, np.zeros(1))
         if len(outputs) > 1 or head.carrier != tail.carrier or co2_t_per_mwh.any():
@@ -381,7 +380,8 @@ class _Reader:
         self._snapshots.vary("link_min", name, -limit_mw)
         most_mw = self._snapshots.vary("link_max", name, limit_mw)
         self._links[name] = ControllableLink(name, line.text("bus0"), line.text("bus1"), -most_mw, most_mw)
-        self._named[codes.FORMAT_CONVENTION, "lines with a capacity but no circuits, which become links"].append(name)
+        problem = "[line has|lines have] a capacity but no circuits, and [becomes a link|become links]"
+        self._named[codes.FORMAT_CONVENTION, problem].append(name)
 
     def _add_converter(
         self, name: str, kind: str, tail: Bus, outputs: list[tuple[Bus, FloatArray]], operation: Operation
@@ -434,7 +434,7 @@ class _Reader:
             if remedy := store_remedy(row, grid):
                 # A built store gets here only if PyPSA's plan is missing or not wanted.
                 code = codes.UNUSED_RECORD if is_unbuilt(row) else codes.RARE_RULE_IGNORED
-                self._named[code, f"stores left out ({remedy})"].append(row.id)
+                self._named[code, f"[store is|stores are] left out; {remedy}"].append(row.id)
                 continue
             rows[row.id] = row
             self._bidding[row.id] = store

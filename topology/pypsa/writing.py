@@ -73,7 +73,7 @@ def write_pypsa(case: Case, path: Path) -> tuple[Diagnostic, ...]:
     cells = (cell for rows in elements.values() for name, row in rows.items() for cell in (name, *row.values()))
     formulas = sorted({cell for cell in cells if isinstance(cell, str) and as_text(cell) != cell})
     unsafe = (
-        [codes.NAME_LIKE_FORMULA.counted("names that a spreadsheet would run as formulas", formulas)]
+        [codes.NAME_LIKE_FORMULA.counted("[name|names] would run as [a formula|formulas] in a spreadsheet", formulas)]
         if formulas
         else []
     )
@@ -183,23 +183,23 @@ def _warnings(case: Case) -> Iterator[Diagnostic]:
     elements: tuple[Branch | ControllableLink | Resource, ...] = (*grid.branches, *grid.links, *grid.resources)
     idle = [one.id for one in elements if not one.in_service]
     if idle:
-        yield codes.OUT_OF_SERVICE.counted("elements left out because they are out of service", idle)
+        yield codes.OUT_OF_SERVICE.counted("[element is|elements are] out of service, and left out", idle)
     if failing := [element.id for element in elements if element.outage_rate]:
-        yield codes.NOT_EXPORTED.counted("elements whose outage rates are left out", failing)
+        yield codes.NOT_EXPORTED.counted("outage [rate is|rates are] left out", failing)
     if ruled := _with_series((unit.id for unit in case.commitment.units), case, MINIMUM):
-        yield codes.EXPORT_WITHOUT_COMMITMENT.counted("units whose rules of commitment are left out", ruled)
+        yield codes.EXPORT_WITHOUT_COMMITMENT.counted("[unit loses its|units lose their] rules of commitment", ruled)
     if required := _with_series((reserve.id for reserve in case.commitment.reserves), case, RESERVE[0]):
-        yield codes.EXPORT_WITHOUT_RESERVES.counted("reserves that are left out", required)
+        yield codes.EXPORT_WITHOUT_RESERVES.counted("[reserve is|reserves are] left out", required)
     if not case.table and (free := _free_saved_powers(case)):
-        problem = "the saved dispatch is left out, so give `p_set` before a power flow; elements with a saved power"
+        problem = "[element loses its|elements lose their] saved dispatch, so give `p_set` before a power flow"
         yield codes.NOT_EXPORTED.counted(problem, free)
     if case.reactive.buses or case.reactive.units:
         yield codes.NOT_EXPORTED("reactive power and voltages are left out")
     if grid.named_outages:
-        yield codes.NOT_EXPORTED.counted("named outages left out", [one.id for one in grid.named_outages])
+        problem = "named [outage is|outages are] left out"
+        yield codes.NOT_EXPORTED.counted(problem, [one.id for one in grid.named_outages])
     if grid.shift_keys or grid.borders:
         yield codes.NOT_EXPORTED("shift keys and the capacities of borders are left out")
     if grid.measures:
-        yield codes.NOT_EXPORTED.counted(
-            "carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures]
-        )
+        problem = "[carrier is|carriers are] exported in MW, not in [its|their] own unit"
+        yield codes.NOT_EXPORTED.counted(problem, [one.carrier for one in grid.measures])

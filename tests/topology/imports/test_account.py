@@ -100,34 +100,40 @@ FLYWHEEL = (
 POINTERS = "timeseries_pointers"
 REPORTED = {
     "mpc.colour": lambda path: saved(path / "a.m", f"{MATPOWER}mpc.colour = [1];"),
-    "mpc.bus: 1 (column 18)": lambda path: saved(path / "a.m", MATPOWER.replace("1.1 0.9", "1.1 0.9 0 0 0 0 7")),
+    "mpc.bus: 1 column is ignored (column 18)": lambda path: saved(
+        path / "a.m", MATPOWER.replace("1.1 0.9", "1.1 0.9 0 0 0 0 7")
+    ),
     "flywheels.csv": csv_folder,
-    "units.csv: 1 (colour)": csv_folder,
-    "lines: 1 (colour)": lambda path: pypsa(path, colour="red"),
-    "does not know: 1 (flywheels.csv)": lambda path: saved(pypsa(path) / "flywheels.csv", "name\nA\n").parent,
-    "ext_grid: 1 (colour)": lambda path: pandapower(path, ext_grid=frame(bus=[0], colour=["red"])),
-    "owners: 1 (owners_0)": lambda path: pandapower(path, owners=frame(name=["city"])),
-    "Weather: 1 (rain)": lambda path: cgmes(path, with_object('<cim:Weather rdf:ID="_rain"/>')),
-    "bus.csv: 1 (colour)": lambda path: written(path, WHOLE | {"bus": "Bus ID,MW Load,Colour\n1,20,red\n2,80,\n"}),
-    "renewable_generators: 1 (curtailment_cost)": pglib_uc,
+    "units.csv: 1 column is ignored (colour)": csv_folder,
+    "lines: 1 column is ignored (colour)": lambda path: pypsa(path, colour="red"),
+    "does not know: 1 entry is ignored (flywheels.csv)": lambda path: (
+        saved(pypsa(path) / "flywheels.csv", "name\nA\n").parent
+    ),
+    "ext_grid: 1 column is ignored (colour)": lambda path: pandapower(path, ext_grid=frame(bus=[0], colour=["red"])),
+    "owners: 1 entry is ignored (owners_0)": lambda path: pandapower(path, owners=frame(name=["city"])),
+    "Weather: 1 entry is ignored (rain)": lambda path: cgmes(path, with_object('<cim:Weather rdf:ID="_rain"/>')),
+    "bus.csv: 1 column is ignored (colour)": lambda path: written(
+        path, WHOLE | {"bus": "Bus ID,MW Load,Colour\n1,20,red\n2,80,\n"}
+    ),
+    "renewable_generators: 1 column is ignored (curtailment_cost)": pglib_uc,
 }
 REFUSED = {
     "mpc.storage": lambda path: saved(path / "a.m", f"{MATPOWER}mpc.storage = [2 30];"),
-    "flywheel: 1 (flywheel_0)": lambda path: pandapower(path, flywheel=frame(bus=[1], p_mw=[30])),
+    "flywheel: 1 entry (flywheel_0)": lambda path: pandapower(path, flywheel=frame(bus=[1], p_mw=[30])),
     "unknown section flywheel": lambda path: saved(path / "a.raw", raw({"FLYWHEEL": "2,'1',30"})),
-    "Flywheel: 1 (wheel)": lambda path: cgmes(path, with_object(FLYWHEEL)),
-    "series of Rating: 1 (ns)": lambda path: written(
+    "Flywheel: 1 entry (wheel)": lambda path: cgmes(path, with_object(FLYWHEEL)),
+    "series of Rating: 1 entry (ns)": lambda path: written(
         path, WHOLE | {POINTERS: f"{WHOLE[POINTERS]}DAY_AHEAD,Branch,ns,Rating,1,../Series/day.csv\n"}
     ),
-    "storage_units: 1 (lake)": lambda path: pglib_uc(path, storage_units={"lake": {}}),
+    "storage_units: 1 entry (lake)": lambda path: pglib_uc(path, storage_units={"lake": {}}),
 }
 
 
-@pytest.mark.heavy(keep=["owners: 1 (owners_0)"])
+@pytest.mark.heavy(keep=["owners: 1 entry is ignored (owners_0)"])
 @pytest.mark.parametrize("text", REPORTED)
 def test_an_unknown_record_is_reported(tmp_path, text):
     case = read_case(REPORTED[text](tmp_path))
-    assert [warning for warning in case.warnings if warning.startswith("ignored") and text in warning]
+    assert [warning for warning in case.warnings if " ignored (" in warning and text in warning]
     assert Use.UNUSED in {entry.use for entry in case.account}
 
 
@@ -137,7 +143,8 @@ def test_an_unknown_record_with_power_is_refused_unless_allowed(tmp_path, text):
     path = REFUSED[text](tmp_path)
     with pytest.raises(GridError, match=f"would change active power: .*{re.escape(text)}.*allow_unread"):
         read_case(path)
-    assert [warning for warning in read_case(path, allow_unread=True).warnings if text in warning]
+    ignored = text.replace("1 entry", "1 ignored entry would change active power")
+    assert [warning for warning in read_case(path, allow_unread=True).warnings if ignored in warning]
 
 
 @pytest.mark.slow

@@ -53,7 +53,7 @@ def one_row(**cells):
 def test_controllers_give_the_voltages_of_runpp(tmp_path):
     path = Path(shutil.copy(HERE / "controlled.json", tmp_path))
     (lost,) = read_case(path).reactive.unmodelled
-    assert lost.endswith("ac/curves.csv): 2 (sgen_12, sgen_13)")
+    assert lost.endswith("ac/curves.csv): 2 entries are ignored (sgen_12, sgen_13)")
     (tmp_path / "ac").mkdir()
     saved(tmp_path / "ac" / "curves.csv", LOST_CURVES)
     case = read_case(path)
@@ -142,14 +142,16 @@ def test_a_battery_is_a_store_or_gets_a_warning(tmp_path, series, is_store):
     case = read_case(pandapower(tmp_path, storage=storage))
     assert bool(case.stores) == is_store
     assert ("storage_0" in case.grid.resource_names) != is_store
-    assert ("never get full or empty" in str(case.warnings)) == series.startswith("available")
+    assert ("never gets full or empty" in str(case.warnings)) == series.startswith("available")
 
 
 def test_an_overfull_battery_stays_a_unit_with_a_warning(tmp_path):
     storage = one_row(bus=1, p_mw=0, min_p_mw=-4, max_p_mw=4, max_e_mwh=8, soc_percent=150, controllable=True)
     case = read_case(pandapower(tmp_path, storage=storage, profiles=PROFILES))
     assert "storage_0" in case.grid.resource_names
-    assert "no valid stores: 1 (storage_0" in raised("battery-without-energy-limit", case.diagnostics)
+    assert "1 battery never gets full or empty, because of invalid store data (storage_0" in raised(
+        "battery-without-energy-limit", case.diagnostics
+    )
 
 
 def with_fixed_battery(folder):
@@ -194,7 +196,7 @@ def test_files_may_name_an_inverter_that_is_out_of_service(tmp_path):
     case = read_case(pandapower(tmp_path, sgen=frame(bus=[1, 1], p_mw=[5, 5], in_service=[False, True])))
     assert [row[1:] for row in case.series] == [("available", "sgen_1", 4)]
     assert [*case.reactive.ranges] == ["sgen_1"]
-    assert "out of service: 1 (sgen_0)" in str(case.warnings)
+    assert "1 unit is out of service, so its series are ignored (sgen_0)" in str(case.warnings)
 
 
 def test_a_network_without_costs_curtails_only_for_a_limit(tmp_path):
@@ -204,7 +206,7 @@ def test_a_network_without_costs_curtails_only_for_a_limit(tmp_path):
     assert result.dispatch["sgen_0"].tolist() == [70]
     assert raised("free-inverters", result.diagnostics).subjects == ("sgen_0",)
     assert gridaccord("clear", path, "--voltage", "--check", "--json").json["objective"] == pytest.approx(-10)
-    with pytest.warns(UserWarning, match="curtailed without need"):
+    with pytest.warns(UserWarning, match="curtailed needlessly"):
         assert raised("tied-inverters", ga.Study(path).simulate().diagnostics).subjects == ("sgen_0",)
 
 
@@ -212,7 +214,7 @@ def test_the_warning_about_automatic_taps_survives_convert(tmp_path):
     windings = {"sn_mva": 100, "vn_hv_kv": 110, "vn_lv_kv": 110, "vk_percent": 10, "vkr_percent": 1}
     case = read_case(pandapower(tmp_path, trafo=one_row(hv_bus=0, lv_bus=1, autoTap=1, **windings)))
     for form in (case, converted(case, tmp_path)):
-        assert [*voltage_warnings(form.operated_with((), False, True))] == ["ignored columns in trafo: 1 (autoTap)"]
+        assert [*voltage_warnings(form.operated_with((), False, True))] == ["trafo: 1 column is ignored (autoTap)"]
         assert raised("voltage-data-not-applied", voltage_warnings(form.operated_with((), False, True)))
 
 
@@ -312,7 +314,7 @@ def test_a_battery_has_its_capacity_in_the_intervals_of_a_scenario(tmp_path, key
     result = ga.Study(case, voltage=True, **keys).simulate()
     assert result.dispatch["storage_0"].sum() == pytest.approx(4, abs=1e-3)
     assert [*result.reactive_power] == ["storage_0"]
-    assert not any("never get full" in str(warning.message) for warning in recwarn)
+    assert not any("full or empty" in str(warning.message) for warning in recwarn)
 
 
 @pytest.mark.parametrize(("price", "expected_mw"), [(50, (3 - 1) * 0.8), (-50, -(4 - 3) / 0.8)])
@@ -324,7 +326,7 @@ def test_a_battery_keeps_its_content_in_a_single_interval(tmp_path, price, expec
     assert result.dispatch["storage_0"].tolist() == pytest.approx([expected_mw])
     cleared = gridaccord("clear", path, "--json").json
     assert cleared["objective"] == pytest.approx(price * (60 - expected_mw))
-    assert "content limits their power" in str(cleared["diagnostics"])
+    assert "cannot keep full power for one hour" in str(cleared["diagnostics"])
 
 
 def test_a_load_profile_scales_a_fixed_battery_also_with_voltage(tmp_path):

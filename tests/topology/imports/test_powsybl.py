@@ -50,7 +50,7 @@ def test_raw_taps_and_shifts_count(read_raw):
 def test_an_isolated_bus_is_left_out(read_raw):
     case = read_raw(RAW.replace("'SOUTH',220.0,1", "'SOUTH',220.0,4"))
     assert ([bus.id for bus in case.grid.buses], case.grid.branches) == (["1"], ())
-    assert "isolated buses (type 4), left out: 1 (2)" in case.warnings
+    assert "1 isolated bus of type 4 is left out (2)" in case.warnings
 
 
 def test_raw_version_35(tmp_path):

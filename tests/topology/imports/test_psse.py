@@ -214,15 +214,15 @@ SUBSTATION = "1,'S'\n1,'',1,1\n2,'',1,1\n0\n1,2,'1','',2,{}\n0\n1,1,'M','1'\n1,2
     [
         ({"GNE": "'A','model',1,2,0,0,0"}, "GNE device: 1"),
         ({"FLYWHEEL": "2,'1',30"}, "unknown section flywheel data: 1"),
-        ({"LOAD": "9,'1',1,1,1,100"}, r"load at a bus that does not exist: 1 \(B9-L1\)"),
+        ({"LOAD": "9,'1',1,1,1,100"}, r"load at a bus that does not exist: 1 entry \(B9-L1\)"),
         ({"FACTS DEVICE": "'SSSC',2,3,4"}, "FACTS device with a constant series voltage"),
-        ({"SUBSTATION": SUBSTATION(0)}, r"bus that open switches of its substation split: 1 \(1\)"),
+        ({"SUBSTATION": SUBSTATION(0)}, r"bus that open switches of its substation split: 1 entry \(1\)"),
     ],
 )
 def test_what_would_change_active_power_is_refused_unless_allowed(read, changes, cause):
     with pytest.raises(GridError, match=f"{cause}.*--allow-unread"):
         read(raw(changes))
-    assert any("changes active power" in warning for warning in read(raw(changes), allow_unread=True).warnings)
+    assert any("change active power" in warning for warning in read(raw(changes), allow_unread=True).warnings)
 
 
 def test_an_unknown_section_between_others_shifts_nothing(read):
@@ -236,7 +236,7 @@ def test_what_is_harmless_is_read_and_what_is_unknown_is_named(read):
     usual = read(raw())
     assert read(raw({"SUBSTATION": SUBSTATION(1), "ZONE": "1,'O''HARE, 1/2' / a comment"})) == usual
     longer = read(raw({"FIXED SHUNT": "2,'1',1,0,0,77"}))
-    assert {*longer.warnings} - {*usual.warnings} == {"ignored columns in fixed shunt: 1 (field 6)"}
+    assert {*longer.warnings} - {*usual.warnings} == {"fixed shunt: 1 column is ignored (field 6)"}
 
 
 def test_a_stored_run_keeps_the_case_that_its_release_read(read):

@@ -53,7 +53,7 @@ def test_without_a_plan_the_approximation_is_named(tmp_path):
     (found,) = gridaccord("couple", saved(tmp_path, "committable"), "--no-plan", "--json").json["scenarios"]
     assert found["objective"] == pytest.approx(4000)
     assert found["warnings"] == [
-        "only `--commitment` and the plan of `clear` and `couple` respect the commitment: 1 (coal)"
+        "1 unit keeps its commitment only with `--commitment`, or a plan in `clear` or `couple` (coal)"
     ]
 
 

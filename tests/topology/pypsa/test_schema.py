@@ -107,5 +107,5 @@ def test_an_attribute_without_a_verdict_is_refused_where_it_is_set(monkeypatch):
     network = network_of([{}])
     ga.Study(network)
     network.generators.loc["0/source", "weight"] = 2
-    with pytest.raises(GridError, match=r"generators, weight: 1 \(0/source\)"):
+    with pytest.raises(GridError, match=r"generators, weight: 1 entry \(0/source\)"):
         ga.Study(network)

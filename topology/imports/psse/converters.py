@@ -73,7 +73,7 @@ def _unlimited_towards(network: Network, link: ControllableLink, fed: set[str]) 
     """Lift a guessed limit towards the `fed` buses. Their demand sets the flow, so the guess could only shed it."""
     if not fed & {link.from_bus, link.to_bus}:
         return link
-    network.draft.note("DC lines without a rating, taken as unlimited towards an island", link.id, codes.WITHOUT_LIMIT)
+    network.draft.note("unrated DC [line is|lines are] unlimited towards an island", link.id, codes.WITHOUT_LIMIT)
     ample_mw = max(_AMPLE * link.max_mw, _LEAST_AMPLE_MW)
     min_mw = -ample_mw if link.from_bus in fed else link.min_mw
     return replace(link, min_mw=min_mw, max_mw=ample_mw if link.to_bus in fed else link.max_mw)
@@ -153,7 +153,8 @@ def _add_series_device(network: Network, record: Record, name: str, buses: list[
     ends, mode, set_mw = (buses[0].id, buses[1].id), record.whole("MODE"), record.number("PDES")
     if mode in _MODES_THAT_HOLD_POWER:
         network.draft.add_link(ControllableLink(name, *ends, set_mw, set_mw, saved_mw=set_mw))
-        network.draft.note("FACTS devices that hold their flow", name, codes.FORMAT_CONVENTION, f"at {set_mw:g} MW")
+        problem = "FACTS [device holds its|devices hold their] flow"
+        network.draft.note(problem, name, codes.FORMAT_CONVENTION, f"at {set_mw:g} MW")
     elif mode in (_BYPASSED, _CONSTANT_IMPEDANCE):
         scale = network.per_unit if mode == _CONSTANT_IMPEDANCE else 0.0
         branch = Branch(name, *ends, scale * record.number("SET1"), scale * record.number("SET2"))

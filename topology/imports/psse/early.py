@@ -39,7 +39,7 @@ def read_raw_as_before(path: Path) -> Case:
     for name, bus in buses_of(network).items():
         _, label, _, kind, area, *_ = records[numbers[name]]
         if kind == _ISOLATED:
-            draft.note("isolated buses (type 4), left out", numbers[name], codes.OUT_OF_SERVICE)
+            draft.note("isolated [bus|buses] of type 4 [is|are] left out", numbers[name], codes.OUT_OF_SERVICE)
         else:
             buses[name] = replace(bus, id=numbers[name], name=label, area=area or "1")
     return case_of(network, buses, draft)

@@ -24,7 +24,7 @@ class Network:
             if self.bus_records.setdefault(name := record.bus("I"), record) is not record:
                 raise record.error(f"the number {name} is used twice", "give each bus its own number")
             if record.code("IDE", range(ISOLATED_BUS + 1)) == ISOLATED_BUS:
-                draft.note("isolated buses (type 4), left out", name, codes.OUT_OF_SERVICE)
+                draft.note("isolated [bus|buses] of type 4 [is|are] left out", name, codes.OUT_OF_SERVICE)
                 continue
             base_kv, area = record.number("BASKV") or 1.0, str(record.whole("AREA"))
             draft.add_bus(Bus(name, area=area, base_kv=base_kv, name=record.text("NAME")))
@@ -36,9 +36,8 @@ class Network:
         while unique in self._taken:
             unique = f"{name}#{(count := count + 1)}"
         if count > 1:
-            self.draft.note(
-                "elements that repeat the id of another, and got a new one", unique, codes.FORMAT_CONVENTION
-            )
+            problem = "[element repeats|elements repeat] the id of another, and [gets|get] a new one"
+            self.draft.note(problem, unique, codes.FORMAT_CONVENTION)
         self._taken.add(unique)
         return unique
 

@@ -66,11 +66,8 @@ def _add_demand(network: Network) -> dict[str, tuple[complex, complex]]:
     for record, name, (bus,) in network.in_service("induction machine", "B{}-M{}", "I"):
         draft.add_demand(bus.id, record.number("PSET"))
         if record.code("PCODE", range(1, 3)) == _MECHANICAL:
-            draft.note(
-                "induction machines that are given by their mechanical power, taken without losses",
-                name,
-                codes.MACHINE_LOSSES_IGNORED,
-            )
+            problem = "induction [machine is|machines are] given by mechanical power, and taken without losses"
+            draft.note(problem, name, codes.MACHINE_LOSSES_IGNORED)
     return {bus: (part_mva, impedance_mva[bus]) for bus, part_mva in current_mva.items()}
 
 
@@ -80,15 +77,11 @@ def _add_units(network: Network) -> None:
         bus_type, saved_mw, min_mw = network.bus_records[bus.id].whole("IDE"), record.number("PG"), record.number("PB")
         if min_mw <= _NO_MINIMUM_MW:
             min_mw = min(0.0, saved_mw, record.number("PT"))
-            draft.note(
-                "units without a minimum (PB), taken as unable to consume more than they do",
-                name,
-                codes.FORMAT_CONVENTION,
-            )
+            problem = "[unit has|units have] no minimum (PB), and cannot consume more than in the saved dispatch"
+            draft.note(problem, name, codes.FORMAT_CONVENTION)
         if bus_type == LOAD_BUS:
-            draft.note(
-                "units at a bus of type 1, which run here although PSS/E may ignore them", name, codes.UNIT_AT_LOAD_BUS
-            )
+            problem = "[unit runs|units run] at a bus of type 1, where PSS/E may ignore [it|them]"
+            draft.note(problem, name, codes.UNIT_AT_LOAD_BUS)
         draft.add_unit(
             Resource(name, bus.id, min_mw, record.number("PT"), saved_mw=saved_mw, slack=bus_type == SLACK_BUS)
         )
@@ -120,7 +113,7 @@ def _add_lines(network: Network) -> None:
             Branch(name, tail.id, head.id, *impedance, ratings=ratings_of(record)), record.number("B") / scale
         )
         if record.number("GI") or record.number("GJ"):
-            draft.note("lines whose shunts (GI, GJ) count as demand", name, codes.FORMAT_CONVENTION)
+            draft.note("[line has|lines have] shunts (GI, GJ), which count as demand", name, codes.FORMAT_CONVENTION)
         for bus, end in ((tail, "I"), (head, "J")):
             if shunt_mva := base_mva * complex(record.number(f"G{end}"), record.number(f"B{end}")):
                 draft.add_demand(bus.id, shunt_mw=shunt_mva.real)

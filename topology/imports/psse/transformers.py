@@ -106,11 +106,8 @@ class _Transformer:
         if not (number := winding.whole("TAB")):
             return 1
         if not (table := self._tables.get(number)):
-            self._network.draft.note(
-                "impedance correction tables that the file lacks, taken as 1",
-                str(number),
-                codes.CORRECTION_TABLE_MISSING,
-            )
+            problem = "impedance correction [table is|tables are] missing, so the factor is taken as 1"
+            self._network.draft.note(problem, str(number), codes.CORRECTION_TABLE_MISSING)
             return 1
         positions, factors = zip(*table, strict=True)
         if abs(winding.whole("COD")) in CONTROLS_OF_POWER or positions[0] <= 0:

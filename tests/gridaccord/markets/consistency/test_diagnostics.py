@@ -205,7 +205,7 @@ def test_adequacy_doubts_no_cost_and_fails_before_it_draws():
 
 @pytest.mark.heavy
 def test_a_quiet_conversion_says_what_it_drops():
-    assert ": 73 (" in raised("export-without-commitment", gridaccord("convert", JANUARY, "out.nc", "--quiet").err)
+    assert ": 73 units" in raised("export-without-commitment", gridaccord("convert", JANUARY, "out.nc", "--quiet").err)
 
 
 @in_a_browser

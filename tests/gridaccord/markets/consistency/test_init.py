@@ -23,6 +23,6 @@ def test_unread_files_and_unlisted_stores_are_reported(tmp_path):
     (tmp_path / "stores.yaml").write_text(yaml.safe_dump(consortium))
     ran = gridaccord("init", tmp_path / "stores.yaml", "-o", tmp_path / "homes")
     assert ran.code == 0, ran.err
-    assert "note: ignored files in the folder: 1 (flywheels.csv)" in ran.err
     problem = "1 store is not on the chains, because `intervals.resources` does not list it"
     assert f"{problem} (storage-pond at bus lake)" in ran.err
+    assert "note: 1 file in the folder is ignored (flywheels.csv)" in ran.err

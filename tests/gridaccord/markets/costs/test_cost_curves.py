@@ -96,10 +96,10 @@ def test_a_sweep_refines_steps_for_the_trade_that_it_allows(tmp_path):
 
 
 def test_warnings_name_free_units_and_ignored_shifts():
-    assert re.search(r"without a cost.*: 1 \(gas\)", "\n".join(clear(CASES / "missing_cost_row")["warnings"]))
+    assert re.search(r"1 unit without a cost.* \(gas\)", "\n".join(clear(CASES / "missing_cost_row")["warnings"]))
     ignored = clear(CASES / "phase_shifter.m", "--convention", "pglib")
     assert ignored["objective"] == 3600
-    assert any("pglib ignores" in warning for warning in ignored["warnings"])
+    assert any("ignored under the convention pglib" in warning for warning in ignored["warnings"])
 
 
 @pytest.mark.slow

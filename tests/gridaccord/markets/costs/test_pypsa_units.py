@@ -25,7 +25,9 @@ def test_a_network_that_is_not_solved_keeps_its_capacities(plan):
     network.lines["s_nom_extendable"] = True
     study = ga.Study(network, plan=plan)
     assert cost_and_shed(study) == (160 * 10 + 200 * 50, 0)
-    assert sum("nothing is expanded" in text and ": 5 (" in text for text in study.case.warnings) == 1
+    assert (
+        sum(text.startswith("5 extendable elements keep their existing capacity") for text in study.case.warnings) == 1
+    )
     assert network.generators["p_nom_extendable"].all()
 
 

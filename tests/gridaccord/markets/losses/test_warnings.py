@@ -109,4 +109,4 @@ def test_a_feeder_on_a_larger_transmission_grid_gets_the_warning_too(tmp_path, s
     with pytest.warns(UserWarning, match="`losses` may miss half of the true losses") as caught:
         result = Market(tmp_path / "lane").with_keys(losses=True).study().simulate()
     assert result.dispatch.sum(axis=1).item() == pytest.approx(0.075, abs=0.002)
-    assert sum("2 (bar, end)" in str(one.message) for one in caught) == 1
+    assert sum("at 1 pu (bar, end)" in str(one.message) for one in caught) == 1

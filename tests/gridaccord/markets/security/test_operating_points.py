@@ -25,7 +25,7 @@ def test_every_secured_outage_is_solved_in_ac_with_progress(monkeypatch):
     for point in (ran.json, ran.json["saved"]):
         assert point["security"]["statement"] == "NOT secure: it fails after 2 of 8 line outages"
         assert point["ac"]["failed_outages"] == ["trafo_6", "trafo_7"]
-        assert "outages solved: 8, in 8 power flows; a limit is broken after 2" in point["ac"]["findings"]
+        assert "a limit is broken after 2 of 8 outages (8 power flows)" in point["ac"]["findings"]
         assert "104.4 %" in point["ac"]["findings"][-1]
     assert ran.err.count("outage 4 of 8") == 2
 

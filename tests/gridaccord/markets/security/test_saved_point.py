@@ -93,7 +93,7 @@ def test_without_a_slack_units_share_the_losses_and_may_stay_beyond_their_limits
     units = (Resource("large", "a", 0, 200, saved_mw=83), Resource("small", "c", 0, 100, saved_mw=120))
     result = gridaccord("clear", triangle(tmp_path, resources=units), "--json").json
     assert dispatch(result) == pytest.approx([81, 119])
-    assert any("beyond their limits" in text and "small" in text for text in result["warnings"])
+    assert any("beyond its limits" in text and "small" in text for text in result["warnings"])
     assert raised("saved-power-beyond-limits", result["diagnostics"]).subjects == ("small",)
 
 

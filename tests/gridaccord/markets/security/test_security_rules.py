@@ -152,7 +152,7 @@ def test_an_insecure_grid_gets_its_overloads_ranked_and_its_penalties_apart(tmp_
 
 def test_plain_n_1_says_that_it_leaves_out_links_and_units(tmp_path):
     (warning,) = cleared(written(tmp_path / "hvdc", HVDC))["warnings"]
-    assert warning.endswith("`n-1` leaves out, because it secures only branches: 3 (hvdc, hydro, gas)")
+    assert warning == "3 link or unit outages are not secured, because `n-1` covers only branches (hvdc, hydro, gas)"
 
 
 @pytest.mark.slow
@@ -160,7 +160,7 @@ def test_a_tower_with_a_tie_line_and_an_inner_line_is_solved_centrally_or_refuse
     case = written(tmp_path / "tower", TOWER)
     found = cleared(case)
     assert found["objective"] == pytest.approx(3000)
-    assert "outages that a coupling cannot carry, so the grid is solved centrally: 1 (tower)" in found["warnings"]
+    assert "1 outage cannot be secured by market coupling, so the grid is solved centrally (tower)" in found["warnings"]
     study = ga.Study(case, security="n-1", devices={"flexible_share": 0, "meters": 4})
     direct, coupled = study.simulate(), study.simulate(coupled=True)
     assert coupled.totals["production_cost"] == pytest.approx(3000)

@@ -42,7 +42,7 @@ def test_a_unit_pays_for_its_own_outage(city):
     (limit,) = found["outages"]
     assert tuple(limit.values()) == pytest.approx(("line", "unit-coal", 0.75, 360, 360, 50))
     (central,) = found["warnings"]
-    assert central == "outages that a coupling cannot carry, so the grid is solved centrally: 1 (unit-coal)"
+    assert central == "1 outage cannot be secured by market coupling, so the grid is solved centrally (unit-coal)"
 
 
 @pytest.mark.heavy(keep=["{}-False"])
@@ -197,7 +197,10 @@ def test_the_lines_take_over_from_a_link(tmp_path, security, ends):
 def test_n_1_names_only_what_it_still_leaves_out(tmp_path):
     found = cleared(written(tmp_path / "hvdc", HVDC), "n-1,links")
     assert found["objective"] == pytest.approx(12_000)
-    assert found["warnings"][0].endswith("secures only branches: 2 (hydro, gas)")
+    assert (
+        found["warnings"][0]
+        == "2 link or unit outages are not secured, because `n-1` covers only branches (hydro, gas)"
+    )
 
 
 @pytest.mark.slow
@@ -271,7 +274,7 @@ def test_a_run_says_that_it_does_not_secure_the_outages(tmp_path):
     result = ga.Study(case, **keys).run(output=tmp_path / "run", in_process=True)
     assert result.verified
     assert result.dispatch.iloc[0][[*CITY_MW]].tolist() == pytest.approx([300, 200, 0], abs=1e-3)
-    warning = "outages of units or links, which the market does not secure: 2 (block, unit-gas)"
+    warning = "2 unit or link outages are not secured by the market (block, unit-gas)"
     assert warning in result.warnings
     assert warning in (tmp_path / "run/report.html").read_text()
 

@@ -34,8 +34,8 @@ def case(run):
 def test_flows_are_near_those_of_the_market_and_full_lines_are_overloaded(run):
     found = gridaccord("report", run, "--ac", "--json", "--quiet").json["ac"]
     assert (found["converged"], found["within_limits"]) == (4, False)
-    assert "6 of 6 branches: no resistance, so no losses" in {*found["assumptions"]} - {*found["guesses"]}
-    assert "5 of 5 buses: a power factor of 0.95, lagging" in found["guesses"]
+    assert "for 6 of 6 branches, there is no resistance, so no losses" in {*found["assumptions"]} - {*found["guesses"]}
+    assert "for 5 of 5 buses, the power factor is taken as 0.95, lagging" in found["guesses"]
     tables = read_tables(run)
     market = {(row["interval"], row["branch"]): row for row in tables["flows"].to_pylist()}
     for row in tables["ac_branches"].to_pylist():
@@ -64,9 +64,9 @@ def test_intervals_without_a_solution_are_named_and_have_no_values(run, case, tm
     ran = gridaccord("report", run, "--ac", "--quiet")
     tables = read_tables(run)
     solved = [row["interval"] for row in tables["ac_intervals"].to_pylist() if row["converged"]]
-    assert 0 < len(solved) < 4
     assert tables["ac_buses"]["interval"].unique().to_pylist() == solved
-    assert f"outside their limits in {len(solved)} of {len(solved)} intervals: bus 2 (" in ran.out
+    assert len(solved) == 1
+    assert "outside their limits in 1 of 1 interval: bus 2 (" in ran.out
     text, complaints = opened(run / "report.html", tmp_path / "browser")
     assert complaints == []
     assert f"<li>it did NOT converge in {4 - len(solved)}, first at 2024-03-01" in text

@@ -125,7 +125,7 @@ def test_a_resumed_run_counts_what_is_left_and_warns_of_a_day_that_was_planned_b
     left = 6 - RunFolder(folder).progress().next_interval
     resumed = gridaccord("run", scenario, "-o", folder, "--resume", "--in-process")
     assert f"{left} of 6 market intervals follow" in resumed.err.splitlines()
-    problem = "units whose series break a ramp or minimum time at once: 1 (unit-gas)"
+    problem = "1 unit has series that break a ramp or minimum time at once (unit-gas)"
     assert resumed.err.count(f"warning: in the day from 2030-01-03T00:00:00+00:00, {problem}") == 1
 
 

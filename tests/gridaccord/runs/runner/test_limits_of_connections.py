@@ -30,7 +30,7 @@ def test_the_limits_cut_the_schedule_only_if_the_loads_may_vanish():
 
 
 def test_a_floor_that_is_not_safe_gets_a_warning():
-    with pytest.warns(StudyWarning, match=r"below its floor, which is not safe: \d \(load-far\+roof-far"):
+    with pytest.warns(StudyWarning, match=r"\d connection.* below \w+ floor, .* not safe \(load-far\+roof-far"):
         result = lane(rules={"import_floor_kw": 30}).simulate()
     assert raised("connection-below-floor", result.diagnostics)
     assert result.import_limits.iloc[0, 0] < 0.03

@@ -198,7 +198,7 @@ def test_validate_counts_what_is_in_a_case() -> None:
     shown = gridaccord("validate", pglib("118_ieee"), "--quiet")
     assert (shown.code, shown.err) == (0, "")
     assert "1 (buses: 118)" in shown.out
-    assert "warning: branches with a tap other than 1: 9" in shown.out
+    assert "warning: 9 branches have a tap other than 1" in shown.out
 
 
 @pytest.mark.slow

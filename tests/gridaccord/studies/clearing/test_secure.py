@@ -27,8 +27,8 @@ def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     assert day["objective"] == pytest.approx(1_263_800.50, 1e-6)
     assert day["rounds_mean"] < 1.6
     splitting, unsecured = day["warnings"]
-    assert splitting == "outages that would split the grid, and are left out: 2 (52, 90)"
-    assert unsecured.startswith("links and units whose outage `n-1` leaves out")
+    assert splitting == "2 line outages would split the grid, so they are not secured (52, 90)"
+    assert "link or unit outages are not secured, because `n-1` covers only branches" in unsecured
     rows = list(csv.DictReader((tmp_path / "out" / "outages.csv").read_text().splitlines()))
     priced_hours = Counter(f"branch {row['branch']} after the outage of {row['outage']}" for row in rows)
     assert len(rows) > 48

@@ -143,7 +143,7 @@ def test_other_loads_and_the_adequacy_of_another_grid_get_warnings():
     two_towns(70, (60, 90)).adequacy(2, output="variant", workers=1)
     comparison = gridaccord("compare", "base", "variant", "--json").json
     warnings = comparison["warnings"]
-    mixed = "its costs and its adequacy have different inputs: changes"
+    mixed = "its costs and its adequacy have different inputs (changes)"
     assert [text for text in warnings if "different inputs" in text] == [f"variant: {mixed}"]
     assert raised("adequacy-of-other-inputs", gridaccord("report", "variant", "--json").json["diagnostics"]) == mixed
     assert "variant has other loads than base in east;" in raised("compared-loads-differ", comparison["diagnostics"])
