@@ -31,7 +31,7 @@ class Previews(SharedByCopies):
         self._parts = parts
         self._originals = _copied(strategies)
         uncopied = [strategy.name for name, strategy in strategies.items() if name not in self._originals]
-        problem = "units that plans expect to offer at cost, because `copy.deepcopy` cannot copy their strategy"
+        problem = "[unit offers|units offer] at cost in plans, because `copy.deepcopy` fails on [its|their] strategy"
         self.warnings = (codes.UNCOPYABLE_STRATEGY.counted(problem, uncopied),) if uncopied else ()
         # A plan asks about a running unit, and stores about one without a minimum. Each question has its own copies,
         # so that a strategy that counts its calls gets one for each interval.

@@ -184,7 +184,7 @@ def with_free_inverters(case: Case) -> Case:
     if not (free := dict.fromkeys(tied_inverters(case))):
         return case
     costs = tuple(cost._replace(polynomial=(0.0,)) if cost.resource in free else cost for cost in case.costs)
-    problem = "units that cost nothing with `voltage`, so that only a limit curtails them"
+    problem = "[unit costs|units cost] nothing with `voltage`, so only a limit curtails [it|them]"
     return replace(case, costs=costs, warnings=(*case.warnings, codes.FREE_INVERTERS.counted(problem, [*free])))
 
 

@@ -253,7 +253,7 @@ def _market(
     notes = with_plan_doubt(notes, case, scenario.keys_unknown_to_pypsa())
     notes += tuple(fixed_shifter_warnings(case.grid, network))
     if central:
-        problem = "outages that a coupling cannot carry, so the grid is solved centrally"
+        problem = "[outage|outages] cannot be secured by market coupling, so the grid is solved centrally"
         notes += (codes.SOLVED_CENTRALLY.counted(problem, central),)
     for key, store in scenario.stores.items():
         notes += tuple(doubt.at(key) for doubt in doubts_about(store, clock))

@@ -112,9 +112,9 @@ def warnings_about(
     yield from loss_warnings(case.grid, case.reactive, network)
     yield from voltage_warnings(case)
     if case.series and (tied := tied_inverters(case)):
-        yield codes.TIED_INVERTERS.counted("units that may be curtailed without need, because all cost the same", tied)
+        yield codes.TIED_INVERTERS.counted("[unit|units] may be curtailed needlessly, because costs are equal", tied)
     if case.stores and scenario.idle_stores and not scenario.commitment and len(intervals) == 1:
-        problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
+        problem = "[store stays|stores stay] idle, but would bid in runs, sweeps, studies and `couple --bidding-stores`"
         yield codes.STORES_IN_ONE_INTERVAL.counted(problem, [store.id for store in case.stores])
     if not scenario.day_ahead:
         yield from unbought_warnings(case, is_planned=scenario.commitment)

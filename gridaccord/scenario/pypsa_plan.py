@@ -35,5 +35,6 @@ def with_plan_doubt(diagnostics: Sequence[Diagnostic], case: Case, causes: Itera
     earlier = (cause for diagnostic in diagnostics if diagnostic.code == code.name for cause in diagnostic.subjects)
     if not (subjects := sorted({*earlier, *causes})):
         return tuple(diagnostics)
-    problem = f"elements that follow PyPSA's plan, which was made without {', '.join(f'`{key}`' for key in subjects)}"
+    listed = ", ".join(f"`{key}`" for key in subjects)
+    problem = f"[element follows|elements follow] PyPSA's plan, which was made without {listed}"
     return (*without(diagnostics, code), code(counted(problem, case.planned_by_pypsa), subjects))

@@ -99,7 +99,7 @@ def at_saved_point(case: Case, network: DcNetwork, *, is_before_0_7: bool = Fals
     warnings = [*without(case.diagnostics, CASE_WITHOUT_COSTS, UNIT_WITHOUT_COST)]
     warnings += [] if case.has_costs else [codes.SAVED_DISPATCH_KEPT(_NO_COSTS)]
     if beyond:
-        problem = "units whose saved power is beyond their limits, and may stay there"
+        problem = "[unit has|units have] a saved power beyond [its|their] limits, and may stay there"
         warnings.append(codes.SAVED_POWER_BEYOND_LIMITS.counted(problem, beyond))
     grid = replace(case.grid, resources=tuple(units))
     return replace(

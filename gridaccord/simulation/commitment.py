@@ -190,7 +190,7 @@ class DayAccounts:
     @property
     def warnings(self) -> list[Diagnostic]:
         """A warning if operators have paid uplift."""
-        problem = "regions whose operator pays the side payments, because they have no consumers"
+        problem = "[region has|regions have] no consumers, so [its operator pays|their operators pay] the side payments"
         return (
             [codes.OPERATOR_PAYS_UPLIFT.counted(problem, sorted(self._without_consumers))]
             if self._without_consumers

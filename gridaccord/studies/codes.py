@@ -75,7 +75,7 @@ NO_OUTAGE_RATES = Code(
 SHEDDING_UNITS = Code(
     "shedding-units",
     Kind.UNUSED_INPUT,
-    "units that stand for load shedding are no supply in `adequacy`",
+    "units that stand for load shedding do not count as supply in `adequacy`",
     "if such a unit is a real plant, give it another kind and id",
 )
 UNIT_AT_LOST_LOAD_COST = Code(
@@ -88,7 +88,7 @@ UNIT_AT_LOST_LOAD_COST = Code(
 FLEXIBLE_CONSUMPTION = Code(
     "flexible-consumption",
     Kind.UNUSED_INPUT,
-    "power that a unit may withdraw is no demand in `adequacy`",
+    "power that a unit may withdraw does not count as demand in `adequacy`",
     "give firm consumption as demand",
 )
 HIGH_LINE_OUTAGE_RATE = Code(
@@ -101,7 +101,7 @@ HIGH_LINE_OUTAGE_RATE = Code(
 UNDRAWN_CONTINGENCIES = Code(
     "undrawn-contingencies",
     Kind.UNUSED_INPUT,
-    "contingencies have no probability, so `adequacy` does not draw them",
+    "contingencies have no probability, so `adequacy` does not sample them",
     "give their elements an `outage_rate`",
 )
 UNEQUAL_WEATHER_DEMAND = Code(

@@ -125,7 +125,7 @@ def with_series_files(
             problem = "its values were averaged over the longer intervals of the case"
             notes.append(about_file(source.name, codes.SERIES_AVERAGED(problem)))
     if replaced := sorted(map(":".join, taken & case.table.columns.keys())):
-        notes.append(codes.SERIES_REPLACED.counted("series of the case that files replace", replaced))
+        notes.append(codes.SERIES_REPLACED.counted("series of the case [is|are] replaced by files", replaced))
     merged = with_batteries_as_stores(replace(timed, series=Series(timed.table.times, columns)))
     outdated = {(doubt.code, doubt.subjects) for doubt in _doubts(case)}
     kept = [warning for warning in merged.diagnostics if (warning.code, warning.subjects) not in outdated]

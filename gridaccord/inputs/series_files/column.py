@@ -18,7 +18,7 @@ from gridaccord.inputs.series_files.keys import ColumnFormat
 from gridaccord.inputs.series_files.layout import NO_VALUE, Download, is_date, parse_download
 from gridaccord.inputs.series_files.times import Periods, periods_of, stated_zone, time_cells, time_columns
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.text import suggestion
+from gridaccord_base.text import count_of, suggestion
 from topology.arrays import FloatArray
 from topology.tables.clock import in_skipped_hour, zone_of
 from topology.tables.numbers import NumberReader, meanings
@@ -98,7 +98,7 @@ def read_column(
     if periods.is_ambiguous is not None and periods.is_ambiguous.any():
         values[periods.is_ambiguous] = math.nan
         count = np.count_nonzero(periods.is_ambiguous)
-        problem = f"rows that were left out, because their time occurs twice as the clocks go back: {count:,}"
+        problem = count_of(int(count), "[row is|rows are] left out, as an hour occurs twice as the clocks go back")
         doubts.append(codes.SERIES_AMBIGUOUS_HOUR(problem))
     if form.time_zone and zone and not _has_offsets(_in_zone(table, zone), periods):
         problem = f"it states the zone {zone}, but was read with `time_zone: {form.time_zone}`"

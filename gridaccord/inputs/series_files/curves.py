@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from gridaccord.inputs.series_files import codes
 from gridaccord.inputs.series_files.column import Column
 from gridaccord_base.diagnostics import Diagnostic
+from gridaccord_base.text import count_of
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -121,7 +122,7 @@ def curve_of(column: Column, values: FloatArray, fill_h: float) -> tuple[Curve, 
     stated = Curve(np.append(from_s, until_s[-1]), values[rows], column.periods.offsets_s[rows])
     warnings = []
     if outside := np.count_nonzero((column.periods.from_s < from_s[0]) | (column.periods.from_s >= until_s[-1])):
-        problem = f"it has values from {stated.span}; rows without one before or after: {outside:,}"
+        problem = f"it has values from {stated.span}, and {count_of(int(outside), 'empty [row|rows]')} before or after"
         warnings.append(codes.SERIES_PARTLY_USED(problem))
     gaps_h = (from_s[1:] - until_s[:-1]) / SECONDS_PER_HOUR
     if not gaps_h.any():

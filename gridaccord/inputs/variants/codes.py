@@ -33,7 +33,7 @@ LINE_OUTSIDE_INTERFACES = Code(
 FREE_INITIAL_ENERGY = Code(
     "free-initial-energy",
     Kind.SUSPECT_INPUT,
-    "`changes` alter the first energy of a store that cannot charge, and this energy is free",
+    "`changes` alter the initial energy of a store that cannot charge, and this energy is free",
     "let each store end as it began, with the series `min_mwh`",
     ("costs", "savings"),
 )

@@ -61,7 +61,7 @@ def free_energy_warnings(case: Case, refilled: Container[str] = ()) -> Iterator[
     for store_id in case.free_energy_stores:
         if store_id in kept:
             continue
-        problem = f"`changes` alter the first energy of store {store_id}, which is free and so counts in a saving"
+        problem = f"`changes` alter the initial energy of store {store_id}, which is free and so counts in a saving"
         yield codes.FREE_INITIAL_ENERGY(problem, [store_id], f"to leave it out, {codes.FREE_INITIAL_ENERGY.remedy}")
 
 

@@ -46,7 +46,7 @@ from gridaccord.scenario.day_ahead.reserves import shortfall
 from gridaccord.scenario.day_ahead.stores import with_reachable_limits
 from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.diagnostics import Diagnostic
-from gridaccord_base.text import some_of
+from gridaccord_base.text import count_of, some_of
 from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
@@ -344,7 +344,7 @@ def plan_warnings(planned: Sequence[PlannedDay], priced_ramps_s: Container[int] 
 
     def line(affected: Sequence[PlannedDay], problem: Diagnostic) -> Diagnostic:
         others = len(affected) - 1
-        more = f" (and in {others} more day{'s' * (others > 1)})" if others else ""
+        more = f" (and in {count_of(others, 'more [day|days]')})" if others else ""
         starts = [day.intervals[0].time.replace(" ", "T", 1) for day in affected if day.intervals[0].time]
         message = f"in the day from {affected[0].intervals[0].time or 'the start'}, {problem.message}{more}"
         return problem.changed(message=message, subjects=problem.subjects or starts)
@@ -364,7 +364,7 @@ def plan_warnings(planned: Sequence[PlannedDay], priced_ramps_s: Container[int] 
         problem = f"the ramps of {some_of(units)} bind, but the prices leave out their cost"
         yield line(banded, codes.PRICES_WITHOUT_RAMPS(problem, units, codes.PRICES_WITHOUT_RAMPS.remedy))
     if cut := [day for day in planned if day.cut_off]:
-        problem = counted("units whose series break a ramp or minimum time at once", cut[0].cut_off)
+        problem = counted("[unit has|units have] series that break a ramp or minimum time at once", cut[0].cut_off)
         yield line(cut, codes.SERIES_BREAK_UNIT_RULES(problem, (unit for day in cut for unit in day.cut_off)))
 
 

@@ -144,7 +144,7 @@ def adequacy_with_warnings(output: Path) -> tuple[Adequacy | None, list[Diagnost
     warnings = [diagnostic.at("adequacy") for diagnostic in adequacy.diagnostics]
     study = StudyFolder(output)
     if study.exists() and (changed := _other_inputs(AdequacyFolder(output).made_from(), study.manifest()["made_from"])):
-        problem = f"its costs and its adequacy have different inputs: {', '.join(changed)}"
+        problem = f"its costs and its adequacy have different inputs ({', '.join(changed)})"
         warnings.append(codes.ADEQUACY_OF_OTHER_INPUTS(problem, changed))
     return adequacy, warnings
 

@@ -29,6 +29,7 @@ from gridaccord_base.diagnostics import (
 )
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict, read_settings, validated
+from gridaccord_base.text import count_of
 from topology import codes as grid_codes
 from topology.csv_folder.reading import with_files_used
 from topology.errors import GridError
@@ -116,7 +117,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
         years += [Year(f"{name} {label}".strip(), market, numbers) for label, numbers in periods.items()]
         warnings += _about_adequacy(market.notes)
         if left_out := len(market.intervals) - sum(map(len, periods.values())):
-            problem = f"{left_out:,} intervals are left out, because they are no part of a whole weather year"
+            problem = count_of(left_out, "[interval is|intervals are] left out, because only whole weather years count")
             warnings.append(codes.PARTIAL_WEATHER_YEAR(problem))
         if weather is not None:
             in_weather[name] = varied
@@ -149,7 +150,7 @@ def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[Diagnostic]]:
     if not all(battery.plans_ahead for battery in scenario.batteries):
         unused.append("plans_ahead")
     listed = ", ".join(f"`{key}`" for key in unused)
-    warnings = [grid_codes.UNUSED_KEY(f"keys that `adequacy` does not use: {listed}", unused)] if unused else []
+    warnings = [grid_codes.UNUSED_KEY(f"`adequacy` does not use {listed}", unused)] if unused else []
     return scenario.model_copy(update=defaults | {"saved": False}), warnings
 
 
@@ -160,29 +161,25 @@ def _checked(case: Case) -> Iterator[Diagnostic]:
         raise error
     _check_carriers(case)
     if shedding := [unit.id for unit in grid.resources if unit.in_service and unit.sheds_load]:
-        yield codes.SHEDDING_UNITS.counted("units for load shedding, which do not count as supply", shedding)
+        yield codes.SHEDDING_UNITS.counted("load-shedding [unit does|units do] not count as supply", shedding)
     costly = {cost.resource for cost in case.costs if sum(cost.polynomial[1:2]) >= _LOST_LOAD_PER_MWH}
     if doubtful := [unit.id for unit in grid.resources if unit.in_service and unit.id in costly - {*shedding}]:
-        yield codes.UNIT_AT_LOST_LOAD_COST.counted(
-            "units that cost as much as lost load, but count as supply unless their kind is `load`", doubtful
-        )
+        problem = "[unit counts|units count] as supply at the cost of lost load, as [its|their] kind is not `load`"
+        yield codes.UNIT_AT_LOST_LOAD_COST.counted(problem, doubtful)
     consumers = [unit for unit in grid.resources if unit.in_service and unit.min_mw < min(unit.max_mw, 0)]
     for unit in consumers:
         if unit.bus not in grid.bus_position:
             problem = f"converter {unit.id} can run backwards, which `adequacy` cannot follow"
             raise ConfigurationError(f"{grid.name}: {problem}; declare a link instead")
     if consumers:
-        yield codes.FLEXIBLE_CONSUMPTION.counted(
-            "units whose flexible consumption does not count as demand", [unit.id for unit in consumers]
-        )
+        problem = "[unit consumes|units consume] flexibly, which does not count as demand"
+        yield codes.FLEXIBLE_CONSUMPTION.counted(problem, [unit.id for unit in consumers])
     if frail := [line.id for line in grid.branches if (line.outage_rate or 0) > _USUAL_LINE_OUTAGE_RATE]:
-        yield codes.HIGH_LINE_OUTAGE_RATE.counted(
-            f"lines with an `outage_rate` above {_USUAL_LINE_OUTAGE_RATE}, which is a share and no percentage", frail
-        )
+        problem = f"[line has|lines have] an `outage_rate` above {_USUAL_LINE_OUTAGE_RATE}, as if it were a percentage"
+        yield codes.HIGH_LINE_OUTAGE_RATE.counted(problem, frail)
     if grid.named_outages:
-        yield codes.UNDRAWN_CONTINGENCIES.counted(
-            "contingencies that are not drawn", [outage.id for outage in grid.named_outages]
-        )
+        problem = "[contingency is|contingencies are] not sampled"
+        yield codes.UNDRAWN_CONTINGENCIES.counted(problem, [outage.id for outage in grid.named_outages])
 
 
 def _check_carriers(case: Case) -> None:

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from gridaccord.studies import codes
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored, warning_texts
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.text import suggestion
+from gridaccord_base.text import count_of, suggestion
 from topology.arrays import FloatArray
 
 FIGURES = ("lole_h", "eens_mwh", "alone_lole_h", "alone_eens_mwh")
@@ -205,12 +205,12 @@ class Adequacy:
                 f" the chance of a shortage in the period is below {100 * chance:.2g} %"
             )
         elif short < _FEW_SAMPLES:
-            problem = f"the figures and their errors rest on only {short} samples with a shortage"
+            problem = f"the figures and their errors rest on only {count_of(short, '[sample|samples]')} with a shortage"
             yield codes.FEW_SHORTAGES(problem, remedy=codes.FEW_SHORTAGES.remedy)
         else:
             yield from self._doubts_about_regions()
-        if overloaded := np.count_nonzero(self.records["is_overloaded"]):
-            problem = f"in {overloaded:,} samples, not even shedding keeps all flows within their limits"
+        if overloaded := int(np.count_nonzero(self.records["is_overloaded"])):
+            problem = f"in {count_of(overloaded, '[sample|samples]')}, not even shedding keeps all flows within limits"
             yield codes.OVERLOADED_SAMPLES(problem, remedy=codes.OVERLOADED_SAMPLES.remedy)
 
     def _doubts_about_regions(self) -> Iterator[Diagnostic]:
@@ -220,8 +220,8 @@ class Adequacy:
             for region in self.region_names
         }
         if uncertain := [name for name, count in short_samples.items() if 0 < count < _FEW_SAMPLES]:
-            problem = f"regions whose figures rest on fewer than {_FEW_SAMPLES} samples with a shortage"
+            problem = f"[region's|regions'] figures rest on fewer than {_FEW_SAMPLES} samples with a shortage"
             yield codes.FEW_SHORTAGES.counted(problem, uncertain)
         # A region without demand never has a shortage, however many samples are drawn.
         if spared := [name for name, count in short_samples.items() if not count]:
-            yield codes.REGION_WITHOUT_SHORTAGE.counted("regions without a shortage in any sample", spared)
+            yield codes.REGION_WITHOUT_SHORTAGE.counted("[region has|regions have] no shortage in any sample", spared)

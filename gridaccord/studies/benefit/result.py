@@ -300,7 +300,7 @@ def _notes(first: Pair, year_count: int, costs: Costs | None) -> Iterator[Diagno
     if year_count == 1:
         yield assumption("the error holds for these series; it does not cover other weather, demand or fuel prices")
     if refilled := sorted(first.base.case.refilled | first.project.case.refilled):
-        yield assumption.counted("stores that must end with their first energy", refilled)
+        yield assumption.counted("[store|stores] must end with [its|their] initial energy", refilled)
     if scenario.cap_offers:
         capped = "with `cap_offers`, a unit that costs more than the price cap counts at the cap"
         yield assumption(capped, ["cap_offers"], "remove it for true costs")

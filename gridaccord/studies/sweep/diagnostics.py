@@ -14,6 +14,7 @@ from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
 from gridaccord.studies.study_folder.cost_errors import first_energy_warnings
 from gridaccord_base.diagnostics import Diagnostic, records, restored, warning_texts
+from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError
 
 _SAME_DEMAND_SHARE = 1e-3
@@ -43,7 +44,7 @@ def row_diagnostics(table: pa.Table) -> list[Diagnostic]:
 
 def failure_diagnostics(table: pa.Table) -> Iterator[Diagnostic]:
     if errors := {str(number): error for number, error in enumerate(_values(table, "error")) if error}:
-        problem = f"{len(errors)} of {len(table)} combinations failed"
+        problem = f"{_share(len(errors), len(table))} failed"
         remedy = f"see the column `error`. The first error is: {next(iter(errors.values()))}"
         yield codes.FAILED_COMBINATIONS(problem, errors, remedy)
 
@@ -51,11 +52,11 @@ def failure_diagnostics(table: pa.Table) -> Iterator[Diagnostic]:
 def placement_diagnostics(table: pa.Table) -> Iterator[Diagnostic]:
     """Yield what the validators and machines of runs mean for their measurements."""
     if rows := _rows_with(table, "tolerated_faults", 0):
-        problem = "had fewer than four validators, so their chains tolerate no fault"
-        yield codes.RUNS_TOLERATE_NO_FAULT(f"{len(rows)} of {len(table)} combinations {problem}", rows)
+        problem = "had fewer than four validators, so the chains tolerate no fault"
+        yield codes.RUNS_TOLERATE_NO_FAULT(f"{_share(len(rows), len(table))} {problem}", rows)
     if rows := _rows_with(table, "shared_cpus", True):
-        problem = "had nodes that shared CPUs, which changes their times and counts"
-        yield codes.SHARED_CPUS(f"{len(rows)} of {len(table)} combinations {problem}", rows)
+        problem = "had nodes that shared CPUs, which changes times and counts"
+        yield codes.SHARED_CPUS(f"{_share(len(rows), len(table))} {problem}", rows)
 
 
 def has_saving(row: Mapping[str, Any], first: Mapping[str, Any]) -> bool:
@@ -89,3 +90,7 @@ def _rows_with(table: pa.Table, column: str, wanted: object) -> list[str]:
 
 def _values(table: pa.Table, column: str) -> list[Any]:
     return list(table[column].to_pylist()) if column in table.column_names else [None] * len(table)
+
+
+def _share(count: int, total: int) -> str:
+    return f"{count:,} of {count_of(total, '[combination|combinations]')}"

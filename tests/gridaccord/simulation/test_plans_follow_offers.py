@@ -375,12 +375,12 @@ def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
             super().__init__(1)
             self.mark_ups = (mark_up for mark_up in range(9))
 
-    with pytest.warns(StudyWarning, match="expect to offer at cost.*mid"):
+    with pytest.warns(StudyWarning, match="at cost in plans.*mid"):
         assert ga.Study(EVENING, commitment=True).simulate({"mid": Generating}).prices["a"].max() == pytest.approx(46)
     write_csv_folder(ga.Study(EVENING).case, tmp_path / "case")
     study = ga.Study(tmp_path / "case", commitment=True, strategies=[{"units": ["mid"], "class": Generating}])
     warnings = prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False).warnings
-    assert any("expect to offer at cost" in text for text in warnings)
+    assert any("at cost in plans" in text for text in warnings)
 
 
 FLAT = tables({"base": (0, 100, 20), "mid": (10, 100, 45), "peak": (0, 100, 90)}, [150] * 3)

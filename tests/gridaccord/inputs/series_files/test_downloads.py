@@ -113,7 +113,7 @@ def test_a_doubtful_file_is_refused(tmp_path, text, keys, message):
             "gaps of 2 h in all were filled",
             "series-gaps-filled",
         ),
-        (plain(IN_MW, "01:00, 02:00,3 03:00,-"), {}, [3], "before or after: 2", "series-partly-used"),
+        (plain(IN_MW, "01:00, 02:00,3 03:00,-"), {}, [3], "2 empty rows before or after", "series-partly-used"),
         (
             plain(IN_MW, "00:30,9 01:00,1 01:30,3"),
             {"minutes": 60},

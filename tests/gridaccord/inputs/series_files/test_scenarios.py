@@ -226,7 +226,9 @@ def test_a_filled_gap_casts_doubt_only_on_a_period_that_has_it():
 def test_an_ambiguous_hour_is_filled_on_request_and_spoils_no_other_year():
     study = ga.Study(CASE, series=[autumn() | {"fill_h": 2}])
     assert study.case.table.columns["demand", "b"] == pytest.approx([1, 2, 8 / 3, 10 / 3, 4, 5, 6])
-    assert any("their time occurs twice as the clocks go back: 1" in text for text in study.case.warnings)
+    assert any(
+        "1 row is left out, as an hour occurs twice as the clocks go back" in text for text in study.case.warnings
+    )
     entry = autumn(hours="01 02 02 03")
     Path("autumn.csv").write_text(Path("autumn.csv").read_text() + "\n2026-10-25 02:00,9")
     assert ga.Study(CASE, series=[entry]).case.table.columns["demand", "b"].tolist() == [1, 2, 3, 4]

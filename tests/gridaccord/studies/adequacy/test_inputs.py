@@ -68,7 +68,7 @@ def test_unused_keys_and_missing_events_are_reported():
     with pytest.warns(StudyWarning) as caught:
         Study(case, losses=True, commitment=True, devices={"flexible_share": 0.5}).adequacy(20)
     text = " ".join(str(warning.message) for warning in caught)
-    assert "does not use: `devices`, `losses`, `commitment`" in text
+    assert "does not use `devices`, `losses`, `commitment`" in text
     assert "nothing ever fails" in text
     assert "chance of a shortage in the period is below 14 %" in text
 
@@ -122,7 +122,7 @@ def test_a_percentage_and_a_wrong_unit_of_demand_get_warnings(tmp_path):
     study = Study(two_towns(), changes=[{"change": "line", "id": "tie", "outage_rate": 0.8}])
     weather = {1: [], 2: [{"file": file, "column": "load", "element": "demand", "id": "a", "unit": "kW"}]}
     diagnostics = adequacy(study, weather=weather).diagnostics
-    assert "no percentage: 1 (tie)" in raised("high-line-outage-rate", diagnostics)
+    assert "as if it were a percentage (tie)" in raised("high-line-outage-rate", diagnostics)
     assert "in weather year 2, region a has 0.1 % of its demand in 1" in raised("unequal-weather-demand", diagnostics)
     assert "region b has" not in " ".join(diagnostics)
 

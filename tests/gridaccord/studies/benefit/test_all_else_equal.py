@@ -82,7 +82,7 @@ def test_a_full_store_saves_nothing_at_one_price(keys):
     south_needs(80, 80, 80, 80)
     result = valued(STORE | {"max_mwh": 400, "initial_mwh": 400, "charge_mw": 60, "discharge_mw": 60}, **keys)
     assert [result.benefit, result.assets.loc["depot", "earnings"]] == near([0, 0])
-    assert any("must end with their first energy" in note for note in result.notes)
+    assert any("must end with its initial energy" in note for note in result.notes)
 
 
 @pytest.mark.slow
@@ -134,12 +134,12 @@ def test_free_first_energy_is_named_where_it_counts():
     south_needs(80, 80, 80, 80)
     write("grid/stores.csv", STORES + "lake,s,200,0,30,10,5,0\nstock,s,20,0,15,10,0,0")
     larger = [{"change": "store", "id": name, "max_mwh": 400} for name in ("lake", "stock")]
-    with pytest.warns(UserWarning, match="first energy") as caught:
+    with pytest.warns(UserWarning, match="initial energy") as caught:
         ga.Study("grid", changes=larger).simulate()
     ordinary = [str(warning.message) for warning in caught]
-    assert [f"first energy of store {name}" in " ".join(ordinary) for name in ("lake", "stock")] == [True, True]
+    assert [f"initial energy of store {name}" in " ".join(ordinary) for name in ("lake", "stock")] == [True, True]
     [warning] = valued(*larger).warnings["with"]
-    assert "first energy of store stock" in warning
+    assert "initial energy of store stock" in warning
     stronger = ga.Study("grid", changes=[{"change": "store", "id": "lake", "discharge_mw": 50}]).case
     assert (stronger.warnings, stronger.free_energy_stores) == ((), ())
 

@@ -139,7 +139,7 @@ def test_a_run_needs_none_of_the_files_of_its_scenario_and_is_still_the_run_of_t
             away.rename(file)
 
     monkeypatch.setattr(TaskPool, "results", without_files)
-    with pytest.warns(SweepWarning, match="series of the case that files replace"):
+    with pytest.warns(SweepWarning, match="series of the case .* replaced by files"):
         (row,) = ga.sweep("sweep.yaml", "out", in_process=True, workers=1).to_pylist()
     assert row["verified"]
     assert row["total_cost"] == pytest.approx(30 * 10), "the cheap unit serves the demand of the series"
