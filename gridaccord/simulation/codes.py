@@ -159,7 +159,7 @@ STORE_REDISPATCH_GAIN = Code(
 OPERATOR_PAYS_UPLIFT = Code(
     "operator-pays-uplift",
     Kind.EVENT,
-    "a region has no consumers, so its operator pays the side payments that other regions do not share",
+    "a region has no consumers, so its operator pays the uplift that other regions do not share",
     "choose `regions` that each have consumers",
 )
 CONNECTION_BELOW_FLOOR = Code(

@@ -190,7 +190,7 @@ class DayAccounts:
     @property
     def warnings(self) -> list[Diagnostic]:
         """A warning if operators have paid uplift."""
-        problem = "[region has|regions have] no consumers, so [its operator pays|their operators pay] the side payments"
+        problem = "[region has|regions have] no consumers, so [its operator pays|their operators pay] the uplift"
         return (
             [codes.OPERATOR_PAYS_UPLIFT.counted(problem, sorted(self._without_consumers))]
             if self._without_consumers

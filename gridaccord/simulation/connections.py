@@ -60,7 +60,7 @@ class Connections:
     def warnings(self) -> list[Diagnostic]:
         """One warning if a floor has not been safe."""
         names = [name for name, _ in self._below_floor.most_common()]
-        problem = "[connection has|connections have] a limit below [its|their] floor, because the floor is not safe"
+        problem = "[connection has|connections have] a limit below the floor, because the floor is not safe"
         return [codes.CONNECTION_BELOW_FLOOR.counted(problem, names)] if names else []
 
 

@@ -26,7 +26,7 @@ def with_store(case: Case, change: Change) -> Case:
     """Return the case after an entry about a store. Raises GridError."""
     original = original_of(case.stores, change) or StoreRow(change.id, "", 0.0, 0.0, 0.0)
     if original.cyclic and change.initial_mwh is not None:
-        raise refusal(f"store {original.id} is cyclic, so a study chooses its first energy", "leave out `initial_mwh`")
+        raise refusal(f"store {original.id} is cyclic, so a study chooses its initial level", "leave out `initial_mwh`")
     factor = size_factor(change.max_mwh, original.max_mwh)
     store = original._replace(id=change.id, **scaled(original, factor, "initial_mwh", "min_mwh") | change.values)
     if remedy := store_remedy(store, case.grid):

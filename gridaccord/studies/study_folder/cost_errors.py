@@ -80,7 +80,7 @@ def first_energy_warnings(saving: float, error: float, stored_value: float) -> l
     """Return a warning if `stored_value`, the change of that figure, is a notable part of a saving."""
     if abs(stored_value) <= max(_NOTABLE_SHARE * abs(saving), error):
         return []
-    problem = f"the saving has {stored_value:+,.0f} for the first energy of stores, an estimate that its error omits"
+    problem = f"the saving has {stored_value:+,.0f} for the initial energy of stores, an estimate that its error omits"
     return [codes.FIRST_ENERGY_IN_SAVING(problem, remedy=codes.FIRST_ENERGY_IN_SAVING.remedy)]
 
 

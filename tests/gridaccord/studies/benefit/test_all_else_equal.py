@@ -107,7 +107,7 @@ def test_an_estimate_for_the_first_water_of_a_pumped_reservoir_is_named():
     """Its 160 MWh count at 45 without the link, and at 12 with it."""
     south_needs(80, 80, 80, 80)
     write("grid/stores.csv", STORES + "lake,s,320,41,41,160,1,0")
-    assert f"the saving has +{160 * (45 - 12):,} for the first energy" in valued(LINK).warnings["both"][-1]
+    assert f"the saving has +{160 * (45 - 12):,} for the initial energy" in valued(LINK).warnings["both"][-1]
 
 
 @pytest.mark.heavy(keep=["change1-20-keys1-0"])
@@ -157,7 +157,7 @@ def test_compare_names_the_estimate_in_ordinary_studies():
     for folder, changes in (("base", []), ("link", [LINK])):
         ga.Study("grid", changes=changes).simulate(output=folder, workers=1)
     warning = raised("first-energy-in-saving", compare_runs([Path("base"), Path("link")]).diagnostics)
-    assert warning.startswith(f"link: the saving has +{160 * (45 - 12):,} for the first energy")
+    assert warning.startswith(f"link: the saving has +{160 * (45 - 12):,} for the initial energy")
 
 
 @pytest.mark.slow
