@@ -52,7 +52,7 @@ def test_a_run_loses_a_host_but_no_result_and_no_ledger(tmp_path):
         cluster.do("thaw", 2)
         RunProcess(scenario, tmp_path / "whole", "--in-process").finish()
         assert differences(tmp_path / "whole", run) == []
-        assert verify(run).unchecked == ("the ledgers of bravo: hub is missing, coast is missing, valley is missing",)
+        assert verify(run).unchecked == ("the ledgers of bravo: coast is missing, hub is missing, valley is missing",)
         assert elsewhere(run / "consortium/bravo").host == "10.213.0.2"
 
         cluster.restart_ray(2)

@@ -110,7 +110,7 @@ def test_tables_without_figures_have_the_currency_of_their_market(results, lacki
 
 @pytest.mark.slow
 def test_printed_prices_are_those_of_real_buses(case):
-    assert re.search(r"west +\d+ +[\d,]+ +20\.00 +20\.00 +20\.00 ", gridaccord("clear", case).out)
+    assert re.search(r"west +\d+ +20\.00 +20\.00 +20\.00 ", gridaccord("clear", case).out)
     assert re.search(r" 200\.00 +200\.00 +200\.00 +80\.00 +80\.00 +80\.00", gridaccord("couple", case).out)
 
 

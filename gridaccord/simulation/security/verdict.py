@@ -165,8 +165,6 @@ def security_lines(summary: Mapping[str, Any] | None) -> Iterator[str]:
     if summary is None:
         return
     yield f"{'security':<16} {summary['statement']}"
-    for finding in summary["findings"]:
-        yield f"  {'found':<14} {finding}"
     rest = len(summary["violations"])
     for is_secured, label in ((True, "secured"), (False, "unsecured")):
         worst: dict[str, Mapping[str, Any]] = {}
@@ -177,5 +175,7 @@ def security_lines(summary: Mapping[str, Any] | None) -> Iterator[str]:
         for row in worst.values():
             loading = f" too much, {100 * row['loading']:,.1f} % of {row['limit_mw']:,.3f} MW" if row["loading"] else ""
             yield f"  {label:<14} {row['description']}: {row['excess_mw']:,.3f} MW{loading}"
+        if is_secured:
+            yield from (f"  {'found':<14} {finding}" for finding in summary["findings"])
     if rest:
         yield f"  and {rest:,} more, which --json lists"

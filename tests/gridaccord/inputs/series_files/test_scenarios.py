@@ -156,7 +156,7 @@ def test_commands_show_and_convert_the_series():
 
 def test_convert_names_the_keys_that_it_leaves_out():
     Path("more.yaml").write_text("{name: more, case: grid, co2_price: 9, losses: true}")
-    assert "left out: co2_price, losses" in gridaccord("convert", "more.yaml", "whole").err
+    assert "left out (co2_price, losses)" in gridaccord("convert", "more.yaml", "whole").err
 
 
 def test_a_download_as_series_csv_points_to_the_key():

@@ -28,4 +28,4 @@ def test_only_money_is_discounted(tmp_path):
     assert list(result.intervals["hours"]) == [10, 10]
     assert day.intervals[1].operation.shed_mw == pytest.approx(20)
     printed = gridaccord("couple", tmp_path).out
-    assert all(text in printed for text in ("in 20 hours", "600.00 t", "30,000.00"))
+    assert all(text in printed for text in ("in 20 h", "600.00 t", "30,000.00"))

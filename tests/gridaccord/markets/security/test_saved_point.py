@@ -61,7 +61,7 @@ def test_overloads_come_worst_first_and_then_the_smallest_redispatch(tmp_path):
     assert by_region == {"west": pytest.approx((0, 15), abs=1e-5), "east": pytest.approx((15, 0), abs=1e-5)}
     assert [result["objective"], result["central"]["objective"]] == pytest.approx([30, 30], abs=1e-4)
     printed = gridaccord("clear", tmp_path).out
-    assert printed.index("saved point: 1") < printed.index("after an outage: 3") < printed.index("with redispatch: 2")
+    assert printed.index("1 overload at") < printed.index("3 overloads after") < printed.index("2 units are redisp")
     secure = gridaccord("clear", tmp_path, "--json", "--security", "n-1").json
     assert secure["objective"] == pytest.approx(100, abs=1e-4)
 

@@ -143,7 +143,7 @@ def test_an_insecure_grid_gets_its_overloads_ranked_and_its_penalties_apart(tmp_
     assert set(ranked[1:]) == {("one", "city", "town", "two", 110, 105, 5), ("two", "city", "town", None, 55, 50, 5)}
     assert found["penalties"] == pytest.approx({"shed": 0, "curtailed": 0, "violated": 18_000})
     for command, unit in (("clear", "EUR/h"), ("couple", "EUR")):
-        text = gridaccord(command, case, "--security", "n-1", "--violation-price", "1000").out
+        text = gridaccord(command, case, "--security", "n-1", "--violation-price", "1000", "--details").out
         assert f"18,000.00 {unit} of the objective: violated 18,000.00" in text
         assert ": the violation price. Give your own with --value-of-lost-load\n" in text, "the other price is given"
         assert "--monitored-from-kv" in text

@@ -61,7 +61,7 @@ def test_a_tie_line_out_of_service_leaves_its_flow_to_the_other(run):
 @in_a_browser
 def test_intervals_without_a_solution_are_named_and_have_no_values(run, case, tmp_path):
     save(case, "buses.csv", "id,demand_mvar\n2,1100\n")
-    ran = gridaccord("report", run, "--ac", "--quiet")
+    ran = gridaccord("report", run, "--ac", "--quiet", "--details")
     tables = read_tables(run)
     solved = [row["interval"] for row in tables["ac_intervals"].to_pylist() if row["converged"]]
     assert tables["ac_buses"]["interval"].unique().to_pylist() == solved

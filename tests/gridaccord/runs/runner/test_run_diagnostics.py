@@ -131,11 +131,13 @@ def test_an_insecure_run_says_so_and_ranks_its_overloads(insecure):
         "  secured        branch east (north-south) after the outage of west: "
         "80.000 MW too much, 136.4 % of 220.000 MW\n"
         "  secured        branch west (north-south) after the outage of east: "
-        "50.000 MW too much, 120.0 % of 250.000 MW\n"
-        "  left out       power that no unit picks up after the outage of unit-hydro: 300.000 MW\n"
-        "  left out       branch east (north-south) after the outage of spur: "
-        "130.000 MW too much, 159.1 % of 220.000 MW\n"
+        "50.000 MW too much, 120.0 % of 250.000 MW"
     ) in ran.out
+    assert (
+        "  unsecured      power that no unit picks up after the outage of unit-hydro: 300.000 MW\n"
+        "  unsecured      branch east (north-south) after the outage of spur: "
+        "130.000 MW too much, 159.1 % of 220.000 MW\n"
+    ) in gridaccord("report", run, "--details").out
     assert "security         NOT secure:" in ran.out
     assert "260,000.00 EUR for overloads" in ran.out
     with pytest.warns(ga.StudyWarning):

@@ -123,7 +123,7 @@ def test_demand_beyond_supply_is_shed_by_name(tmp_path: Path) -> None:
     assert cleared["lmp_max"] == pytest.approx(10_000.0)
     south = cleared["by_region"][1]
     assert (south["supply_mw"], south["demand_mw"], south["net_position_mw"]) == (0.0, 60.0, -60.0)
-    assert "shed: 30.000 MW: bus b 30.000 MW" in gridaccord("clear", case).out
+    assert "shed             30.000 MW: bus b 30.000 MW" in gridaccord("clear", case).out
 
 
 def test_a_minimum_that_nobody_wants_is_curtailed_by_name(tmp_path: Path) -> None:
@@ -174,7 +174,7 @@ def test_a_partition_with_fewer_regions_than_asked_for_says_so() -> None:
 def test_tables_show_what_json_holds() -> None:
     shown = gridaccord("clear", pglib("5_pjm"), "--regions", "2", "--check", "--prices", "--asset", "USD")
     assert shown.code == 0
-    for text in ("17,479.90 USD/h", "certified gap", "central", "branch 6 (4-5)", "62.3220", "shed: nothing"):
+    for text in ("17,479.90 USD/h", "is optimal", "central", "branch 6 (4-5)", "62.3220", "no demand is shed"):
         assert text in shown.out
 
 

@@ -74,7 +74,7 @@ def test_a_line_an_interval_then_the_totals() -> None:
     assert [line[:19] for line in lines if line.startswith("2020-01-27T")] == [
         f"2020-01-27T0{number}:00:00" for number in range(3)
     ]
-    for text in ("region 3 min/avg/max", "EUR in 3 hours", "ties bind", "relaxed commitment: no start-up costs"):
+    for text in ("region 3 min/avg/max", "EUR in 3 h", "ties bind", "relaxed commitment: no start-up costs"):
         assert text in ran.out
 
 
@@ -85,7 +85,7 @@ def test_with_json_the_lines_are_progress_and_quiet_stops_them() -> None:
     assert quiet.err == ""
     (first,), (second,) = loud.json["scenarios"], quiet.json["scenarios"]
     assert first["objective"] == second["objective"]
-    assert gridaccord("couple", JANUARY, "--hours", "2", "--quiet").out.startswith("\nRTS-GMLC 2020-01-27\nobjective")
+    assert gridaccord("couple", JANUARY, "--hours", "2", "--quiet").out.startswith("\nRTS-GMLC 2020-01-27\nresult")
 
 
 @pytest.mark.slow

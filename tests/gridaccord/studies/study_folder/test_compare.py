@@ -176,4 +176,4 @@ def test_the_warnings_and_notes_of_release_0_6_stay_apart():
 
 def test_validate_names_only_the_keys_that_a_variant_has():
     checked = gridaccord("validate", example_folder("tie_line") / "line.yaml")
-    assert "are left out: devices [" in raised("unused-key", checked.out)
+    assert "are left out (devices) [" in raised("unused-key", checked.out)
