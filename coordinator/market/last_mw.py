@@ -200,7 +200,8 @@ def _after(room: Room, moves: Moves) -> Room:
 
     def seen(bounds: FloatArray, moved: FloatArray) -> FloatArray:
         left = np.where(np.abs(bounds - moved) <= MOVE_TOLERANCE, 0, np.sign(bounds - moved) * FAR)
-        return np.where(np.abs(bounds) > FAR // 2, bounds, left)
+        # A violated bound moves far away, and can thus pass the other bound of a narrow line.
+        return np.sort(np.where(np.abs(bounds) > FAR // 2, bounds, left), axis=0)
 
     return _within_reach(*map(seen, room, moves))
 

@@ -1,7 +1,8 @@
 """A feasible market is never refused, whatever its size and however nearly full its lines are.
 
 The reference is a program of its own, in units of the market's size. A dispatch is in whole watts, so its cost may
-differ by the price of one watt for each balance and each limit that binds.
+differ by the price of one watt for each balance and each limit that binds. A coupling asks for further offers by its
+prices, which ignore one grain, so it may differ by a grain instead.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from coordinator.market.direct.alone import clear_alone
 from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.last_mw import grain_w
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.tree.session import TreeSession
 from tests.support.coupling import generator, interval, small_market
@@ -166,15 +168,16 @@ def check_market(seed, market=None, ways=WAYS):
     assert found == pytest.approx(cost, abs=1 + watts), (seed, "direct")
     for way in ways:
         found, clearing = way(market, seed)
+        grain = 1 if way is alone else grain_w(int(np.abs(market.problem().steps.withdrawal_w).sum()))
         if directly.is_unique:
             assert clearing.price / (MICRO << PRICE_BITS) == pytest.approx(directly.lmp, abs=1e-4), (seed, way.__name__)
-        assert found == pytest.approx(cost, abs=1 + watts), (seed, way.__name__)
+        assert found == pytest.approx(cost, abs=1 + watts * grain), (seed, way.__name__)
         flow_w, network = clearing.flow_w(market.network), market.network
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
-        assert excess_w.max() <= 3, (seed, way.__name__)
+        assert excess_w.max() <= 2 + grain, (seed, way.__name__)
 
 
-@pytest.mark.heavy(keep=["2"])
+@pytest.mark.heavy(keep=["2", "5"])
 @pytest.mark.parametrize("seed", range(6))
 def test_a_sample_of_random_markets(seed):
     check_market(seed)
