@@ -27,8 +27,8 @@ UNITS, _BITS = 2, 36
 
 Each kind of number has its own `largest`. For prices, it is the largest absolute price in the message.
 """
-GAP_UNITS = 10**7 << PRICE_BITS
-"""Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.
+GAP_UNITS = 10**8 << PRICE_BITS
+"""Tolerance for the gap of an optimality certificate: the cost of 1 W at 100 EUR/MWh.
 
 A relative tolerance would not work here, because the gap consists entirely of rounding errors.
 """

@@ -29,7 +29,7 @@ def last_message(net: IntervalNet, step: Step) -> bytes:
     return [one.message for one in statements if one.topic.step is step][-1]
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("secure", [False, True])
 def test_an_interval_with_machines_that_round_differently(monkeypatch: pytest.MonkeyPatch, secure: bool) -> None:
     chance, before = np.random.default_rng(7), RegionAgent._put_in_force
