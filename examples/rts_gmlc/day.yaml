@@ -1,4 +1,5 @@
 # The main scenario of the example from signed offers and readings to settled money: `gridaccord run` of this file.
+# Without `commitment`, it notes that the market holds no reserve.
 # docs/reference/scenario.md has every key.
 name: RTS-GMLC, 27 January 2020
 case: "2020-01-27"      # three areas, 48 hours, as published

@@ -69,6 +69,7 @@ def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path
     announced = {
         "`faults` have no effect": "warns that it leaves its faults out",
         "stored.value": "their saving is an estimate",
+        "reserve is not held": "the market holds no reserve",
     }
     assert unannounced(surprises_in(tmp_path), announced, path.read_text(encoding="utf-8")) == []
     for scale, rows in pd.read_parquet(tmp_path / "frame.parquet").groupby("study.tie_line_scale"):

@@ -14,6 +14,7 @@ from tests.examples.support import EXAMPLES, proves, simulated, text_of
 pytestmark = pytest.mark.slow
 
 WALK = ["examples/rts_gmlc/README"]
+ANNOUNCED = {"reserve is not held": "the market holds no reserve"}
 JANUARY = "2020-01-27"
 JULY = "2020-07-06-ties-0.4"
 
@@ -38,7 +39,7 @@ def test_the_table_of_the_readme_has_the_optimum(walked: Path, case: str) -> Non
 
 @proves("rts_gmlc/day.yaml")
 def test_the_main_scenario_has_the_optimal_prices() -> None:
-    result = simulated("rts_gmlc/day.yaml", intervals=6)
+    result = simulated("rts_gmlc/day.yaml", ANNOUNCED, intervals=6)
     hours = optimum(JANUARY, hours=6)
     assert result.totals["production_cost"] == pytest.approx(hours.cost_eur.sum())
     assert result.prices[hours.prices.columns].to_numpy() == pytest.approx(hours.prices.to_numpy(), abs=1e-3)

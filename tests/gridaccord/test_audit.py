@@ -33,8 +33,8 @@ def test_a_valid_ledger_by_file_and_by_folder(ledger: Chain) -> None:
     for path in (path_of(ledger), path_of(ledger).parent):
         ran = gridaccord("audit", path)
         assert (ran.code, ran.err) == (0, "")
-        assert "genesis to height 3, 3 blocks" in ran.out
-        assert "result        valid" in ran.out
+        assert "genesis to height 3, with 3 transactions" in ran.out
+        assert "result           valid" in ran.out
         assert ledger.chain_id.hex() in ran.out
 
 

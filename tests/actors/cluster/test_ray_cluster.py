@@ -90,6 +90,9 @@ def test_a_cluster_that_is_too_small_is_refused(tmp_path: Path, monkeypatch: pyt
     for name, value in ENVIRONMENT.items():
         monkeypatch.setenv(name, value)
 
+    for module in ("actors.backends.ray_backend", "actors.cluster.machines.processes"):
+        monkeypatch.setattr(f"{module}.validated_chains", lambda home: frozenset())
+
     async def start_and_stop(**settings: Any) -> None:
         backend = RayBackend(Cluster(**settings), tmp_path)
         try:

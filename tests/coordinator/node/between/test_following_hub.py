@@ -80,7 +80,7 @@ def an_hour_from_offers_to_money(market: Market) -> None:
     assert set(found.sources) <= set(SEATS[HUB])
     market.check_balances([market.hours[0][0]])
     shown = gridaccord("status", consortium.home("zeta")).out
-    assert re.search(rf"{HUB} .* followed from \w+, \w+  healthy\n +regions +north, south, west\n", shown)
+    assert re.search(rf"{HUB} .* followed from \w+, \w+  healthy  protocol \d+\n +regions +north, south, west\n", shown)
     asked = gridaccord("prove", consortium.home("zeta"), "account", "alpha", ASSET, "--chain", HUB)
     assert f"chain {HUB}: alpha has no account in {ASSET}" in asked.err, "whoever follows a chain can read it"
 

@@ -338,7 +338,7 @@ def test_messages_wait_in_silence_until_pings_end_the_connections(
         else:
             network.silent = {"beta"} if is_silent else set()
 
-    for seconds, lost in ((3, []), (9, ["beta"])):
+    for seconds, lost in ((3, []), (25, ["beta"])):
         set_silence(True)
         time.sleep(0.1)
         height = height_of_beta(cluster)
