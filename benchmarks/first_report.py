@@ -33,8 +33,8 @@ _PLAIN_AIMS = {"time": 0.6}
 _SAME_SCENARIO = "SCENARIO=examples/rts_gmlc/secure_day.yaml"
 _PHASES = {
     "install": "/gridaccord run ",
-    "plan": "market intervals follow",
-    "start": "the chains are ready",
+    "plan": " market interval",
+    "start": " are ready",
     "intervals": "reading the ledgers",
     "report": "(open it in a browser)",
 }

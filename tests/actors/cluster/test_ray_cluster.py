@@ -89,9 +89,7 @@ def test_a_cluster_that_is_too_small_is_refused(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(ray_backend, "_PLACE_S", 2.0)
     for name, value in ENVIRONMENT.items():
         monkeypatch.setenv(name, value)
-
-    for module in ("actors.backends.ray_backend", "actors.cluster.machines.processes"):
-        monkeypatch.setattr(f"{module}.validated_chains", lambda home: frozenset())
+    monkeypatch.setattr(ray_backend, "validated_chains", lambda home: {"hub"})
 
     async def start_and_stop(**settings: Any) -> None:
         backend = RayBackend(Cluster(**settings), tmp_path)

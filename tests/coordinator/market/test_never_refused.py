@@ -174,7 +174,8 @@ def check_market(seed, market=None, ways=WAYS):
         assert found == pytest.approx(cost, abs=1 + watts * grain), (seed, way.__name__)
         flow_w, network = clearing.flow_w(market.network), market.network
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
-        assert excess_w.max() <= 2 + grain, (seed, way.__name__)
+        # A single hub prices a rounded dispatch, so its grain of a flow has a watt more for each rounded step.
+        assert excess_w.max() <= 2 + grain + network.bus_count * (way is flat), (seed, way.__name__)
 
 
 @pytest.mark.heavy(keep=["2", "5"])

@@ -141,9 +141,9 @@ def test_a_restored_region_pays_again_what_the_hub_has_settled(tmp_path):
         "hub": [],
         "north": [],
     }
-    assert "books         agree with the hub's" in run("audit", pair.home("ann") / "chains/north").out
+    assert "books          agree with the hub's" in run("audit", pair.home("ann") / "chains/north").out
     lone = shutil.copytree(tmp_path / "backup-ann/chains/north", tmp_path / "elsewhere/north")
-    assert "books         not compared: the hub's ledger is not beside" in run("audit", lone).out
+    assert "books          not compared: the hub's ledger is not beside" in run("audit", lone).out
 
 
 @pytest.mark.heavy

@@ -42,7 +42,7 @@ def test_couple_and_sweeps_show_both_stages(tmp_path):
     write_csv_folder(study.case, tmp_path / "case")
     ran = gridaccord("couple", tmp_path / "case", "--day-ahead", "--output", tmp_path / "out")
     assert "the positions cost 19,700.00 EUR" in ran.out
-    assert "deviations cost 2,000.00 EUR; unplanned starts: 0" in ran.out
+    assert "deviations cost 2,000.00 EUR, with 0 unplanned starts" in ran.out
     sums = pd.read_csv(tmp_path / "out" / "positions.csv").groupby("resource").sum(numeric_only=True)
     assert sums.loc["wind", ["position_mw", "day_ahead_payment", "real_time_payment"]].tolist() == [250, 5900, -7770]
     assert pd.read_csv(tmp_path / "out" / "day_ahead_prices.csv")["price"].tolist() == [20, 50, 20, 50, 50, 50, 20, 50]

@@ -126,7 +126,9 @@ def test_a_limit_on_co2_casts_doubt_only_if_the_result_breaks_it(limit_t, is_bro
     assert gridaccord("validate", "town.nc", "--strict").code == 0
     assert "the copy lacks the limit `cap`" in gridaccord("convert", "town.nc", "town").err
     assert gridaccord("couple", "town.nc", "--no-plan", "--strict").code == 0
-    assert ("co2_shadow_price   40.00" in gridaccord("study", "town.nc", "--strict", "-o", "strict").out) == is_broken
+    assert (
+        "CO2 shadow price       40.00 EUR/t" in gridaccord("study", "town.nc", "--strict", "-o", "strict").out
+    ) == is_broken
 
 
 @pytest.mark.heavy(keep=["validate", "study"])

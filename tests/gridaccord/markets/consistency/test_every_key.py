@@ -56,7 +56,7 @@ CHANGES = {
     "intervals": (1, {}),
     "convention": ("matpower", {}),
     "security": ("n-1", {}),
-    "monitored": (["ab"], {"security": "n-1"}),
+    "monitored": (["bc"], {"security": "n-1"}),
     "monitored_from_kv": (220, {"security": "n-1"}),
     "emergency_factor": (1.2, {"security": "n-1"}),
     "value_of_lost_load": (20_000, {"changes": [{"change": "unit", "id": "gas", "max_mw": 35}], "security": "n-1"}),
@@ -116,7 +116,7 @@ KEY_OF_OPTION = {
     **{"look_ahead": "look_ahead_h", "time": "start", "hours": "intervals", "asset": "market.asset"},
     **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
 }
-OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output", "ac", "strict", "accept"}
+OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output", "ac", "strict", "accept", "details"}
 read_pypsa_once = cache(case_files.read_pypsa)
 """PyPSA takes seconds for a plan. Ways in that read a file with equal options share the case."""
 

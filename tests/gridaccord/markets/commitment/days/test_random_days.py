@@ -64,7 +64,7 @@ def test_couple_agrees(seed, tmp_path):
 
 
 @pytest.mark.heavy
-@pytest.mark.sample(1)
+@pytest.mark.sample(1, keep=[19])
 @seeds(range(18, 36))
 def test_a_sweep_agrees(seed):
     days = random_days(seed)
