@@ -66,7 +66,7 @@ def benefit_sections(benefit: Benefit) -> Iterator[Section]:
     stated = _headline(benefit)
     rows = [["benefit", f"{stated['benefit']} {currency} in {benefit.hours:,g} h{sampled}{mean}"]]
     if money := benefit.appraisal:
-        terms = f"over {count_of(money['life_years'], '[year|years]')} at {100 * money['discount_rate']:g} %"
+        terms = f"over {count_of(int(money['life_years']), '[year|years]')} at {100 * money['discount_rate']:g} %"
         rows.append(["net present value", f"{stated['net_present_value']} {currency}, {terms}"])
         rows.append(["benefit to cost", str(stated["benefit_cost_ratio"])])
     least = len(rows) + 1
