@@ -262,6 +262,7 @@ class _AngleProgram:
             is_offer=is_offer,
             accepted_w=optimum.columns[: len(is_offer)] * POWER_UNIT_W,
             most_grain_w=rules.most_grain_w,
+            at_cap=network.bus_count + rules.at_cap(self._problem.steps.price_micro_per_mwh),
         )
         if not rules.has_grain:
             return replace(optimum, duals=duals_alone(self.program, market, balance, self._arrays))

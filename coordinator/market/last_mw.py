@@ -108,6 +108,8 @@ class SolvedMarket:
     """How many columns were rounded after the solve. Each can move a flow by a watt."""
     shared_step: IntArray | None = None
     """Equal steps that share their power have the same number here. They reach a bound only together."""
+    at_cap: IntArray | None = None
+    """The columns whose price is the price cap."""
 
     def demand_w(self, counts: BoolArray | bool = True) -> FloatArray:
         """Return what each balance buys from offers. `counts` marks the columns to include."""
@@ -181,6 +183,12 @@ def _magnified(market: SolvedMarket, room_w: Room, grain: int, intervals: int) -
     group = _groups(market.supply, columns_w.shape[1])
     near_w = np.where(is_reached, np.abs(columns_w), 0).sum(axis=0)
     is_reached &= np.bincount(group, near_w)[group] <= market.most_grain_w
+    if (at_cap := market.at_cap) is not None:
+        # An accepted offer at the cap shows real scarcity. A store that values its energy as lost load cannot offer
+        # that price, and holds back a few watts instead. So every shed watt of this balance counts.
+        accepted = at_cap[~is_reached[0, at_cap] & (columns_w[0, at_cap] < 0)]
+        penalties = np.flatnonzero(~market.is_offer)
+        is_reached[:, penalties] &= ~np.isin(group[penalties], group[accepted])
     # A store adds up the easings of all intervals.
     move_per_w = _MOVE_PER_W * intervals
     columns = np.where(is_reached, 0, columns_w * move_per_w)

@@ -127,6 +127,10 @@ class MarketRules:
         is_above_floor = price_micro_per_mwh >= self.price_floor_micro_per_mwh
         return np.asarray(is_above_floor & (price_micro_per_mwh <= self.price_cap_micro_per_mwh))
 
+    def at_cap(self, price_micro_per_mwh: FloatArray | IntArray) -> IntArray:
+        """Return the numbers of the steps that ask the price cap."""
+        return np.flatnonzero(np.rint(price_micro_per_mwh) == self.price_cap_micro_per_mwh)
+
     def overload_w(self, flows: int = 1) -> float:
         """Return the excess beyond which a limit on a sum of so many flows joins the clearing problem."""
         return flows * _ROUNDED_FLOW_W if self.is_exact else self.tolerance_w

@@ -140,6 +140,7 @@ class StepProgram:
             is_offer=is_offer,
             accepted_w=self._vertex_w,
             most_grain_w=rules.most_grain_w,
+            at_cap=rules.at_cap(self._in_solver[0] * MICRO),
         )
         duals = self._model.chosen_duals(market, POWER_UNIT_W)
         return optimum._replace(

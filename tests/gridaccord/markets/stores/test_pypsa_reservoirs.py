@@ -88,12 +88,21 @@ def test_a_store_that_must_end_full_does_not_sell_in_a_shortage(part_days):
     assert result.benefit == pytest.approx(0, abs=1)
 
 
-@pytest.mark.heavy
-def test_a_shortage_of_energy_has_the_price_of_lost_load_in_all_its_hours():
+@pytest.mark.parametrize("coupled", [False, True])
+def test_a_shortage_of_energy_has_the_price_of_lost_load_in_all_its_hours(coupled):
     """The dam covers six of eight hours. In each of them, one more MWh of demand means one more MWh shed."""
-    result = ga.Study(with_dam(town(periods=8), 30)).simulate()
+    result = ga.Study(with_dam(town(periods=8), 30)).simulate(coupled=coupled)
     assert result.totals["shed_mwh"] == pytest.approx(80, abs=1e-4)
     assert result.prices["town"].tolist() == pytest.approx([10_000] * 8)
+
+
+def test_a_shortage_of_energy_has_the_price_of_lost_load_on_chains(tmp_path):
+    network = town(periods=4)
+    network.add("Generator", "gas", bus="town", p_nom=60, marginal_cost=50)
+    network.add("StorageUnit", "dam", bus="town", p_nom=50, p_min_pu=0, max_hours=3, state_of_charge_initial=120)
+    run = ga.Study(network, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
+    assert run.verified
+    assert run.tables["prices"]["lmp_eur_per_mwh"].to_pylist() == pytest.approx([10_000] * 4)
 
 
 @pytest.mark.heavy
