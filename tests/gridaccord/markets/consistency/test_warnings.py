@@ -250,11 +250,13 @@ def test_the_report_shows_warnings_and_stores(blackout, tmp_path):
 
 
 @pytest.mark.heavy
-def test_schedules_beyond_the_limits_of_a_store_are_not_verified(tmp_path):
+def test_schedules_beyond_the_limits_of_a_store_are_not_verified(tmp_path, monkeypatch):
     frames = two_areas(UNITS, {"demand:south": [50, 140]}, stores=lake())
     run = ga.Study(frames, organizations=1, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
     assert (run.verified, run.warnings) == (True, ())
     assert run.tables["stores"]["energy_value_eur_per_mwh"][1].as_py() == pytest.approx(50, abs=0.1)
+    # The changed file stands for other limits, so its digest must not give it away.
+    monkeypatch.setattr("gridaccord.runs.runner.run_facts._digests", lambda folder: {})
     file = run.folder / "stores.json"
     (store,) = json.loads(file.read_text())
     usual = store["limits"][0]

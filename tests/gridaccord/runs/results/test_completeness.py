@@ -77,13 +77,20 @@ def test_the_report_shows_no_totals_of_a_part_and_names_short_and_missing_ledger
     with closing(sqlite3.connect(run / "consortium/beta/chains/1/ledger.sqlite")) as ledger, ledger:
         ledger.execute("DELETE FROM blocks WHERE height > 17")
     (run / "consortium/gamma/chains/1").mkdir(parents=True)
-    (run / "consortium/gamma/chains/1/genesis.json").touch()
+    for name in ("genesis.json", "region.json"):
+        (run / "consortium/gamma/chains/1" / name).touch()
 
     result = gridaccord("report", run, "--quiet")
     shown = " ".join(result.out.split())
     assert result.code == 1
     assert f"complete: {start}: the run has an interval that no ledger has" in result.err
-    for text in ("shed unknown", "NOT verified", "complete NO", "beta: 1 ends at block 17 of", "gamma: 1 is missing"):
+    for text in (
+        "shed demand unknown",
+        "NOT verified",
+        "complete NO",
+        "beta: 1 ends at block 17 of",
+        "gamma: 1 is missing",
+    ):
         assert text in shown
 
 
