@@ -555,7 +555,7 @@ class RegionAgent(OfferingRegion):
         price = self._prices(result)
         misplaced = self._misplaced(state, price)
         if not misplaced.any():
-            misplaced = self._doubtful_converters(state, result)
+            misplaced = self._doubtful_converters(state, result) | self._doubtful_slivers(state, angles, boundary)
             state.include(misplaced)
         vote = pb.IntervalVote(
             interval=state.interval, accept=not misplaced.any(), misplaced_steps=int(misplaced.sum())
@@ -583,6 +583,22 @@ class RegionAgent(OfferingRegion):
         is_scarce = not self._rules.are_offers(result.energy_price[self._component] >> PRICE_BITS).all()
         at_converter = state.steps.bus >= self._region.network.bus_count
         return np.asarray(at_converter & ~state.published & (self._rules.has_grain and result.balanced and is_scarce))
+
+    def _doubtful_slivers(self, state: IntervalState, angles: FloatArray, boundary: BoundaryValues) -> BoolArray:
+        """Return the unpublished steps of a few watts, if an own line or a tie-line is overloaded within the grain.
+
+        Such an overload has no price, so it calls for no offer. But a store's sliver may cause it, and set the price.
+        """
+        grain_w = self._rules.most_grain_w
+        network = self._region.network
+        ties = self._public.interconnection
+        flow_w = np.append(network.flow_w(angles), self._public.tie_flow_w(boundary.angle))
+        min_w = np.append(network.flow_min_w, ties.tie_flow_min_w)
+        max_w = np.append(network.flow_max_w, ties.tie_flow_max_w)
+        excess_w = np.maximum(flow_w - max_w, min_w - flow_w)
+        is_overloaded = ((excess_w > self._rules.overload_w(2)) & (excess_w <= grain_w)).any()
+        is_sliver = (state.steps.kind == StepKind.OFFER) & (state.steps.width_w <= grain_w)
+        return np.asarray(is_sliver & ~state.published & is_overloaded)
 
     def _add_constraints(self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues) -> None:
         """Add the constraints that the result breaks or comes near, and object if it breaks one."""

@@ -73,7 +73,7 @@ def test_prices_are_those_of_the_coupling_and_totals_those_of_a_sweep(name):
         assert totals == pytest.approx(wanted, rel=1e-5, abs=0.01)
 
 
-@pytest.mark.heavy
+@pytest.mark.heavy(keep=["True"])
 @pytest.mark.parametrize("has_store", [False, True])
 def test_committed_units_have_the_costs_and_side_payments_of_a_sweep(has_store, tmp_path):
     store = {"stores.csv": "id,bus,max_mwh,charge_mw,discharge_mw\nlake,east-bus,20,10,10\n"}
