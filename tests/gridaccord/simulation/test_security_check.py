@@ -144,7 +144,7 @@ def test_commands_and_stored_studies_give_the_verdict_of_python(tmp_path):
     assert result.ac.outages["highest_loading"].tolist() == pytest.approx([1.188] * 2 + [0.026] * 2, abs=1e-3)
     assert result.ac.outages["lowest_voltage_pu"].tolist() == pytest.approx([0.923] * 2 + [1.018] * 2, abs=1e-3)
     options = ("--security", "n-1", "--voltage", "--ac")
-    for printed in (gridaccord("clear", case, *options), gridaccord("report", tmp_path / "study")):
+    for printed in (gridaccord("clear", case, *options, "--details"), gridaccord("report", tmp_path / "study")):
         assert "security         NOT secure:" in printed.out
         assert all(finding in printed.out for finding in result.security.findings)
     (coupled,) = gridaccord("couple", case, *options, "--json", "--output", tmp_path / "csv").json["scenarios"]

@@ -112,9 +112,12 @@ def test_a_committed_unit_stops_to_keep_the_cap(part_days):
 
 @pytest.mark.heavy
 def test_a_commitment_states_the_gap_that_the_cap_leaves():
-    """Coal runs in blocks of 600 MWh, and the cap allows 800 MWh. The bound counts the other 200 MWh too."""
+    """Coal runs in blocks of 600 MWh, and the cap allows 800 MWh. Without a search, the bound counts the rest too."""
     network = two_buses(2880 + 0.6 * 800, committable=True, p_min_pu=0.2)
-    result = ga.Study(network, commitment=True).simulate()
+    searched = ga.Study(network, commitment=True).simulate()
+    assert kept(searched, "total_cost") == [432_000 - 600 * 40]
+    assert searched.totals["plan_gap_cost"] == pytest.approx(0, abs=0.01)
+    result = ga.Study(network, commitment=True, plan_nodes=0).simulate()
     assert kept(result, "total_cost") == [432_000 - 600 * 40]
     assert result.totals["plan_gap_cost"] == pytest.approx(200 * 40, abs=5)
     assert "limits on CO2" in raised("plan-gap", result.diagnostics)

@@ -142,7 +142,7 @@ def test_erasure_leaves_no_name_and_touches_nobody_else(street: Path, encoding: 
     assert "has no customer 'C9'" in gridaccord("customer", "erase", street, "C9", "--yes").err
     assert f"would erase {page_of(street, 3)}" in gridaccord("customer", "erase", street, "C2").out
     assert file.read_bytes() == before
-    assert "the account of C2 is open" in gridaccord("customer", "erase", street, "C2", "--yes").err
+    assert "C2 still owes 16.37 EUR" in gridaccord("customer", "erase", street, "C2", "--yes").err
     assert file.read_bytes() == after
     assert not any(one["new"] for one in gridaccord("invoice", street, "--month", MONTH, "--json").json["invoices"])
     assert not any(b"Former Tenant" in one.read_bytes() for one in street.rglob("*") if one.is_file())

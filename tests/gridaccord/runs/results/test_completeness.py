@@ -77,7 +77,7 @@ def test_the_report_shows_no_totals_of_a_part_and_names_short_and_missing_ledger
     with closing(sqlite3.connect(run / "consortium/beta/chains/1/ledger.sqlite")) as ledger, ledger:
         ledger.execute("DELETE FROM blocks WHERE height > 17")
     (run / "consortium/gamma/chains/1").mkdir(parents=True)
-    for name in ("genesis.json", "region.json"):
+    for name in ("genesis.json", "grid.json"):
         (run / "consortium/gamma/chains/1" / name).touch()
 
     result = gridaccord("report", run, "--quiet")

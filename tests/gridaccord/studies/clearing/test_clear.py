@@ -186,7 +186,7 @@ def test_progress_goes_to_standard_error_and_quiet_stops_it() -> None:
         for more in ([], ["--quiet"])
     )
     assert json.loads(loud.stdout)["rounds"] == json.loads(quiet.stdout)["rounds"]
-    assert "coupling 1 regions" in loud.stderr
+    assert "coupling 1 region\n" in loud.stderr
     assert quiet.stderr == ""
 
 

@@ -26,7 +26,8 @@ def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     ]
     assert day["objective"] == pytest.approx(1_263_800.50, 1e-6)
     assert day["rounds_mean"] < 1.6
-    splitting, unsecured = day["warnings"]
+    splitting, unsecured, reserve = day["warnings"]
+    assert reserve.startswith("the case's reserve is not held")
     assert splitting == "2 line outages would split the grid, so they are not secured (52, 90)"
     assert "link or unit outages are not secured, because `n-1` covers only branches" in unsecured
     rows = list(csv.DictReader((tmp_path / "out" / "outages.csv").read_text().splitlines()))
