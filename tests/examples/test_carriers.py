@@ -35,12 +35,12 @@ def test_the_first_hour_of_three_carriers_is_billed_as_worked_out(walked: Path) 
     assert paid_eur[list(expected_eur)].to_dict() == pytest.approx(expected_eur, abs=0.01)
     assert paid_eur.sum() == pytest.approx(0, abs=0.01), "no line is full, so there is no rent"
     assert f"demand-weighted average {(88 * 58 / 3.2 + 33 * 58 / 0.98) / (88 + 33):.2f}" in TEXT
-    assert f"heat-pump (town-town-heat): {3.2 * pump_mw:.1f} MW" in TEXT
+    assert f"heat-pump (town-town-heat) {3.2 * pump_mw:.1f} MW" in TEXT
 
 
 def test_the_added_converters_run_at_their_limits() -> None:
     pump_mw = 15 * 3.2
-    for line in (f"town-heat): {88 - pump_mw:.1f} MW", f"town-heat): {pump_mw:.1f} MW", f"mill-heat): {8 * 3:.1f} MW"):
+    for line in (f"town-heat) {88 - pump_mw:.1f} MW", f"town-heat) {pump_mw:.1f} MW", f"mill-heat) {8 * 3:.1f} MW"):
         assert line in TEXT
 
 

@@ -23,7 +23,7 @@ JULY = "2020-07-06-ties-0.4"
 def test_the_table_of_the_readme_has_the_optimum(walked: Path, case: str) -> None:
     hours = optimum(case)
     output = (walked / "output").read_text(encoding="utf-8")
-    costs_eur = [float(line.split()[1].replace(",", "")) for line in output.splitlines() if "EUR in 48 hours" in line]
+    costs_eur = [float(line.split()[1].replace(",", "")) for line in output.splitlines() if "EUR in 48 h" in line]
     assert costs_eur[case == JULY] == pytest.approx(hours.cost_eur.sum(), rel=1e-7)
     areas = read(case, "buses").set_index("id").area
     means = hours.prices.mean().groupby(areas).mean()

@@ -46,7 +46,7 @@ def check_first_run(run: Path) -> None:
     expected |= {"unit-steam": 22 * dispatch.steam, "unit-diesel": 64 * dispatch.diesel, "unit-turbine": 0 * WIND_MW}
     expected["unit-breeze"] = WIND_MW * prices.town
     assert paid_eur.to_numpy() == pytest.approx(pd.DataFrame(expected)[paid_eur.columns].to_numpy(), abs=0.01)
-    assert f"production cost {cost_eur(dispatch):,.2f} EUR" in TEXT
+    assert f"total cost {cost_eur(dispatch):,.2f} EUR" in TEXT
     # Steam and diesel get their costs, so only the wind makes a profit.
     assert f"[{expected['unit-breeze'].sum():.0f}.0, {cost_eur(dispatch):.0f}.0]" in TEXT
     assert f"consumer_payments {(DEMAND_MW * prices[DEMAND_MW.columns]).sum(axis=None):.0f}.0" in TEXT
