@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
+from functools import cache
 from typing import Annotated, NamedTuple
 
 import typer
@@ -86,12 +87,17 @@ def _priority(remark: Diagnostic) -> Priority:
 
 def show_screen(sections: Sequence[Section], *, details: bool, folded: str = "", command: str = "--details") -> None:
     """Print as much as fits, or all `details`. `folded` says what is left to the `command` that shows everything."""
+
+    @cache  # On a full screen, every turn tries the same counts.
+    def fits(counts: tuple[int, ...]) -> bool:
+        return rows_of(_text(sections, counts, folded, command)) <= ROWS
+
     counts = [len(section.entries) if details else min(section.least, len(section.entries)) for section in sections]
     for turn in range(Priority.DETAIL):
         for index, section in enumerate(sections):
             if counts[index] < len(section.entries) and section.priority + counts[index] <= turn:
                 counts[index] += 1
-                if rows_of(_text(sections, counts, folded, command)) > ROWS:
+                if not fits(tuple(counts)):
                     counts[index] -= 1
     echo(_text(sections, counts, folded, command))
 

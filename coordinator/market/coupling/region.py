@@ -590,6 +590,9 @@ class RegionAgent(OfferingRegion):
         Such an overload has no price, so it calls for no offer. But a store's sliver may cause it, and set the price.
         """
         grain_w = self._rules.most_grain_w
+        is_sliver = (state.steps.kind == StepKind.OFFER) & (state.steps.width_w <= grain_w) & ~state.published
+        if not is_sliver.any():
+            return np.asarray(is_sliver)
         network = self._region.network
         ties = self._public.interconnection
         flow_w = np.append(network.flow_w(angles), self._public.tie_flow_w(boundary.angle))
@@ -597,8 +600,7 @@ class RegionAgent(OfferingRegion):
         max_w = np.append(network.flow_max_w, ties.tie_flow_max_w)
         excess_w = np.maximum(flow_w - max_w, min_w - flow_w)
         is_overloaded = ((excess_w > self._rules.overload_w(2)) & (excess_w <= grain_w)).any()
-        is_sliver = (state.steps.kind == StepKind.OFFER) & (state.steps.width_w <= grain_w)
-        return np.asarray(is_sliver & ~state.published & is_overloaded)
+        return np.asarray(is_sliver & is_overloaded)
 
     def _add_constraints(self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues) -> None:
         """Add the constraints that the result breaks or comes near, and object if it breaks one."""
