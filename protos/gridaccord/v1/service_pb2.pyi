@@ -233,7 +233,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("node", "organization", "public_key", "chains", "peers", "alerts", "uncleared")
+    __slots__ = ("node", "organization", "public_key", "chains", "peers", "alerts", "uncleared", "alert_details")
     class UnclearedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -248,6 +248,7 @@ class StatusReply(_message.Message):
     PEERS_FIELD_NUMBER: _ClassVar[int]
     ALERTS_FIELD_NUMBER: _ClassVar[int]
     UNCLEARED_FIELD_NUMBER: _ClassVar[int]
+    ALERT_DETAILS_FIELD_NUMBER: _ClassVar[int]
     node: str
     organization: str
     public_key: bytes
@@ -255,10 +256,23 @@ class StatusReply(_message.Message):
     peers: _containers.RepeatedCompositeFieldContainer[PeerStatus]
     alerts: _containers.RepeatedScalarFieldContainer[str]
     uncleared: _containers.ScalarMap[str, str]
-    def __init__(self, node: _Optional[str] = ..., organization: _Optional[str] = ..., public_key: _Optional[bytes] = ..., chains: _Optional[_Iterable[_Union[ChainStatus, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., alerts: _Optional[_Iterable[str]] = ..., uncleared: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    alert_details: _containers.RepeatedCompositeFieldContainer[AlertDetails]
+    def __init__(self, node: _Optional[str] = ..., organization: _Optional[str] = ..., public_key: _Optional[bytes] = ..., chains: _Optional[_Iterable[_Union[ChainStatus, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., alerts: _Optional[_Iterable[str]] = ..., uncleared: _Optional[_Mapping[str, str]] = ..., alert_details: _Optional[_Iterable[_Union[AlertDetails, _Mapping]]] = ...) -> None: ...
+
+class AlertDetails(_message.Message):
+    __slots__ = ("kind", "subject", "rank", "since_ms")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    RANK_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    subject: str
+    rank: str
+    since_ms: int
+    def __init__(self, kind: _Optional[str] = ..., subject: _Optional[str] = ..., rank: _Optional[str] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class ChainStatus(_message.Message):
-    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro", "unsettled_micro", "seats", "frozen_regions", "catching_up", "protocol_version", "first_height", "first_time_ms", "ledger_bytes")
+    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro", "unsettled_micro", "seats", "frozen_regions", "catching_up", "protocol_version", "first_height", "first_time_ms", "ledger_bytes", "advice", "awaits_seat", "seat_height")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     HEIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -295,6 +309,9 @@ class ChainStatus(_message.Message):
     FIRST_HEIGHT_FIELD_NUMBER: _ClassVar[int]
     FIRST_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     LEDGER_BYTES_FIELD_NUMBER: _ClassVar[int]
+    ADVICE_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_SEAT_FIELD_NUMBER: _ClassVar[int]
+    SEAT_HEIGHT_FIELD_NUMBER: _ClassVar[int]
     name: str
     chain_id: bytes
     height: int
@@ -331,7 +348,10 @@ class ChainStatus(_message.Message):
     first_height: int
     first_time_ms: int
     ledger_bytes: int
-    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ..., unsettled_micro: _Optional[int] = ..., seats: _Optional[_Iterable[str]] = ..., frozen_regions: _Optional[_Iterable[str]] = ..., catching_up: _Optional[bool] = ..., protocol_version: _Optional[int] = ..., first_height: _Optional[int] = ..., first_time_ms: _Optional[int] = ..., ledger_bytes: _Optional[int] = ...) -> None: ...
+    advice: str
+    awaits_seat: bool
+    seat_height: int
+    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ..., unsettled_micro: _Optional[int] = ..., seats: _Optional[_Iterable[str]] = ..., frozen_regions: _Optional[_Iterable[str]] = ..., catching_up: _Optional[bool] = ..., protocol_version: _Optional[int] = ..., first_height: _Optional[int] = ..., first_time_ms: _Optional[int] = ..., ledger_bytes: _Optional[int] = ..., advice: _Optional[str] = ..., awaits_seat: _Optional[bool] = ..., seat_height: _Optional[int] = ...) -> None: ...
 
 class Collateral(_message.Message):
     __slots__ = ("region", "asset", "limit_micro", "debt_micro", "reserved_micro", "free_micro", "low")
