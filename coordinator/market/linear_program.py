@@ -231,6 +231,36 @@ class LinearProgram:
             basis.alien = True
             self._highs.setBasis(basis)
 
+    def start_in_blocks(self, arrays: ProgramArrays, block: IntArray, values: FloatArray) -> None:
+        """Begin with the joined bases of small programs: one for the columns of each `block`, and their rows.
+
+        `arrays` are those of this program. The columns of the block -1 keep their `values`, which parts the others.
+        """
+        cost, matrix, row_lower, row_upper, lower, upper = arrays
+        fixed = matrix @ values
+        is_basic = np.arange(len(cost) + len(row_lower)) >= len(cost)
+        for number in range(block.max() + 1):
+            columns = np.flatnonzero((block == number) & (lower < upper))
+            entries = matrix[:, columns]
+            rows = np.unique(entries.indices)
+            if not rows.size:
+                continue
+            bounds = row_lower[rows] - fixed[rows], row_upper[rows] - fixed[rows], lower[columns], upper[columns]
+            part = LinearProgram(cost[columns], entries[rows], *bounds, presolve=False)
+            part.expect_long_chains()
+            run_solver(part._highs)
+            status, basic = part._highs.getBasicVariables()
+            if status == highspy.HighsStatus.kOk:
+                is_basic[len(cost) + rows] = False
+                is_basic[columns[basic[basic >= 0]]] = True
+                is_basic[len(cost) + rows[-1 - basic[basic < 0]]] = True
+        kinds = np.array([highspy.HighsBasisStatus.kNonbasic, highspy.HighsBasisStatus.kBasic], dtype=object)
+        states = kinds[is_basic.astype(np.int64)]
+        basis = highspy.HighsBasis()
+        basis.col_status = states[: len(cost)].tolist()
+        basis.row_status = states[len(cost) :].tolist()
+        self._highs.setBasis(basis)
+
     def _without_sums(self, by_row: NDArray[_Entry]) -> NDArray[_Entry]:
         return np.delete(by_row, self._sum_rows) if self._sum_rows.size else by_row
 
@@ -260,6 +290,10 @@ class LinearProgram:
     @property
     def column_count(self) -> int:
         return int(self._highs.getNumCol())
+
+    def reduced_costs(self) -> FloatArray:
+        """Return d objective / d bound for the bound at which each column is in the last optimum."""
+        return np.fromiter(self._highs.getSolution().col_dual, np.float64)
 
     def solve_unscaled(self) -> Solution:
         """Solve again from the current basis, without scaling.

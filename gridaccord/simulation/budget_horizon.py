@@ -55,7 +55,9 @@ class BudgetHorizon:
         *,
         has_units: bool = False,
         days: Sequence[PlannedDay] = (),
+        apart: Sequence[str] = (),
     ) -> None:
+        """The resources named in `apart` share no column with others. Their places are their positions in it."""
         case = market.case
         if has_units:
             market = market.with_idle_units()
@@ -64,7 +66,7 @@ class BudgetHorizon:
         self.sites = self._tables.outlook.followers
         self._is_cyclic = np.array([site.store.name in cyclic for site in self.sites], dtype=np.bool_)
         self._hours = np.array([interval.hours for interval in market.intervals])
-        self._places: dict[str, int] = {}
+        self._places = {name: place for place, name in enumerate(apart)}
         self._per_mwh: list[dict[int, FloatArray]] = []
         stride = ceil(len(self._hours) * columns_of(self._tables.outlook.period(0), self.sites) / EXACT_COLUMNS)
         self.is_exact = stride <= 1

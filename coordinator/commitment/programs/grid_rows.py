@@ -48,21 +48,21 @@ class NetworkModel:
         self.balances = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
         at_links = site_matrix(network, network.link_to) - site_matrix(network, network.link_from)
         self.feeds = sp.csc_matrix(sp.hstack([site_matrix(network, np.arange(len(network.site_ids))), at_links]))
-        self._idle_flow_w = self.flow_w(np.zeros(network.bus_count))
+        self.idle_flow_w = self.flow_w(np.zeros(network.bus_count))
 
     def flow_w(self, injection_w: FloatArray) -> FloatArray:
         return self.network.flow_w(self._transfer.angles_rad(injection_w))
 
     def rows_of_lines(self, period: int, lines: IntArray) -> Rows:
         bounds_w = (limits_w(bound_w[lines]) for bound_w in (self.network.flow_min_w, self.network.flow_max_w))
-        low_w, high_w = (bound_w - self._idle_flow_w[lines] for bound_w in bounds_w)
+        low_w, high_w = (bound_w - self.idle_flow_w[lines] for bound_w in bounds_w)
         names = [public_name(self.network, None, line) for line in lines.tolist()]
         return Rows(period, self._factors(lines), low_w, high_w, names=names)
 
     def rows_of_kind(self, period: int, limits: Limits, first: int = 0) -> Rows:
         weights = limits.matrix(self.network.branch_count)[first:]
         lines = np.unique(weights.indices).astype(np.int64)
-        idle_w = weights @ self._idle_flow_w
+        idle_w = weights @ self.idle_flow_w
         low_w, high_w = (limits_w(bound_w[first:]) - idle_w for bound_w in limits.bounds_w(self.network))
         factors = np.asarray(weights[:, lines] @ self._factors(lines))
         names = [public_name(self.network, limits, row) for row in range(first, len(limits))]

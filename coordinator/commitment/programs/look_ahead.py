@@ -24,7 +24,7 @@ from coordinator.commitment.programs.periods import Period, PlacedStore, Spreads
 from coordinator.commitment.programs.store_rows import StoreColumns
 from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.last_mw import SolvedMarket, Supply
-from coordinator.market.linear_program import LinearProgram, Solution
+from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepKind
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -49,7 +49,9 @@ _OFFERS_IN_RESERVING = 1e-4
 _OVERFLOW_PER_LOST_LOAD = 8
 _FILLED_EARLY_UP_TO = 500
 """With more periods, the wish for full stores is as small as the solver's tolerance, and only doubles its work."""
-_MANY_PERIODS = 2000
+_MANY_PERIODS = 500
+_BLOCK_PERIODS = 56
+"""Each step of the solver takes longer in a longer program. So one with many periods begins with optimal blocks."""
 _SPAN = 1000
 """The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
 
@@ -136,6 +138,7 @@ class LookAhead:
         self._soft_rows: list[SoftRows] = []
         self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
+        self._flows: list[IntArray] = []
         self._is_loaded = False
 
     def prefer(self, power_w: FloatArray) -> None:
@@ -320,10 +323,13 @@ class LookAhead:
             parts.append((feed, np.full(len(feed), number), low_w, np.append(steps.width_w, network.link_max_w), cost))
         feed, self._offer_period, low_w, high_w, cost = map(np.concatenate, zip(*parts, strict=True))
         columns = self._program.columns(np.asarray(low_w / W_PER_MW), high_w / W_PER_MW, cost)
+        link_counts = [len(period.network.link_ids) for period in self._periods]
+        is_link = feed >= np.array([len(period.network.site_ids) for period in self._periods])[self._offer_period]
         firsts = np.searchsorted(self._offer_period, np.arange(len(self._periods)))
         self._steps = [
             columns[first:][: period.steps.count] for first, period in zip(firsts, self._periods, strict=True)
         ]
+        self._links = np.split(columns[is_link], np.cumsum(link_counts)[:-1])
         self._connect(self._offer_period, feed, columns, np.ones(len(columns)))
 
     def _step_kinds(self) -> IntArray:
@@ -442,22 +448,36 @@ class LookAhead:
         self._row_names: dict[int, str] = {}
         self._later_costs = [np.zeros(len(range_mw))]
         self._later_periods = [np.full(len(range_mw), -1)]
-        self._model = LinearProgram(
+        arrays = ProgramArrays(
             np.concatenate([variables.cost, *self._later_costs]),
             sp.csc_matrix(self._firm_rows),
             low,
             high,
             np.append(variables.low, -range_mw) / self._unit_mw,
             np.append(variables.high, range_mw) / self._unit_mw,
-            presolve=False,
         )
+        self._model = LinearProgram(*arrays, presolve=False)
         if len(self._periods) > _MANY_PERIODS:
             self._model.expect_long_chains()
+            self._start_in_blocks(arrays)
         self._is_loaded = True
         for rows in self._soft_rows:
             self._add(self._no_factors(len(rows.period)), rows)
         if limits := self._grid.limits():
             self._add(*self._grid_rows(limits))
+
+    def _start_in_blocks(self, arrays: ProgramArrays) -> None:
+        """Begin with the optima of short blocks, between which all stores are half full."""
+        stores = self._stores
+        block = np.full(len(arrays.cost), -1)
+        block[: len(self._offer_period)] = self._offer_period // _BLOCK_PERIODS
+        by_period = np.column_stack([stores.by_period, *self._flows])
+        block[by_period] = np.arange(len(self._periods))[:, None] // _BLOCK_PERIODS
+        seams = np.vstack([stores.initial, stores.level[_BLOCK_PERIODS - 1 :: _BLOCK_PERIODS], stores.level[-1]])
+        block[seams] = -1
+        values = np.zeros(len(block))
+        values[seams] = (arrays.column_lower[seams] + arrays.column_upper[seams]) / 2
+        self._model.start_in_blocks(arrays, block, values)
 
     def _add(self, factors: sp.csr_matrix, rows: SoftRows) -> None:
         if not rows.period.size:

@@ -70,11 +70,16 @@ class StoreColumns:
     def power(self, period: int, store: int) -> Terms:
         return [(columns.item(period, store), sign.item(period, store)) for columns, sign in self.power_terms]
 
-    def costs(self, values: FloatArray) -> FloatArray:
-        """Return the cost of each period in a solution. Holding the first energy has a cost too."""
-        columns = np.hstack(
+    @property
+    def by_period(self) -> IntArray:
+        """All columns that belong to a period, with a row for each period."""
+        return np.hstack(
             [self.charge, self.discharge, self.solar, self.spill, self.missing, self.overflow, self.level, self.excess]
         )
+
+    def costs(self, values: FloatArray) -> FloatArray:
+        """Return the cost of each period in a solution. Holding the first energy has a cost too."""
+        columns = self.by_period
         paid = (values[columns] * self._program.variables.cost[columns]).sum(axis=1)
         return np.asarray(paid + self.holding_cost @ self.initial_wh / MILLION)
 

@@ -8,15 +8,17 @@ The dual of that row is the shadow price of the budget.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
 
 from coordinator.commitment.model import SECONDS_PER_HOUR, Effort, Unit, UnitPlan, Worth
-from coordinator.commitment.programs.formulation import Entries
+from coordinator.commitment.programs.formulation import Entries, Variables
 from coordinator.commitment.programs.look_ahead import LookAhead, Plan, SoftRows
 from coordinator.commitment.programs.periods import Period, PlacedStore, StoreLimits
+from coordinator.commitment.programs.store_rows import StoreColumns
 from coordinator.commitment.programs.unit_rows import UnitColumns, Weights
 from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.errors import SolverError
@@ -72,8 +74,31 @@ class BudgetPlan(NamedTuple):
     is_on: BoolArray
 
 
+class UnitSteps(NamedTuple):
+    """The columns of a unit's steps, the period of each, and the unit's power in MW without any step, by period."""
+
+    columns: IntArray
+    periods: IntArray
+    fixed_mw: FloatArray
+
+
+class Margins(NamedTuple):
+    """The cost of an optimum, and how it changes with each MW or MWh of the bound at which a column is.
+
+    A positive entry of `reduced_costs` belongs to the lower bound. `budget_prices` are those of a `BudgetPlan`.
+    """
+
+    cost: float
+    reduced_costs: FloatArray
+    values: FloatArray
+    budget_prices: FloatArray
+
+
 class BudgetProgram(LookAhead):
-    """The program for one call of `within_budgets`, `cost_at` or `cycle`. All methods raise SolverError."""
+    """The program for one call of `within_budgets`, `cost_at` or `cycle`. All methods raise SolverError.
+
+    Before that call, `set_bounds` and `margins` may take turns. The solver keeps its basis between them.
+    """
 
     def __init__(
         self,
@@ -140,8 +165,7 @@ class BudgetProgram(LookAhead):
         """Return the optimum. Its cost has a penalty for any budget that no dispatch can keep."""
         plan = self.plan(prices_last_mw=True)
         solution = self._solution
-        duals = solution.duals[self._firm_rows.shape[0] :][: len(self._scale)]
-        prices = np.where(np.abs(duals) > _NO_PRICE_PER_MWH, -duals * self._mean_weight_h / self._scale, 0.0)
+        prices = self._budget_prices(solution)
         values = self._values(solution)
         power_w = (self._unit_fixed_mw + (self._power @ values).reshape(self._on.shape)) * W_PER_MW
         cost = self._total_cost(solution, self._penalty(solution))
@@ -157,6 +181,84 @@ class BudgetProgram(LookAhead):
         limit = np.select([prices > 0, prices < 0], [budgets.high, budgets.low])
         self.plan()
         return self._total_cost(self._solution, -float(per_mw @ limit))
+
+    @property
+    def variables(self) -> Variables:
+        """The bounds of all columns, in MW and MWh. Change them with `set_bounds`."""
+        return self._program.variables
+
+    @property
+    def stores(self) -> StoreColumns:
+        return self._stores
+
+    def steps_of_unit(self, place: int) -> UnitSteps:
+        periods, columns = self._power[place :: self._on.shape[1]].nonzero()
+        return UnitSteps(columns.astype(np.int64), periods.astype(np.int64), self._unit_fixed_mw[:, place])
+
+    def columns_of_link(self, link: str) -> IntArray:
+        """Return the column of a link's flow in each period in which it is in service."""
+        in_service = (
+            columns[period.network.link_ids.index(link)]
+            for period, columns in zip(self._periods, self._links, strict=True)
+            if link in period.network.link_ids
+        )
+        return np.fromiter(in_service, np.int64)
+
+    def add_flow_columns(self, line: str) -> IntArray:
+        """Return a new column for a line's flow in each period, within its ratings. Call this before any solve.
+
+        flow = PTDF @ injections + flow without injections, or 0 while the line is out of service
+        """
+        factors = np.zeros((len(self._periods), self._buses))
+        idle_mw = np.zeros(len(self._periods))
+        bounds_mw = np.zeros((2, len(self._periods)))
+        for period, model in enumerate(self._grid.models):
+            if line in model.network.branch_ids:
+                branch = model.network.branch_ids.index(line)
+                rows = model.rows_of_lines(period, np.array([branch]))
+                factors[period] = rows.factors
+                idle_mw[period] = model.idle_flow_w[branch] / W_PER_MW
+                bounds_mw[:, period] = np.append(rows.low_w, rows.high_w) / W_PER_MW + idle_mw[period]
+        period_of, bus = np.nonzero(np.abs(factors) > 1e-11)
+        entries = factors[period_of, bus], (period_of, period_of * self._buses + bus)
+        by_injection = sp.csr_matrix(entries, (len(factors), factors.size))
+        flows = self._program.columns(*bounds_mw)
+        matrix = (by_injection @ self._program.matrix(factors.size, self._injections)).tocoo()
+        side = -(by_injection @ self._fixed_mw) - idle_mw
+        self._program.rows([(matrix.row, matrix.col, matrix.data), (np.arange(len(flows)), flows, -1.0)], side, side)
+        self._flows.append(flows)
+        return flows
+
+    def set_bounds(self, columns: IntArray, low: FloatArray, high: FloatArray) -> None:
+        self.variables.low[columns] = low
+        self.variables.high[columns] = high
+        self._update(columns)
+
+    def margins(self) -> Margins:
+        """Solve the linear program as it is. The solver chooses among optimal prices, and stores may waste energy."""
+        solution = self._solve(is_estimate=True)
+        count = self._program.column_count
+        return Margins(
+            solution.objective * self._unit_mw * self._mean_weight_h + self._fixed_cost,
+            self._model.reduced_costs()[:count] * self._mean_weight_h,
+            solution.columns[:count] * self._unit_mw,
+            self._budget_prices(solution),
+        )
+
+    @cached_property
+    def _fixed_cost(self) -> float:
+        """The cost that no column bears."""
+        of_stores = self._stores.costs(np.zeros(self._program.column_count)).sum()
+        of_stores += (self._limits.fixed_per_h * self._weight).sum()
+        return self._offset_cost + float(of_stores) * self._mean_weight_h
+
+    @cached_property
+    def _offset_cost(self) -> float:
+        return sum(period.steps.offset_micro_per_h / MICRO * period.weight_h for period in self._periods)
+
+    def _budget_prices(self, solution: Solution) -> FloatArray:
+        duals = solution.duals[self._firm_rows.shape[0] :][: len(self._scale)]
+        return np.where(np.abs(duals) > _NO_PRICE_PER_MWH, -duals * self._mean_weight_h / self._scale, 0.0)
 
     def _add_unit(self, placed: PlacedUnit, periods: Sequence[BudgetPeriod]) -> Entries:
         """Add a committed unit, and return its entries in the matrix of powers."""
@@ -205,9 +307,9 @@ class BudgetProgram(LookAhead):
 
     def _total_cost(self, solution: Solution, further: float) -> float:
         """Return the money of a solution with its fixed costs, and a `further` term of the objective."""
-        fixed = sum(period.steps.offset_micro_per_h / MICRO * period.weight_h for period in self._periods)
         of_units = self._program.variables.cost[self._unit_columns] @ self._values(solution)[self._unit_columns]
-        return float(self._plan_of(solution).cost.sum() + fixed + (of_units + further) * self._mean_weight_h)
+        paid = self._plan_of(solution).cost.sum()
+        return float(paid + self._offset_cost + (of_units + further) * self._mean_weight_h)
 
     def _values(self, solution: Solution) -> FloatArray:
         return np.asarray(solution.columns[: self._power.shape[1]] * self._unit_mw)
