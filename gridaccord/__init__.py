@@ -21,6 +21,7 @@ web/         serves pages for the public, for customers and for operators
 api/         the functions that this package exports
 cli/         the command `gridaccord`
 retired      small helpers of earlier releases, which only programs still use
+__main__     `python -m gridaccord`
 """
 
 from importlib import import_module

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from coordinator.ledger.storage.files import lock_file
+from coordinator.ledger.storage.files import is_posix, lock_file
 from gridaccord_base.errors import ConfigurationError
 
 
@@ -21,26 +21,34 @@ def locked_folder(folder: Path, *, create: bool = False) -> Iterator[None]:
     is_new = create and not folder.exists()
     if is_new:
         folder.mkdir(parents=True, exist_ok=True)
-    try:
-        handle = os.open(folder, os.O_RDONLY)
-    except OSError as error:
-        raise ConfigurationError(f"{folder}: {error.strerror}; give an existing results folder") from None
-    try:
-        _lock(handle, folder)
-        yield
-    finally:
-        if is_new:
-            with suppress(OSError):
-                folder.rmdir()
-        os.close(handle)
+    with ExitStack() as stack:
+        try:
+            (_lock_itself if is_posix() else _lock_beside)(folder, stack)
+        except (BlockingIOError, TimeoutError):
+            remedy = "stop that process or wait until it ends, and then resume"
+            raise ConfigurationError(f"{folder}: another process is writing there; {remedy}") from None
+        except OSError as error:
+            place = error.filename or folder
+            raise ConfigurationError(f"{place}: {error.strerror}; give an existing results folder") from None
+        try:
+            yield
+        finally:
+            if is_new:
+                with suppress(OSError):
+                    folder.rmdir()
 
 
-def _lock(handle: int, folder: Path) -> None:
-    try:
-        lock_file(handle)
-    except BlockingIOError:
-        remedy = "stop that process or wait until it ends, and then resume"
-        raise ConfigurationError(f"{folder}: another process is writing there; {remedy}") from None
+def _lock_itself(folder: Path, stack: ExitStack) -> None:
+    handle = os.open(folder, os.O_RDONLY)
+    stack.callback(os.close, handle)
+    lock_file(handle)
+
+
+def _lock_beside(folder: Path, stack: ExitStack) -> None:
+    """Windows cannot lock a folder. The locked file lies beside it, because new results need an empty folder."""
+    from filelock import FileLock
+
+    stack.enter_context(FileLock(f"{folder.resolve(strict=True)}.lock", blocking=False))
 
 
 def now_iso() -> str:

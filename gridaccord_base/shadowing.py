@@ -22,6 +22,11 @@ def check_packages() -> None:
         if origin and Path(origin).resolve() != (ROOT / name / "__init__.py").resolve():
             problem = f"{origin} hides GridAccord's own package `{name}`; rename it, or move it off Python's path"
             # Python imports the package `gridaccord` before any command can catch an error.
-            if Path(*sys.argv[:1]).stem == "gridaccord" or "gridaccord.cli" in sys.orig_argv:
+            if Path(*sys.argv[:1]).stem == "gridaccord" or _is_run_as_module():
                 sys.exit(f"error: {problem}")
             raise ShadowedPackage(problem)
+
+
+def _is_run_as_module() -> bool:
+    """While `python -m` imports the packages of its module, the program's name is `-m`."""
+    return sys.argv[:1] == ["-m"] and bool({"gridaccord", "gridaccord.cli"} & {*sys.orig_argv})

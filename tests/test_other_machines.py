@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack
+from importlib import import_module
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -31,6 +32,7 @@ from coordinator.node.network.client import Client
 from coordinator.node.node import Node
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from gridaccord.locking import locked_folder
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_4, contents, unpack
 
@@ -218,20 +220,44 @@ def test_a_backup_needs_no_hard_links(tmp_path, monkeypatch):
 
 
 WITHOUT_UNIX = """
-import sys
-sys.modules.update(dict.fromkeys(["fcntl", "resource", "termios", "pwd", "grp"]))
+import runpy, sys
+import ray.util.client  # Ray asks for the platform, and then expects its modules.
+sys.modules.update(dict.fromkeys(["fcntl", "resource", "termios", "pwd", "grp", "pymetis"]))
 import gridaccord as ga
-print(round(ga.example("five_buses").simulate().totals["production_cost"], 2))
-from gridaccord.cli import main
-main()
+print(round(ga.example("five_buses").simulate(output=sys.argv.pop(1), workers=1).totals["production_cost"], 2))
+runpy.run_module("gridaccord", run_name="__main__")
 """
 
 
 @pytest.mark.slow
 def test_without_the_modules_of_unix_studies_work_and_a_run_says_why_not(tmp_path):
-    ran = python("-c", WITHOUT_UNIX, "run", "examples/five_buses/day.yaml", "--in-process", "-o", tmp_path / "run")
+    run = "run", "examples/five_buses/day.yaml", "--in-process", "-o", tmp_path / "run"
+    ran = python("-c", WITHOUT_UNIX, tmp_path / "study", *run, PYTHONWARNDEFAULTENCODING="1")
     assert ran.stdout == "51401.76\n", ran.stderr
-    assert ran.stderr == "error: nodes, runs and sweeps need Linux or macOS; on Windows, use WSL\n"
+    assert ran.stderr == "error: nodes, runs and invoices need Linux or macOS; on Windows, use WSL, or a study\n"
+    assert ga.read_study(tmp_path / "study").totals["production_cost"] == pytest.approx(51401.76)
+
+
+def test_without_the_locks_of_unix_a_folder_has_one_writer_and_no_secret_is_written(tmp_path, monkeypatch):
+    import_module("filelock")  # It chooses its kind of lock at its import.
+    monkeypatch.setitem(sys.modules, "fcntl", None)
+    with locked_folder(tmp_path / "out", create=True):
+        assert not any((tmp_path / "out").iterdir())
+        with pytest.raises(ga.GridAccordError, match="out: another process is writing there"):
+            locked_folder(tmp_path / "out").__enter__()
+    with pytest.raises(ga.GridAccordError, match="give an existing results folder"):
+        locked_folder(tmp_path / "out").__enter__()
+    with locked_folder(tmp_path / "out", create=True), pytest.raises(ga.GridAccordError, match="need Linux or macOS"):
+        create_private(tmp_path / "out/key", b"secret")
+
+
+@pytest.mark.slow
+def test_without_pymetis_automatic_regions_and_groups_name_what_to_give(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pymetis", None)
+    with pytest.raises(ga.GridAccordError, match=r"automatic regions need the library pymetis.*give `area`"):
+        ga.example("five_buses", regions="2").simulate()
+    with pytest.raises(ga.GridAccordError, match=r"automatic groups need the library pymetis.*list the regions"):
+        ga.example("rts", hours=1).simulate(groups=2)
 
 
 # The user's own files.
@@ -246,8 +272,9 @@ def test_a_file_that_hides_a_package_is_named(tmp_path, file):
     problem = f"{tmp_path / file} hides GridAccord's own package `{name}`; rename it, or move it off Python's path"
     imported = python("-c", f"import {name}, gridaccord", folder=tmp_path)
     assert imported.stderr.splitlines()[-1].endswith(problem)
-    command = python("-m", "gridaccord.cli", "--version", folder=tmp_path)
-    assert (command.returncode, command.stderr) == (1, f"error: {problem}\n")
+    for module in ("gridaccord", "gridaccord.cli"):
+        command = python("-m", module, "--version", folder=tmp_path)
+        assert (command.returncode, command.stderr) == (1, f"error: {problem}\n")
 
 
 def test_a_folder_of_data_may_have_the_name_of_a_package(tmp_path):

@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from importlib import import_module
 from itertools import compress
 from pathlib import Path
+from types import ModuleType
 
 import numpy as np
-import pymetis
 import scipy.sparse as sp
 
 from topology.arrays import BoolArray, IntArray
@@ -479,6 +480,7 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
         return ("R1",) * network.bus_count
     adjacency = _weighted_adjacency(network, group)
     contiguous = int(network.components.max()) == 0
+    pymetis = import_metis("regions", "give `area`, or a CSV file with the columns bus,region")
     _, assigned = pymetis.part_graph(
         count,
         pymetis.CSRAdjacency(adjacency.indptr.tolist(), adjacency.indices.tolist()),
@@ -488,6 +490,15 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
     )
     parts = _without_empty(np.array(assigned, dtype=np.int64), count)
     return tuple(f"R{part + 1}" for part in parts[group])
+
+
+def import_metis(key: str, remedy: str) -> ModuleType:
+    """Return pymetis, which has no package for Windows. Without it, raise GridError about this key of a scenario."""
+    try:
+        return import_module("pymetis")
+    except ModuleNotFoundError:
+        problem = f"automatic {key} need the library pymetis, which is missing and has no package for Windows"
+        raise GridError(key, "", problem, f"{remedy}, or run `pip install pymetis`") from None
 
 
 def _converter_groups(network: DcNetwork) -> IntArray:

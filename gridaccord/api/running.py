@@ -16,6 +16,7 @@ from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+from coordinator.ledger.storage.files import require_posix
 from coordinator.runtime import runtime
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
 from gridaccord.ledgers.errors import RunError
@@ -137,6 +138,7 @@ def run(
         raise ConfigurationError("resume needs `output`, the folder of the run to continue")
     given = scenario if isinstance(scenario, Scenario) else read_scenario(scenario)
     # These imports take seconds, and an error in the scenario should not wait for them.
+    require_posix()
     from gridaccord.report.command import REPORT, create_report
     from gridaccord.report.incidents import read_diagnostics
     from gridaccord.runs.results.checks.ac import check_ac_inputs

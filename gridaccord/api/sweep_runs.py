@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING
 
 import cloudpickle
 
+from coordinator.ledger.storage.files import require_posix
 from gridaccord.api.running import RunListener, run
 from gridaccord.runs.results.overview import run_overview
 from gridaccord.runs.results.performance import run_performance
@@ -52,6 +53,7 @@ _OF_MACHINE = ("RAY_TMPDIR", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER")
 
 def chain_runs(*, in_process: bool) -> Runs:
     """Return the maker of runs for a sweep."""
+    require_posix()
     return Runs(partial(_make, in_process=in_process), MEASURED, in_process)
 
 

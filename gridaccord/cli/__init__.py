@@ -31,6 +31,7 @@ from __future__ import annotations
 
 import ast
 import gc
+import io
 import os
 import sys
 import warnings
@@ -251,6 +252,13 @@ def _print_diagnostics_as_lines() -> None:
     warnings.formatwarning = formatted
 
 
+def _print_any_name() -> None:
+    """Write UTF-8 to files and pipes. Windows would use its code page, which lacks the letters of many names."""
+    for stream in (sys.stdout, sys.stderr):
+        if os.name == "nt" and isinstance(stream, io.TextIOWrapper) and "PYTHONIOENCODING" not in os.environ:
+            stream.reconfigure(encoding="utf-8", errors=stream.errors)
+
+
 def main() -> None:
     """Run the command line."""
     # By default, each thread of NumPy and SciPy spins for 2**28 cycles before it sleeps, from the import on.
@@ -262,4 +270,5 @@ def main() -> None:
     # At the default of 700, a tenth of the time on a large grid goes to scanning objects that stay alive.
     gc.set_threshold(max(gc.get_threshold()[0], 10_000))
     _print_diagnostics_as_lines()
+    _print_any_name()
     app(prog_name="gridaccord")

@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from coordinator.ledger.storage.files import require_posix
 from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log, log_all
@@ -55,6 +56,7 @@ def gateway(
         show_diagnostics(diagnostics, err=False, in_full=True)
         strictness.check(diagnostics)
         raise typer.Exit(int(any(line.startswith(ALERT) for line in lines)))
+    require_posix()
     state = state_folder(folder / settings.home, settings.chain)
     with locked_folder(state, create=True):
         log = Log()

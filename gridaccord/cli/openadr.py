@@ -11,6 +11,7 @@ from typing import Annotated
 
 import typer
 
+from coordinator.ledger.storage.files import require_posix
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import suits_strict_clients
 from gridaccord.ledgers.run_ledgers import LEDGER, is_region
@@ -60,6 +61,7 @@ def opened_server(
     programs = _programs(home, clients)
     if tls:
         _check_certificates(Home(home))
+    require_posix()
     with locked_folder(folder, create=True):
         vtn, tokens = Vtn.of(programs, folder, last), Tokens(token_key(folder / "token.key"), clients)
         try:

@@ -54,7 +54,7 @@ def meter_key(state: Path, device: str, *, is_new: bool = False, secret: bytes |
     if not path.exists() and secret is not None and not is_new:
         # The file outlives a change of the organization's key. It needs no sync: a crash can only leave it empty.
         path.touch(0o600)
-        path.write_text(_seed(secret, device).hex() + "\n")
+        path.write_text(_seed(secret, device).hex() + "\n", encoding="utf-8")
     return load_key(path) if path.exists() else create_key(path)
 
 

@@ -8,8 +8,9 @@ import os
 import stat
 from abc import ABC, abstractmethod
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
-from types import ModuleType, TracebackType
+from types import TracebackType
 from typing import Self
 
 from coordinator.ledger.errors import UnsupportedSystem
@@ -76,6 +77,7 @@ def write_replacement(path: Path, data: bytes) -> int:
 
     `install_replacement` then replaces the original with the temporary file.
     """
+    require_posix()  # Windows ignores the mode, so other users could read a secret.
     handle = os.open(_beside(path), os.O_CREAT | os.O_TRUNC | os.O_RDWR, 0o600)
     try:
         os.fchmod(handle, 0o600)
@@ -100,10 +102,9 @@ def sync_file(handle: int) -> None:
     """
     if not runtime().syncs_files:
         return
-    fcntl = _fcntl()
-    if (full_sync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
+    if is_posix() and hasattr(fcntl := import_module("fcntl"), "F_FULLFSYNC"):
         try:
-            fcntl.fcntl(handle, full_sync)
+            fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
             return
         except OSError as error:
             # Network file systems lack the call. Any other error means that the data may be lost.
@@ -114,20 +115,26 @@ def sync_file(handle: int) -> None:
 
 def lock_file(handle: int) -> None:
     """Lock an open file or folder until it is closed. Raises BlockingIOError if another process has locked it."""
-    fcntl = _fcntl()
+    require_posix()
+    fcntl = import_module("fcntl")
     fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
-def _fcntl() -> ModuleType:
-    """Import `fcntl` only when a file needs it, so that studies in memory work on systems without it."""
-    try:
-        return import_module("fcntl")
-    except ImportError:
-        raise UnsupportedSystem("nodes, runs and sweeps need Linux or macOS; on Windows, use WSL") from None
+def is_posix() -> bool:
+    """Return whether this system has the file locks and modes of POSIX. Windows has not."""
+    return find_spec("fcntl") is not None
+
+
+def require_posix() -> None:
+    """Raise UnsupportedSystem on a system that cannot keep ledgers and keys safe."""
+    if not is_posix():
+        raise UnsupportedSystem("nodes, runs and invoices need Linux or macOS; on Windows, use WSL, or a study")
 
 
 def sync_folder(path: Path) -> None:
     """Make sure that a new or replaced file is still in its folder after a power failure."""
+    if not is_posix():  # Windows cannot open a folder.
+        return
     handle = os.open(path.parent, os.O_RDONLY)
     try:
         sync_file(handle)

@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 import numpy as np
-import pymetis
 import scipy.sparse as sp
 
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
@@ -22,7 +21,7 @@ from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, incidence_matrix
 from topology.errors import GridError
 from topology.kron import LaplacianReduction
-from topology.regions import PARTITION_SEED, Interconnection
+from topology.regions import PARTITION_SEED, Interconnection, import_metis
 
 Tree: TypeAlias = Sequence["str | Tree"]
 """The members of a group: names of regions, and smaller groups. An example is `[["A", "B"], ["C", "D"], "E"]`."""
@@ -49,6 +48,7 @@ def grouped(whole: Interconnection, size: int) -> Tree:
 
 
 def _parts(adjacency: sp.csr_matrix, count: int) -> list[IntArray]:
+    pymetis = import_metis("groups", "list the regions of each group")
     graph = pymetis.CSRAdjacency(adjacency.indptr.tolist(), adjacency.indices.tolist())
     options, weights = pymetis.Options(seed=PARTITION_SEED), adjacency.data.tolist() or None
     assigned = np.array(pymetis.part_graph(count, graph, eweights=weights, recursive=True, options=options)[1])
