@@ -43,6 +43,7 @@ FORKED_RUNS = (
     Run("contracts --quick --fewest 60", r"600 contracts: \S+ s in 3 blocks"),
     Run("follower --regions 2", r"checking is cheaper: x \d", "checking is cheaper"),
     Run("restart --against HEAD --days 1 --resources 20", r"bills --last 1: .*ratio \d"),
+    Run("erasure --against HEAD --resources 1 --megabytes 40", r"ratio \d.*\nerasing 40 MB: memory grows by \d MB"),
     Run("matpower {matpower_folder}", r"PASS  price within 0\.01: \S+ in 1 cases"),
     Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", r"differs by .0\.00%: met", "times"),
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),

@@ -57,6 +57,22 @@ _TABLES_3 = _CHAIN_TABLES | {
 
 SNAPSHOT_TABLE = f"CREATE TABLE snapshot_state ({TABLES['state']}) STRICT, WITHOUT ROWID"
 """Only a ledger that began as a snapshot has this table."""
+_NOTE_CHANGE = (
+    "CREATE TRIGGER snapshot_{0} AFTER {0} ON state"
+    " BEGIN INSERT INTO snapshot_changes VALUES ({1}) ON CONFLICT DO NOTHING; END"
+)
+SNAPSHOT_VIEW = {
+    "snapshot_changes": "CREATE TABLE snapshot_changes (key BLOB PRIMARY KEY, value BLOB) STRICT, WITHOUT ROWID",
+    "snapshot_insert": _NOTE_CHANGE.format("insert", "new.key, NULL"),
+    "snapshot_update": _NOTE_CHANGE.format("update", "old.key, old.value"),
+    "snapshot_delete": _NOTE_CHANGE.format("delete", "old.key, old.value"),
+    "snapshot_state": "CREATE VIEW snapshot_state AS SELECT key, value FROM snapshot_changes WHERE value IS NOT NULL"
+    " UNION ALL SELECT key, value FROM state WHERE key NOT IN (SELECT key FROM snapshot_changes) ORDER BY key",
+}
+"""A ledger that erases its own blocks has these in place of that table, so that an erasure need not copy the state.
+
+`snapshot_changes` has the value at the snapshot of each entry that has changed since, or NULL for a new entry.
+"""
 
 _WITH_ROWID = ("blocks", "certificates", "boundaries", "receipts", "reading_signatures", "meters", "reading_sheets")
 _BY_PAYLOAD = {"blocks_by_payload": "blocks (payload_digest)"}
@@ -280,6 +296,17 @@ def copy_database(source: Path, target: Path) -> None:
         raise StoreFull(f"{target}: the disk or its quota is full; make room") from None
 
 
+def database_bytes(source: Path) -> bytes:
+    """Return one snapshot of any SQLite file of up to 2 GB, without writing anything. Raises StoreError."""
+    with closing(_connect(source, "ro")) as connection:
+        try:
+            return connection.serialize()
+        except (sqlite3.Error, MemoryError):
+            raise StoreError(
+                f"{source}: no copy fits beside it or into memory; make room on its disk"
+            ) from None
+
+
 def _demand(connection: sqlite3.Connection, path: Path, setting: str, value: str, answer: str | int) -> None:
     connection.execute(f"PRAGMA {setting} = {value}")
     (got,) = connection.execute(f"PRAGMA {setting}").fetchone()
@@ -336,8 +363,10 @@ def integrity_problems(connection: sqlite3.Connection) -> list[str]:
         found = dict(connection.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
         if is_format_2(connection):
             found.pop("base_state", None)
-        elif found.get("snapshot_state") == SNAPSHOT_TABLE and snapshot_height(connection):
-            del found["snapshot_state"]
+        elif snapshot_height(connection):
+            for form in ({"snapshot_state": SNAPSHOT_TABLE}, SNAPSHOT_VIEW):
+                if form.items() <= found.items():
+                    found = dict(found.items() - form.items())
         if found != {name: sql for name, (_, sql) in _schema(with_sheets=has_sheets(connection)).items()}:
             return ["the definition of a table or an index is wrong"]
         rows = [str(row[0]) for row in connection.execute("PRAGMA integrity_check(3)")]

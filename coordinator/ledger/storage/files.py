@@ -5,8 +5,12 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
+import shutil
 import stat
+import tempfile
 from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -19,6 +23,7 @@ from coordinator.runtime import runtime
 CHECKSUM_SIZE = 16
 SECTOR_SIZE = 512
 """The size of a disk sector, which a disk writes completely or not at all."""
+_PLAIN_COPY = "copy.sqlite.plain-"
 _NO_HARD_LINKS = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
@@ -118,6 +123,34 @@ def lock_file(handle: int) -> None:
     require_posix()
     fcntl = import_module("fcntl")
     fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@contextmanager
+def folder_for_copy(parent: Path) -> Iterator[Path]:
+    """Yield a private temporary folder for the copy of a database. Raises OSError.
+
+    The folder is locked while it is in use, so `remove_abandoned_copies` can tell whether its process was killed.
+    """
+    remove_abandoned_copies(parent)
+    with tempfile.TemporaryDirectory(prefix=_PLAIN_COPY, dir=parent) as name, _locked(Path(name)):
+        yield Path(name)
+
+
+def remove_abandoned_copies(parent: Path) -> None:
+    """Remove the folders of `folder_for_copy` that a killed process has left."""
+    for folder in parent.glob(f"{_PLAIN_COPY}*"):
+        with suppress(OSError), _locked(folder):
+            shutil.rmtree(folder)
+
+
+@contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    handle = os.open(folder, os.O_RDONLY)
+    try:
+        lock_file(handle)
+        yield
+    finally:
+        os.close(handle)
 
 
 def is_posix() -> bool:

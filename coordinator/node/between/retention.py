@@ -16,6 +16,7 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import empty_log
+from coordinator.ledger.storage.files import remove_abandoned_copies
 from coordinator.ledger.storage.snapshot import drop_blocks, first_height_from
 from coordinator.node.between.followed_ledger import FollowedLedger
 from coordinator.node.between.following import FollowedChain
@@ -29,6 +30,9 @@ Chain = ChainHost | FollowedChain
 _DAY_S = 86_400
 _LOOK_S = 5.0
 _RETRY_S = 600.0
+_TURN_S = 600
+_REPORT_FILES = ("tables/*.parquet", "report.html")
+"""The files in a node's folder into which `gridaccord report` copies offers, schedules and bills."""
 
 
 def writer_of(chain: Chain) -> Writer | FollowedLedger:
@@ -52,6 +56,15 @@ def check_retention(days: int | None, chains: Sequence[Chain]) -> None:
 def limit_ms(days: int, now_s: float) -> int:
     """Return the start of the oldest UTC day to keep."""
     return max(0, int(now_s) // _DAY_S - days) * _DAY_S * 1000
+
+
+def turn_s(chain: Chain) -> int:
+    """Return the time after midnight for this node's erasure. Validators take turns, because it stops voting."""
+    if not isinstance(chain, ChainHost):
+        return 0
+    seats = chain.durable_state.epoch_configs()[0].validators.public_keys
+    seat = next((number for number, key in enumerate(seats) if chain.has_key(key)), 0)
+    return seat * min(_TURN_S, _DAY_S // len(seats))
 
 
 def hub_heights(genesis: Genesis, view: View) -> Iterator[int]:
@@ -107,6 +120,9 @@ async def retain(chain: Chain, chains: Sequence[Chain], days: int, is_restoring:
         # A restored region reads its lost settlements from the hub's old blocks.
         if from_ms <= done_ms or now_s < retry_s or is_restoring():
             continue
+        # A node that has just started, or has missed a day, is late already.
+        if from_ms - done_ms == 1000 * _DAY_S and now_s % _DAY_S < turn_s(chain):
+            continue
         needed_height = 0 if _misses_region(chain) else min(needed_heights(chain, chains), default=None)
         if await asyncio.wrap_future(ledger.submit(_forget, ledger, from_ms, needed_height, log)):
             done_ms = from_ms
@@ -129,7 +145,20 @@ def _forget(ledger: Writer | FollowedLedger, from_ms: int, needed_height: int | 
     kept_height = wanted_height if needed_height is None else max(store.first_height, min(needed_height, wanted_height))
     if drop_blocks(store, kept_height):
         log.info("blocks dropped", first_height=store.first_height)
+        _remove_copies(store.path.parent, log)
     if isinstance(ledger, Writer):
         ledger.index.drop_before(store.first_height)
         ledger.journal.demand_rewrite()
     return kept_height == wanted_height
+
+
+def _remove_copies(chain_folder: Path, log: Log) -> None:
+    """Remove the copies of erased data that commands have left in the node's folder."""
+    home = chain_folder.parents[1]
+    for folder in (chain_folder, *home.glob("gateway/*")):
+        remove_abandoned_copies(folder)
+    for file in [file for pattern in _REPORT_FILES for file in home.glob(pattern)]:
+        try:
+            file.unlink(missing_ok=True)
+        except OSError as error:
+            log.warning("old blocks kept", reason=f"{file} has their data, and cannot be removed: {error.strerror}")

@@ -346,6 +346,10 @@ class ChainHost:
     def _voters(self) -> tuple[bytes, ...]:
         return self.execution.delivered.epoch_configs()[0].validators.public_keys
 
+    def has_key(self, public_key: bytes) -> bool:
+        """Return whether a key is this node's present key or a former one."""
+        return public_key in self._signer.public_keys
+
     def _voting_key(self, peer: bytes) -> bytes:
         """Return the key with which a peer has its seat in this epoch, or else its newest key."""
         *former_keys, newest_key = self._keys_of(peer)

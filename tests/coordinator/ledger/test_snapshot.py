@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import copy
+import random
+import re
 import shutil
 import sqlite3
 from contextlib import closing
@@ -13,7 +16,7 @@ from coordinator.ledger.errors import InvalidProof, StoreError
 from coordinator.ledger.formats.history import verify_consistency, verify_inclusion
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.storage import snapshot
-from coordinator.ledger.storage.database import empty_log
+from coordinator.ledger.storage.database import SNAPSHOT_TABLE, empty_log, open_database, transaction
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
@@ -180,6 +183,80 @@ def test_a_large_cut_frees_the_disk(tmp_path):
         assert chain.path.stat().st_size < before_bytes / 2
         grow(chain, 2)
         assert audited(chain, chain.path).finding is None
+
+
+def entries(path, table):
+    with closing(sqlite3.connect(path)) as connection:
+        return connection.execute(f"SELECT * FROM {table}").fetchall()
+
+
+def test_an_erased_ledger_keeps_the_state_of_its_snapshot_without_a_copy(tmp_path):
+    chain = chain_in(tmp_path)
+    with chain.store:
+        assert snapshot.drop_blocks(chain.store, len(grow(chain, 9)))
+        before = entries(chain.path, "state")
+        assert entries(chain.path, "snapshot_changes") == []
+        grow(chain, 3)
+        assert entries(chain.path, "snapshot_state") == before != entries(chain.path, "state")
+        assert audited(chain, chain.path).valid
+        write_snapshot(chain.path, tmp_path / "sent.sqlite")
+    with closing(sqlite3.connect(tmp_path / "sent.sqlite")) as sent:
+        query = "SELECT sql FROM sqlite_schema WHERE name LIKE 'snapshot%'"
+        assert sent.execute(query).fetchall() == [(SNAPSHOT_TABLE,)]
+    with closing(sqlite3.connect(chain.path)) as connection, connection:
+        connection.executescript("DELETE FROM state WHERE key > x'63'; INSERT INTO state VALUES (x'00', x'01')")
+    assert entries(chain.path, "snapshot_state") == before
+    assert audited(chain, chain.path).finding.table == "state"
+
+
+@pytest.mark.parametrize("change", ["DELETE FROM snapshot_changes", "DROP TRIGGER snapshot_update"])
+def test_the_audit_refuses_an_erased_ledger_that_misses_a_change(tmp_path, change):
+    chain = chain_in(tmp_path)
+    with chain.store:
+        assert snapshot.drop_blocks(chain.store, len(grow(chain, 9)))
+        grow(chain, 1)
+    with closing(sqlite3.connect(chain.path)) as connection:
+        connection.executescript(change)
+    assert not audited(chain, chain.path).valid
+
+
+def test_a_ledger_with_a_whole_copy_of_its_state_goes_on_erasing(good, tmp_path):
+    """Earlier releases leave this form after an erasure."""
+    chain, path = good[0], shutil.copy(good[1], tmp_path / "ledger.sqlite")
+    with Store.open(path) as store:
+        chain = copy.copy(chain)
+        chain.store = store
+        grow(chain, 3)
+        assert snapshot.drop_blocks(store, 28)
+        grow(chain, 1)
+    report = audited(chain, path)
+    assert (report.finding, report.base_height, report.height) == (None, 28, 30)
+
+
+@pytest.mark.slow
+def test_a_large_state_gets_new_pages_once_per_window_and_keeps_no_erased_entry(tmp_path, monkeypatch):
+    """Each day adds entries, and removes those from before the window. Random order makes SQLite move them."""
+    window_days, kept_days, day_ms = 5, 12, 86_400_000
+    chance = random.Random(1)
+    renewed = []
+    renew_pages = snapshot._renew_pages
+    monkeypatch.setattr(snapshot, "_SMALL_STATE_ENTRIES", 0)
+    monkeypatch.setattr(snapshot, "_renew_pages", lambda *given: (renewed.append(given[1]), renew_pages(*given)))
+    chain = Chain(real=False, path=tmp_path / "ledger.sqlite", parameters={"late_limit_s": str(window_days * 86_400)})
+    with chain.store, closing(open_database(chain.path)) as connection:
+        for day in range(1, 43):
+            chain.store.commit([chain.make(time_ms=TIME_MS + day * day_ms)])
+            with transaction(connection):
+                rows = [(b"~" + chance.randbytes(8), b"<day %d>" % day * chance.randint(1, 20)) for _ in range(300)]
+                connection.executemany("INSERT INTO state VALUES (?, ?)", rows)
+                connection.execute("DELETE FROM state WHERE instr(value, ?)", (b"<day %d>" % (day - window_days),))
+            if snapshot.drop_blocks(chain.store, day - kept_days):
+                assert empty_log(chain.path)
+                # Closing the file in this process would drop SQLite's locks, which no other process needs here.
+                days = {*map(int, re.findall(rb"<day (\d+)>", chain.path.read_bytes()))}
+                assert chain.store.first_height <= min(days) < max(days) == day
+    assert renewed.count("reading_rows") == 29
+    assert renewed.count("state") in (6, 7)
 
 
 def test_a_snapshot_must_continue_the_own_ledger(good, tmp_path):

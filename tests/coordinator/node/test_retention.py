@@ -10,6 +10,7 @@ import signal
 import sqlite3
 import time
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -112,6 +113,24 @@ def test_a_node_forgets_and_names_its_oldest_day(tmp_path):
         ):
             answer = gridaccord(*question)
             assert (answer.code, "oldest day is 2025-01-02" in answer.err) == (1, True), answer.err
+
+
+def test_validators_erase_in_turns_and_remove_the_copies_of_commands(tmp_path):
+    with running(tmp_path, *ORGANIZATIONS) as cluster:
+        home = cluster.home("alpha")
+        copies = [home / "tables/bills.parquet", home / "report.html", home / "chains/hub/copy.sqlite.plain-1/file"]
+        for file in (*copies, home / "tables/notes.txt"):
+            file.parent.mkdir(exist_ok=True)
+            file.touch()
+        skip_days(1)
+        assert all(map(Path.exists, copies))
+        midnight_s = (int(time.time()) // DAY_S + 1) * DAY_S
+        for turn in range(4):
+            asyncio.run(Simulation.current.loop._clock.skip_to(midnight_s + 600 * turn))
+            time.sleep(8)
+            assert sum(heights(cluster.ledger(name)).start > 1 for name in ORGANIZATIONS) == turn + 1
+        assert not any(map(Path.exists, copies))
+        assert (home / "tables/notes.txt").exists()
 
 
 @simulated()
