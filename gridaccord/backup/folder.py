@@ -71,20 +71,55 @@ def read_manifest(backup: Path, identity: Path | None = None) -> Manifest:
     return manifest
 
 
+class _CheckedWriter:
+    """Writes to a file, and remembers a failure. pyrage ignores the failure of its last write."""
+
+    def __init__(self, stream: BinaryIO) -> None:
+        self._stream = stream
+        self.failure: OSError | None = None
+
+    def write(self, data: bytes) -> int:
+        try:
+            return self._stream.write(data)
+        except OSError as error:
+            self.failure = error
+            raise
+
+
 def encrypt(plain: BinaryIO, target: Path, recipients: Sequence[str]) -> str:
     """Write the encrypted form of the file `target` to the disk. Return the SHA-256 of the plain content."""
     age = _age()
+    file = Path(f"{target}{AGE}")
     try:
-        with open(f"{target}{AGE}", "xb") as stream:
-            age.encrypt_io(plain, stream, [*map(age.x25519.Recipient.from_str, recipients)])
+        with file.open("xb") as stream:
+            writer = _CheckedWriter(stream)
+            age.encrypt_io(plain, writer, [*map(age.x25519.Recipient.from_str, recipients)])
+            if writer.failure:
+                raise writer.failure
             stream.flush()
             sync_file(stream.fileno())
     except age.RecipientError:
         raise BackupError("--recipient: this is no public key of age; give the age1... from `age-keygen`") from None
-    except age.EncryptError as error:
-        raise BackupError(f"{target}{AGE}: {error}; check the disk") from None
+    except (age.EncryptError, OSError) as error:
+        raise BackupError(f"{file}: {error}; check the disk") from None
+    # A signal can also interrupt that last write.
+    if _payload_bytes(file) != _encrypted_bytes(plain.seek(0, io.SEEK_END)):
+        raise BackupError(f"{file}: is incomplete; check the disk, and back up again")
     plain.seek(0)
     return hashlib.file_digest(plain, "sha256").hexdigest()  # type: ignore[arg-type]
+
+
+def _payload_bytes(file: Path) -> int:
+    """Return the size of a file of age without its header, whose last line begins with three dashes."""
+    with file.open("rb") as stream:
+        next((line for line in stream if line.startswith(b"---")), None)
+        return file.stat().st_size - stream.tell()
+
+
+def _encrypted_bytes(plain_bytes: int) -> int:
+    """Return the size of age's payload: a nonce of 16 bytes, and a tag of 16 bytes after each chunk of 64 KiB."""
+    chunks = max(1, -(-plain_bytes // 2**16))
+    return 16 + plain_bytes + 16 * chunks
 
 
 def decrypt(source: Path, plain: BinaryIO, identity: Path) -> None:

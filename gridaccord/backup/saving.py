@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import io
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, nullcontext, suppress
+from contextlib import ExitStack, closing, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import BinaryIO
 
-from coordinator.ledger.errors import StoreError
-from coordinator.ledger.storage.database import REMEDY, copy_database, open_database
-from coordinator.ledger.storage.files import create_private, replace_file
+from coordinator.ledger.errors import StoreError, StoreFull
+from coordinator.ledger.storage.database import REMEDY, copy_database, database_bytes, open_database
+from coordinator.ledger.storage.files import create_private, folder_for_copy, replace_file
 from coordinator.ledger.storage.page_hashes import PAGE_HASHES
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit_file import AuditedFile
@@ -74,7 +74,7 @@ def save_files(
 ) -> Manifest:
     """Back up files below `root`. `home` is the folder of the node among them.
 
-    With `recipients`, nothing plain reaches the backup's disk, and no key is copied in plain.
+    With `recipients`, nothing plain is written outside `root`, and no key is copied in plain.
     """
     if is_occupied(backup):
         raise BackupError(f"{backup}: exists already; give a new folder, for example with the date in its name")
@@ -88,14 +88,14 @@ def save_files(
             copy.parent.mkdir(parents=True, exist_ok=True)
             if source.suffix == ".sqlite":
                 on_database(name)
-                # SQLite can copy and check a database only as a plain file.
-                with tempfile.TemporaryDirectory(prefix="gridaccord-") if recipients else nullcontext() as scratch:
-                    plain = Path(scratch, copy.name) if scratch else copy
-                    copy_database(source, plain)
+                with ExitStack() as stack:
+                    if recipients:
+                        plain, stream = _plain_copy(source, stack)
+                    else:
+                        copy_database(source, plain := copy)
                     if source == home / "chains" / source.parent.name / LEDGER:
                         manifest.heights[source.parent.name] = _checked_height(source, plain)
-                    with plain.open("rb") as stream:
-                        checksum = encrypt(stream, copy, recipients) if recipients else durable_checksum(copy)
+                    checksum = encrypt(stream, copy, recipients) if recipients else durable_checksum(copy)
             elif recipients:
                 checksum = encrypt(io.BytesIO(source.read_bytes()), copy, recipients)
             else:
@@ -108,6 +108,20 @@ def save_files(
         else:
             create_private(folder / MANIFEST, content)
     return manifest
+
+
+def _plain_copy(source: Path, stack: ExitStack) -> tuple[Path, BinaryIO]:
+    """Copy a database to encrypt it. Return a file to check, and the content. `stack` removes the copy.
+
+    The copy lies beside the database. If that disk is full or read-only, it is in memory, and the original is checked.
+    """
+    with suppress(OSError, StoreFull), ExitStack() as attempt:
+        plain = attempt.enter_context(folder_for_copy(source.parent)) / source.name
+        copy_database(source, plain)
+        stream = attempt.enter_context(plain.open("rb"))
+        stack.enter_context(attempt.pop_all())
+        return plain, stream
+    return source, io.BytesIO(database_bytes(source))
 
 
 def files_below(folder: Path) -> Iterator[Path]:

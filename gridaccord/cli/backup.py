@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import signal
+import sys
+import threading
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated
 
@@ -30,6 +34,28 @@ _HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of t
 _Json = Annotated[bool, typer.Option("--json", help="Print JSON.")]
 
 
+@contextmanager
+def _cleaning_up_on_sigterm() -> Iterator[None]:
+    """Turn SIGTERM, as at a shutdown, into an exception, so that unfinished and plain copies are removed."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    stopped = threading.Event()
+
+    def stop(*_: object) -> None:
+        stopped.set()
+        sys.exit(128 + signal.SIGTERM)
+
+    earlier = signal.signal(signal.SIGTERM, stop)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, earlier)
+        if stopped.is_set():  # pyrage turns the exception into an error of its own.
+            stop()
+
+
+@_cleaning_up_on_sigterm()
 def backup(
     home: _HomePath,
     output: Annotated[Path, typer.Option("--output", "-o", help="A new folder. It will hold private keys.")],
@@ -46,6 +72,7 @@ def backup(
     _show(manifest, f"{output}: {kind} of {manifest.node}, with its private keys", diagnostics, as_json)
 
 
+@_cleaning_up_on_sigterm()
 def restore(
     source: Annotated[Path, typer.Argument(metavar="BACKUP", help="A folder that `gridaccord backup` wrote.")],
     home: _HomePath,
