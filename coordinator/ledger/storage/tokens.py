@@ -5,6 +5,7 @@ A URI (RFC 7512) names the token. The URI of a key adds its public key, so only 
 
 from __future__ import annotations
 
+import os
 import re
 import threading
 from collections.abc import Callable
@@ -19,14 +20,18 @@ from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.files import is_private
 
 SCHEME = "pkcs11:"
+PROBED_BYTES = 2**20
+"""The longest message that a probe tries. Only the plans of a day can be longer."""
 _FORM = SCHEME + "token={}?module-path={}&pin-source=file:{}"
-_URI = re.compile(r"pkcs11:token=([^;?]+)\?module-path=(/[^&]+)&pin-source=(?:file:)?(/[^&]+)")
+_SELECTORS = {"manufacturer": "manufacturer_id", "model": "model", "serial": "serial"}
+"""The further attributes of a URI that choose a token, with their names in the library."""
+_SHORT_BYTES = 1_024
 _KEY_URI = re.compile(r"(.+)&x-public-key=([0-9a-f]{64})")
 _ED25519_OID = bytes.fromhex("06032b6570")
 _lock = threading.Lock()
 """The library starts modules without their own locks, so threads take turns."""
-_sessions: dict[tuple[str, str], Any] = {}
-"""The session for each module and token. A process can log in to a token only once."""
+_sessions: dict[tuple[str, bytes], Any] = {}
+"""The session for each module and token's serial number. A process can log in to a token only once."""
 _refused_pins: set[tuple[Token, str]] = set()
 """A token locks itself after a few wrong PINs, so a process tries each only once."""
 
@@ -42,17 +47,29 @@ class Token:
     label: str
     module: str
     pin_file: str
+    selectors: tuple[tuple[str, str], ...] = ()
+    """The manufacturer, model or serial number that the token must have."""
 
     @staticmethod
     def parse(uri: str, place: object) -> Token:
         """Read a URI. Raises KeyFileError, which never repeats the URI, because that might hold a PIN."""
-        if (match := _URI.fullmatch(uri)) is None:
-            raise KeyFileError(f"{place}: write the token as {_FORM.format('LABEL', '/PATH/MODULE.so', '/PATH/PIN')}")
-        return Token(*map(unquote, match.groups()))
+        path, _, query = uri.removeprefix(SCHEME).partition("?")
+        pairs = [attribute.partition("=") for attribute in (*path.split(";"), *query.split("&"))]
+        attributes = {name: unquote(value) for name, _, value in pairs}
+        is_unique = len(attributes) == len(pairs)
+        label = attributes.pop("token", "")
+        module = attributes.pop("module-path", "")
+        pin_file = attributes.pop("pin-source", "").removeprefix("file:")
+        is_complete = label and module.startswith("/") and pin_file.startswith("/")
+        if not (uri.startswith(SCHEME) and is_unique and is_complete and attributes.keys() <= _SELECTORS.keys()):
+            form = _FORM.format("LABEL", "/PATH/MODULE.so", "/PATH/PIN")
+            raise KeyFileError(f"{place}: write the token as {form}; you may add only {', '.join(_SELECTORS)}")
+        return Token(label, module, pin_file, tuple(sorted(attributes.items())))
 
     def create_key(self) -> str:
         """Create a key that cannot be exported, and return its URI. Raises KeyFileError."""
-        uri = _FORM.format(*map(quote, (self.label, self.module, self.pin_file)))
+        path = quote(self.label) + "".join(f";{name}={quote(value)}" for name, value in self.selectors)
+        uri = _FORM.format(path, quote(self.module), quote(self.pin_file))
         return f"{uri}&x-public-key={self.call(_generate).hex()}"
 
     def call(self, work: Callable[[Any, Any], bytes]) -> bytes:
@@ -75,17 +92,24 @@ class Token:
         raise TokenAway(f"the PKCS#11 token {self.label} cannot sign ({reason}); check {self.module} and its device")
 
     def _session(self, pkcs11: Any) -> Any:
-        if (self.module, self.label) in _sessions:
-            return _sessions[self.module, self.label]
+        for (module, _), session in _sessions.items():
+            if module == self.module and self._matches(session.token):
+                return session
         if not is_private(Path(self.pin_file).stat()):
             raise TokenAway(f"{self.pin_file}: other users can read the PIN; run chmod 600")
         pin = Path(self.pin_file).read_text(encoding="utf-8", errors="replace").rstrip("\r\n")
         if (self, pin) not in _refused_pins:
+            tokens = [*filter(self._matches, pkcs11.lib(self.module).get_tokens(token_label=self.label))]
+            if len(tokens) != 1:
+                raise pkcs11.MultipleTokensReturned if tokens else pkcs11.NoSuchToken
             with suppress(pkcs11.PinIncorrect, pkcs11.PinLenRange):
-                session = pkcs11.lib(self.module).get_token(token_label=self.label).open(rw=True, user_pin=pin)
-                return _sessions.setdefault((self.module, self.label), session)
+                return _sessions.setdefault((self.module, tokens[0].serial), tokens[0].open(rw=True, user_pin=pin))
         _refused_pins.add((self, pin))
         raise TokenAway(f"{self.pin_file}: the PKCS#11 token {self.label} refuses this PIN; correct the file")
+
+    def _matches(self, token: Any) -> bool:
+        stated = ((getattr(token, _SELECTORS[name]), value) for name, value in self.selectors)
+        return token.label == self.label and all(os.fsdecode(actual).strip() == value for actual, value in stated)
 
 
 def _generate(pkcs11: Any, session: Any) -> bytes:
@@ -123,3 +147,19 @@ class TokenSigner:
         if not Ed25519Scheme().verify(self.public_key, message, signature):
             raise TokenAway(f"the PKCS#11 token {self.token.label} signs wrongly; restore its keys")
         return signature
+
+    def longest_message_bytes(self) -> int:
+        """Return the size of the longest message that the token signs, as a power of two up to `PROBED_BYTES`.
+
+        Ed25519 needs the whole message, and some tokens have a buffer of only a few kB. Raises KeyFileError.
+        """
+        size_bytes = PROBED_BYTES
+        while True:
+            try:
+                self.sign(b"gridaccord/probe".ljust(size_bytes))
+            except TokenAway:
+                if size_bytes <= _SHORT_BYTES:
+                    raise
+                size_bytes //= 2
+            else:
+                return size_bytes

@@ -40,3 +40,9 @@ CHANGE_BEGINS_LATE = Code(
     "a gate has closed while a change of the grid was announced",
     "announce changes earlier",
 )
+TOKEN_MESSAGE_LIMIT = Code(
+    "token-message-limit",
+    Kind.EVENT,
+    "a token cannot sign a transaction of 1 MiB",
+    "use a token with a larger buffer, unless this organization sends no offers or plans",
+)

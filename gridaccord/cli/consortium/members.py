@@ -26,7 +26,8 @@ from coordinator.ledger.machine.handlers import VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import in_force
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.tokens import Token
+from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.tokens import PROBED_BYTES, Token, TokenSigner
 from coordinator.market.offers import MICRO
 from coordinator.node.network.client import Client
 from coordinator.node.setup.feeder_cards import FeederRequest, is_request
@@ -43,6 +44,7 @@ from coordinator.node.setup.members import (
 )
 from gridaccord.backup.snapshots import add_snapshots, install_snapshots
 from gridaccord.cli.audit_progress import audit_progress
+from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.contents import encode_change
 from gridaccord.cli.consortium.feeders import check_request, mail_with
 from gridaccord.cli.consortium.rotation import known_chains, rotate_participant_key, rotate_validator_key
@@ -104,6 +106,7 @@ def keys(
         remedy = "; rename the folder" if error.errors()[0]["loc"] == ("name",) else ""
         raise ConfigurationError(f"{home}: {explain(error, Organization, given)}{remedy}") from None
     create_member(home, organization, token=_token(pkcs11))
+    _probe_token(home)
     echo(f"{home / MEMBER}: send this file to the other organizations")
 
 
@@ -250,6 +253,17 @@ def rotate(
     """
     rotate_key = rotate_validator_key if validator else rotate_participant_key
     with_client(home, address, "gateway", partial(rotate_key, token=_token(pkcs11)))
+    if pkcs11 and not validator:
+        _probe_token(home)
+
+
+def _probe_token(home: Path) -> None:
+    """Warn if the organization's key is in a token that cannot sign long transactions."""
+    signer = load_key(home / "keys" / "participant.key")
+    if isinstance(signer, TokenSigner) and (size_bytes := signer.longest_message_bytes()) < PROBED_BYTES:
+        problem = f"the token {signer.token.label} signs messages of {size_bytes:,} bytes, but not twice as long ones"
+        code = codes.TOKEN_MESSAGE_LIMIT
+        show_diagnostics([code(f"{problem}, so long offers and plans will fail", [signer.token.label], code.remedy)])
 
 
 def _token(uri: str | None) -> Token | None:

@@ -17,10 +17,11 @@ import pyrage
 import pytest
 import yaml
 
+from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.formats.transaction import Transaction
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.storage.keys import create_key, load_key, load_ring, token_of
-from coordinator.ledger.storage.tokens import Token, TokenAway
+from coordinator.ledger.storage.tokens import Token, TokenAway, TokenSigner
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -33,6 +34,7 @@ from tests.gridaccord.backup.test_folders import LEDGER, node, refused
 from tests.gridaccord.billing.invoices import test_corrections as invoices
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.support import tokens
+from tests.support.diagnostics import raised
 from tests.support.programs import program
 from tests.support.simulation import Program, is_simulated, launch, simulated
 
@@ -225,6 +227,34 @@ def test_a_token_keeps_its_key_and_gets_a_wrong_pin_only_once(hsm, tmp_path, mon
         token.create_key()
     hsm.pin_file.chmod(0o600)
     assert meter_secret(tmp_path, b"chain") == secret
+
+
+def test_a_uri_may_have_any_order_and_its_model_must_match(hsm, tmp_path):
+    path, query = hsm.token("one").removeprefix("pkcs11:").split("?")
+    query = "&".join(reversed(query.split("&")))
+    signer = create_key(tmp_path / "key", Token.parse(f"pkcs11:model=SoftHSM%20v2;{path}?{query}", ""))
+    assert load_key(tmp_path / "key").token.selectors == (("model", "SoftHSM v2"),)
+    assert len(signer.sign(b"text")) == 64
+    with pytest.raises(TokenAway, match="NoSuchToken"):
+        Token.parse(f"pkcs11:{path};serial=7?{query}", "").create_key()
+    with pytest.raises(KeyFileError, match="you may add only"):
+        Token.parse(f"pkcs11:{path};object=key?{query}", "")
+
+
+def test_new_keys_probe_the_longest_message_of_their_token(hsm, tmp_path, monkeypatch):
+    options = ("--address", "127.0.0.1:1", "--pkcs11", hsm.token("one"))
+    assert gridaccord("member", "keys", tmp_path / "alpha", *options).err == ""
+    sign = TokenSigner.sign
+
+    def with_small_buffer(signer, message):
+        if len(message) > 2_048:
+            signer.token.call(lambda library, session: session.get_key(label="fails as a full buffer would"))
+        return sign(signer, message)
+
+    monkeypatch.setattr(TokenSigner, "sign", with_small_buffer)
+    ran = gridaccord("member", "keys", tmp_path / "beta", *options)
+    assert ran.code == 0
+    assert "signs messages of 2,048 bytes" in raised("token-message-limit", ran.err)
 
 
 @pytest.mark.parametrize("uri", ["", "pkcs11:token=a", "pkcs11:token=a?module-path=/a.so&pin-value=4711"])
