@@ -302,9 +302,7 @@ def database_bytes(source: Path) -> bytes:
         try:
             return connection.serialize()
         except (sqlite3.Error, MemoryError):
-            raise StoreError(
-                f"{source}: no copy fits beside it or into memory; make room on its disk"
-            ) from None
+            raise StoreError(f"{source}: no copy fits beside it or into memory; make room on its disk") from None
 
 
 def _demand(connection: sqlite3.Connection, path: Path, setting: str, value: str, answer: str | int) -> None:

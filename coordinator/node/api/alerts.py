@@ -29,7 +29,7 @@ from coordinator.node.api.money import money_of
 from coordinator.node.between.differences import Difference
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
-from coordinator.node.setup.identity import Credentials, issuer_of, scope_of
+from coordinator.node.setup.identity import Credentials, is_endorsed, issuer_of, scope_of
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
 from gridaccord_base.text import some_of
@@ -137,7 +137,9 @@ def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Ale
     extend = "ask the holder of its key to run `gridaccord tls extend`; then copy authority.pem to the tls folder"
     mine = x509.load_pem_x509_certificate(own.certificate)
     authority = issuer_of(mine, own.authority)
-    if scope_of(authority):
+    if is_endorsed(authority):
+        extend = "run `gridaccord tls certify HOME FILE` with its new certificate, and send the result to all members"
+    elif scope_of(authority):
         request = "run `gridaccord tls renew HOME`"
         extend = "run `gridaccord tls extend HOME`, and send the file to the other members"
     for name, certificate, early, urgent, remedy in (

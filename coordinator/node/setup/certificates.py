@@ -22,7 +22,14 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.ledger.storage.files import replace_file, sync_file
 from coordinator.ledger.storage.keys import create_key, load_ring
-from coordinator.node.setup.authorities import accept_extension, add_revocations, serials_in, trust, trusted_in
+from coordinator.node.setup.authorities import (
+    accept_endorsement,
+    accept_extension,
+    add_revocations,
+    serials_in,
+    trust,
+    trusted_in,
+)
 from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_key_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import NODE, Home
@@ -34,11 +41,15 @@ from coordinator.node.setup.identity import (
     certificate_pem,
     certify,
     check_current,
+    check_usages,
+    endorse,
     extend_authority,
+    has_issued,
     is_own_authority,
     issue,
     issuer_id,
     key_pem,
+    levels_below,
     load_authority,
     make_authority,
     make_revocations,
@@ -153,7 +164,14 @@ def revoke(output: Path, file: Path, now: datetime.datetime) -> Path:
     """Revoke all certificates in a file. Return the path of the revocation list, which every node needs."""
     authority = authority_in(output)
     path, trusted = output / AUTHORITY / "revoked.pem", certificate_pem(authority.certificate)
-    serials = {read_identity(block, trusted).serial for block in pem_blocks(file.read_bytes())}
+    serials = set()
+    for block in pem_blocks(file.read_bytes()):
+        if not is_authority(block):
+            serials.add(read_identity(block, trusted).serial)
+        elif (endorsed := x509.load_pem_x509_certificate(block)).subject != authority.certificate.subject:
+            if not has_issued(authority.certificate, endorsed):
+                raise ConfigurationError(f"{file}: has a foreign authority; give the file from `tls certify`")
+            serials.add(endorsed.serial_number)
     if not serials:
         raise ConfigurationError(f"{file}: has no certificates; give a .pem file from tls/ or {AUTHORITY}/issued/")
     if Home.read_revoked(path, trusted):
@@ -172,6 +190,27 @@ def extend(output: Path, now: datetime.datetime, days: int) -> Path:
     if _is_trusted_own(output, extended):
         trust(output, [extended])
     return path
+
+
+def is_authority(block: bytes) -> bool:
+    """Return whether a PEM block is the certificate of an authority."""
+    try:
+        return levels_below(x509.load_pem_x509_certificate(block)) is not None
+    except ValueError:
+        return False
+
+
+def endorse_company(output: Path, company: bytes, now: datetime.datetime) -> bytes:
+    """Return the file by which nodes trust a company's authority. Raises ConfigurationError and PeerRefused."""
+    authority = authority_in(output)
+    if not scope_of(authority.certificate):
+        raise ConfigurationError(f"{output}: a common authority cannot endorse another; give a member's own folder")
+    if len(pem_blocks(company)) > 1:
+        raise ConfigurationError("the file has several certificates; give only that of the authority which will sign")
+    endorsement = endorse(authority, x509.load_pem_x509_certificate(company), now)
+    if not levels_below(authority.certificate):  # Earlier releases left no room below an authority.
+        extend(output, now, AUTHORITY_DAYS)
+    return certificate_pem(authority_in(output).certificate) + certificate_pem(endorsement)
 
 
 def authority_in(output: Path) -> Authority:
@@ -274,6 +313,9 @@ def _install(home: Path, block: bytes) -> str:
         add_revocations(home, block)
         return REVOCATIONS
     parsed = x509.load_pem_x509_certificate(block)
+    if parsed.subject != parsed.issuer and is_authority(block):
+        accept_endorsement(home, parsed)
+        return f"the authority of {scope_of(parsed)}'s company"
     if parsed.subject == parsed.issuer:
         accept_extension(home, parsed)
         return f"the authority of {scope_of(parsed) or 'the consortium'}"
@@ -284,6 +326,7 @@ def _install(home: Path, block: bytes) -> str:
         raise ConfigurationError(f"{folder}: a certificate matches none of the keys here; request new certificates")
     authority = (folder / "authority.pem").read_bytes()
     read_identity(block, authority)
+    check_usages(parsed)
     holder = key.name.partition(".")[0]
     store_credentials(home, holder, Credentials(key.read_bytes(), block, authority))
     return holder

@@ -15,6 +15,9 @@ for that key without the holder's help.
 A node trusts a set of authorities. An organization's own authority has that organization in its subject, and is valid
 for this name only. A common authority, as `init` makes it, has none, and is valid for all names. Each authority can
 revoke only the certificates that it has issued.
+
+An own authority can endorse the authority of its company, by a cross-certificate for that authority's name and key.
+Nodes then trust it too, for the same organization only, and only for the certificates that it issues directly.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from weakref import WeakKeyDictionary
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
@@ -47,6 +50,7 @@ from coordinator.consensus.signing import Ed25519Scheme, KeyRing, Signer
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.succession import proven_former_keys, successions_of
 from coordinator.runtime import Runtime, runtime
+from gridaccord_base.text import printable
 
 ANY_NODE = "node.gridaccord"
 _URI = "gridaccord:"
@@ -55,6 +59,7 @@ _ANSWER_DOMAIN = b"gridaccord/service/v1/answer"
 _CLOCK_SKEW = datetime.timedelta(minutes=5)
 _SCHEME = Ed25519Scheme()
 _SERIAL_BITS = 160
+_LEAST_RSA_BITS = 2048
 _PEM = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----\n?", re.DOTALL)
 
 
@@ -134,17 +139,95 @@ def _authority_name(name: str, is_own: bool) -> x509.Name:
 
 def scope_of(authority: x509.Certificate) -> str:
     """Return the only organization for which an authority is valid, or an empty string for a common authority."""
-    return " ".join(str(one.value) for one in authority.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
+    return " ".join(str(one.value) for one in authority.issuer.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
 
 
 def is_own_authority(authority: x509.Certificate, organization: str) -> bool:
     """Return whether a certificate is that of an authority which is valid for this organization only."""
     is_named = authority.subject == _authority_name(organization, True)
     is_usable = isinstance(authority.public_key(), ec.EllipticCurvePublicKey)
-    return is_named and is_usable and _has_issued(authority, authority)
+    return is_named and is_usable and has_issued(authority, authority)
 
 
-def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+def levels_below(certificate: x509.Certificate) -> int | None:
+    """Return how many authorities may stand below an authority, counting no limit as 1. Others have None."""
+    for extension in certificate.extensions:
+        if isinstance(constraints := extension.value, x509.BasicConstraints) and constraints.ca:
+            return 1 if constraints.path_length is None else constraints.path_length
+    return None
+
+
+def is_endorsed(authority: x509.Certificate) -> bool:
+    """Return whether a trusted authority is that of a company. All others have signed their own certificates."""
+    return authority.subject != authority.issuer
+
+
+def is_same_name(first: x509.Name, second: x509.Name) -> bool:
+    """Compare names as TLS does, which ignores case and most spaces."""
+    texts = ([(part.oid, str(part.value).lower().split()) for part in name] for name in (first, second))
+    return next(texts) == next(texts)
+
+
+def check_company_authority(company: x509.Certificate, now: datetime.datetime) -> None:
+    """Raise PeerRefused unless a certificate is that of an authority which nodes can trust for one organization."""
+    key = company.public_key()
+    is_strong = isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, ec.SECP256R1 | ec.SECP384R1)
+    is_strong |= isinstance(key, rsa.RSAPublicKey) and key.key_size >= _LEAST_RSA_BITS
+    if levels_below(company) is None or not company.subject.rdns:
+        problem = "is no certificate authority; give the certificate of the one that will sign your requests"
+    elif not is_strong:
+        problem = f"needs a key of P-256, P-384, or RSA with at least {_LEAST_RSA_BITS} bits"
+    elif not company.not_valid_before_utc - _CLOCK_SKEW <= now <= company.not_valid_after_utc:
+        problem = "is not valid now; ask for its current certificate"
+    elif _is_reserved(company.subject):
+        problem = "has a name like the authorities of GridAccord; give your company's"
+    else:
+        return
+    raise PeerRefused(f"{printable(company.subject.rfc4514_string())} {problem}")
+
+
+def _is_reserved(subject: x509.Name) -> bool:
+    """Return whether a name is that of a common or an own authority, even of a member that has not joined yet."""
+    words = " ".join(str(part.value) for part in subject.get_attributes_for_oid(NameOID.COMMON_NAME)).lower().split()
+    if words[-1:] != ["authority"]:
+        return False
+    return any(is_same_name(subject, _authority_name(" ".join(words[:-1]), is_own)) for is_own in (False, True))
+
+
+def endorse(authority: Authority, company: x509.Certificate, now: datetime.datetime) -> x509.Certificate:
+    """Return a cross-certificate for a company's authority. It ends with that authority. Raises PeerRefused."""
+    check_company_authority(company, now)
+    key = company.public_key()
+    assert isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey), "the key has been checked"
+    builder = (
+        x509.CertificateBuilder()
+        .subject_name(company.subject)
+        .issuer_name(authority.certificate.subject)
+        .public_key(key)
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - _CLOCK_SKEW)
+        .not_valid_after(company.not_valid_after_utc)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_key_usage(is_authority=True), critical=True)
+        .add_extension(_authority_key(authority), critical=False)
+    )
+    # The company's certificates name their issuer by its identifier. Its constraints must hold here too.
+    for extension in company.extensions:
+        if isinstance(extension.value, x509.SubjectKeyIdentifier | x509.NameConstraints):
+            builder = builder.add_extension(extension.value, extension.critical)
+    return builder.sign(authority.key, hashes.SHA256())
+
+
+def check_usages(certificate: x509.Certificate) -> None:
+    """Raise PeerRefused unless TLS accepts a certificate both from a server and from a client."""
+    needed = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH}
+    for usage in (extension.value for extension in certificate.extensions):
+        lacks_purpose = isinstance(usage, x509.ExtendedKeyUsage) and not needed <= {*usage}
+        if lacks_purpose or (isinstance(usage, x509.KeyUsage) and not usage.digital_signature):
+            raise PeerRefused("a certificate lacks digitalSignature, serverAuth or clientAuth; ask for all three")
+
+
+def has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
     except (ValueError, TypeError, InvalidSignature):
@@ -162,7 +245,7 @@ def issuer_of(certificate: x509.Certificate, authorities: bytes) -> x509.Certifi
     """Return the one of these PEM authorities that has issued a certificate. Raises PeerRefused and ValueError."""
     named = [one for one in x509.load_pem_x509_certificates(authorities) if one.subject == certificate.issuer]
     for authority in named:
-        if _has_issued(authority, certificate):
+        if has_issued(authority, certificate):
             return authority
     reason = "bad signature" if named else "its authority is unknown"
     raise PeerRefused(f"the consortium did not issue this certificate: {reason}")
@@ -180,9 +263,11 @@ def extend_authority(authority: Authority, now: datetime.datetime, days: int) ->
 
 
 def _self_signed(key: ec.EllipticCurvePrivateKey, subject: x509.Name, now: datetime.datetime, days: int) -> Authority:
+    # An own authority leaves room for that of its company.
+    path_length = len(subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
     certificate = (
         _builder(subject, subject, key.public_key(), now, days)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=path_length), critical=True)
         .add_extension(_key_usage(is_authority=True), critical=True)
         .sign(key, hashes.SHA256())
     )
@@ -304,7 +389,9 @@ def signer_of(revoked: x509.CertificateRevocationList, authorities: Sequence[x50
     for authority in authorities:
         key = authority.public_key()
         is_named = authority.subject == revoked.issuer
-        if is_named and isinstance(key, ec.EllipticCurvePublicKey) and revoked.is_signature_valid(key):
+        if not (is_named and isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey)):
+            continue
+        if revoked.is_signature_valid(key):
             return authority
     raise PeerRefused("the list of revoked certificates is not signed by the consortium's authority")
 

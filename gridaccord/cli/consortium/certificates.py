@@ -121,7 +121,10 @@ def certify(
     folder: ConsortiumFolder,
     requests: Annotated[
         Path,
-        typer.Argument(metavar="REQUESTS", help="The file from `tls request`, or a new member's member.yaml."),
+        typer.Argument(
+            metavar="REQUESTS",
+            help="The file from `tls request`, a new member's member.yaml, or your company's authority in PEM.",
+        ),
     ],
     output: Output = Path("certificates.pem"),
     days: Days = 398,
@@ -135,6 +138,11 @@ def certify(
     file. A new member has no certificates yet, so make sure that member.yaml really comes from that organization.
     """
     now = datetime.datetime.now(datetime.UTC)
+    if certificates.is_authority(requests.read_bytes()):
+        replace_file(output, certificates.endorse_company(folder, requests.read_bytes(), now))
+        remedy = "you and every other member run `gridaccord tls install HOME FILE`"
+        echo(f"{output}: endorses your company's authority until that expires, whatever --days says; {remedy}")
+        return
     if requests.suffix == ".yaml":
         member = read_settings(requests, Member)
         by_holder = certify_member(certificates.authority_in(folder), member, now, days)

@@ -22,7 +22,7 @@ from coordinator.node.network.client import Client, run
 from coordinator.node.setup.authorities import TRUSTED, trusted_in
 from coordinator.node.setup.errors import CallFailed, PeerRefused
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.identity import check_current, issuer_id, pem_blocks, read_identity
+from coordinator.node.setup.identity import check_current, has_issued, is_endorsed, issuer_id, pem_blocks, read_identity
 from coordinator.node.setup.members import Member
 from coordinator.runtime import runtime
 from gridaccord.cli.consortium.serve import view_of
@@ -55,7 +55,11 @@ def check_revocation(folder: Path, certificates: bytes) -> None:
     """
     revoked = [*_certificates_in(certificates)]
     for file in (*folder.glob("tls/node.pem"), *folder.glob("*/tls/node.pem")):
-        is_revoked = any(one in revoked for one in _certificates_in(file.read_bytes()))
+        companies = [*filter(is_endorsed, revoked)]
+        is_revoked = any(
+            one in revoked or any(has_issued(company, one) for company in companies)
+            for one in _certificates_in(file.read_bytes())
+        )
         if is_revoked and (file.parents[1] / "node.yaml").exists():
             home = Home(file.parents[1])
             name = home.settings.organization
