@@ -55,8 +55,10 @@ from coordinator.node.api.member_alerts import (
     terms_alerts,
     uncoupled_alerts,
 )
+from coordinator.node.api.mirror import Mirror, held_guards
 from coordinator.node.api.money import money_of
 from coordinator.node.api.own_gateway import gateway_handler
+from coordinator.node.api.own_mirror import OwnMirror, same_member
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
@@ -90,6 +92,7 @@ from coordinator.node.setup.interval_files import read_terms
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics, metrics_page
+from coordinator.node.setup.mirror_files import running_settings
 from coordinator.node.setup.pauses import return_free_memory, shorten_pauses
 from coordinator.node.transactions.signatures import RememberedSignatures, RememberingSigner
 from coordinator.runtime import runtime
@@ -202,8 +205,9 @@ class Node:
         """
         self._checks_clock = checks_clock
         self._watch_s = watch_s
-        settings = home.settings
+        settings = running_settings(home.settings)
         self._settings = settings
+        self._chain_names = _chain_names(home.settings)
         self._validator = validator_of(settings.organization)
         self._home = home
         self._log = (log or Log()).bind(node=settings.name)
@@ -225,7 +229,8 @@ class Node:
         )
         self._must_reopen = asyncio.Event()
         self._gate = Gate(self._trust, self._metrics, self._log)
-        self._transport = Transport(ring.first_key, settings.peers, self._trust, self._gate, self._log)
+        peers = () if settings.mirror_of else settings.peers
+        self._transport = Transport(ring.first_key, peers, self._trust, self._gate, self._log)
         self._clock_check = ClockCheck(self._transport, self._wake_sole_validators)
         self._followed = self._followed_chains(home)
         self._hosts: dict[bytes, ChainHost] = {}
@@ -272,6 +277,14 @@ class Node:
                     self._absent,
                     self._transport.delay_to_s,
                 )
+        self._own_mirror = OwnMirror(
+            home, own.keys, self._hosts, self._readers, self._set_peers, self._trust, self._gate
+        )
+        self._mirror: Mirror | None = None
+        if settings.mirror_of:
+            node = same_member(home, own.public_key, settings.mirror_of)
+            mirrored = {chain_id: chain for chain_id, chain in self._followed.items() if chain.has_own_node}
+            self._mirror = Mirror(home, node, mirrored, self._trust)
         self._causes = Causes(settings.organization)
         self._fallbacks: list[ExchangeFallbacks] = []
         self._chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
@@ -324,13 +337,10 @@ class Node:
         return frozenset(validator_of(link.peer.organization) for link in links if link.session is None)
 
     def _followed_chains(self, home: Home) -> dict[bytes, FollowedChain]:
-        found, settings, own_node = {}, self._settings, None
-        if address := settings.follows_own_node:
-            key = self._signer.public_key.hex()
-            own_node = PeerSettings(
-                name=settings.name, organization=settings.organization, public_key=key, address=address
-            )
+        found = {}
         for chain in self._settings.follows:
+            is_mirrored = chain in home.settings.chains
+            address = self._settings.mirror_of if is_mirrored else self._settings.follows_own_node
             genesis = _genesis(home, chain.name)
             found[genesis.chain_id] = FollowedChain(
                 genesis,
@@ -341,8 +351,9 @@ class Node:
                 ChainMetrics(self._metrics, chain.name),
                 self._log,
                 self._settings.executes_followed,
-                own_node,
+                same_member(home, self._signer.public_key, address) if address else None,
                 self._transport,
+                keeps_readings=is_mirrored,
             )
         return found
 
@@ -356,7 +367,7 @@ class Node:
             shorten_pauses()
         if stopping is None:
             stopping = _stop_signal()
-        with logged_failure(self._log):
+        with logged_failure(self._log), held_guards(self._home, self._signer.first_key):
             allow_files(_FILES_MIN)
             await self._serve(force_rejoin, stopping)
         self._log.info("stopped")
@@ -385,6 +396,7 @@ class Node:
             self._page.server_close()
 
     async def _open(self, force_rejoin: bool) -> grpc.aio.Server:
+        await self._own_mirror.check()
         for chain_id, host in self._hosts.items():
             await host.open(force_rejoin)
             reader = self._readers[chain_id]
@@ -420,6 +432,7 @@ class Node:
         own_nodes = OwnNodeService(self._signer.public_key, on_hubs, self._gate.authenticate)
         server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler(), own_nodes.handler()))
         server.add_generic_rpc_handlers((gateway_handler(self._home, self._gate), letters.handler()))
+        server.add_generic_rpc_handlers((self._own_mirror.handler(),))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
@@ -451,7 +464,10 @@ class Node:
             services.append(return_free_memory())
         services.append(report_forks(self._watched(), self._peers, self._trust, self._log))
         if self._seats is not None:
-            services.append(self._seats.run(self._hosts.values(), self._followed.values()))
+            services.append(self._own_mirror.watch())
+            # The seats of a mirror are those of its node, which notes their changes.
+            mirror = self._mirror
+            services.append(mirror.run() if mirror else self._seats.run(self._hosts.values(), self._followed.values()))
             services.append(self._catch_up.run(self._peers))
         if days := self._settings.retain_days:
             services += (retain(chain, self._chains, days, self._is_restoring, self._log) for chain in self._chains)
@@ -544,15 +560,20 @@ class Node:
         home = self._home.refreshed()
         if home is not self._home:
             self._home = home
-            self._transport.set_peers(home.settings.peers)
-            for chain in self._followed.values():
-                chain.add_peers(home.settings.peers)
+            self._set_peers(home.settings.peers)
             self._log.info("peers reloaded", peers=len(home.settings.peers))
-        if self._seats is not None and _chain_names(home.settings) != _chain_names(self._settings):
-            check_can_open(home)
+        if self._seats is not None and _chain_names(home.settings) != self._chain_names:
+            check_can_open(Home(home.path, running_settings(home.settings)))
             self._log.info("chains changed")
             self._must_reopen.set()
         note_rotations(home, self._transport.links, [chain.durable_state.view for chain in self._chains])
+
+    def _set_peers(self, peers: Sequence[PeerSettings]) -> None:
+        # A stream from a mirror would replace that of its node, because both have the same key.
+        self._transport.set_peers(() if self._mirror else peers)
+        self._transport.check_sessions()
+        for chain in self._followed.values():
+            chain.add_peers(peers)
 
     def _alerts(self) -> list[Alert]:
         now = runtime().utc_now()
@@ -563,6 +584,7 @@ class Node:
             *money_alerts(self._chains),
             *difference_alerts(self._interregional.differences),
             *gateway_alerts(self._home.path, now),
+            *(self._mirror or self._own_mirror).alerts(),
             *self._meter_alerts(now),
             *self._feeder_alerts(),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),

@@ -9,4 +9,5 @@ snapshots        makes snapshots for a new member, and checks them
 report_files     the signed files that members exchange after a disaster
 stopped_chain    reads and changes the files of a chain for a recovery
 losses           says in money what a recovery drops
+promotion        lets a mirror take over from its node
 """

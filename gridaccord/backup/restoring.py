@@ -21,7 +21,9 @@ from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.store import Store
-from coordinator.node.setup.home import Home, NodeSettings
+from coordinator.node.setup.home import Home, NodeSettings, is_address
+from coordinator.node.setup.members import MEMBER, Member, write_settings
+from coordinator.node.setup.mirror_files import NOTE
 from gridaccord.backup.folder import (
     GUARD,
     INDICES,
@@ -42,16 +44,37 @@ from gridaccord.ledgers.run_ledgers import open_view
 from gridaccord_base.settings import read_settings
 
 
-def restore_node(backup: Path, home: Path, identity: Path | None = None) -> Manifest:
-    """Create a node's folder from a backup. Raises GridAccordError or OSError, and then leaves nothing behind."""
+def restore_node(backup: Path, home: Path, identity: Path | None = None, mirror_address: str | None = None) -> Manifest:
+    """Create a node's folder from a backup. Raises GridAccordError or OSError, and then leaves nothing behind.
+
+    With `mirror_address`, the folder is a mirror of the node, at that address.
+    """
     manifest = read_manifest(backup, identity)
     if is_occupied(home):
         raise BackupError(f"{home}: exists already; give a new folder, or replace one ledger with --chain")
     with new_folder(home) as folder:
         for name in manifest.sha256:
             copy_checked(backup, manifest, name, folder / name, identity)
+        if mirror_address is not None:
+            _make_mirror(folder, mirror_address)
         prepare_node(folder)
     return manifest
+
+
+def _make_mirror(folder: Path, address: str) -> None:
+    """Turn the copied files of a node into its mirror, which others will reach at `address`. Raises GridAccordError."""
+    settings = read_settings(folder / SAVED_SETTINGS, NodeSettings)
+    member = read_settings(folder / MEMBER, Member)
+    node_address = settings.mirror_of or member.address
+    if not is_address(address) or address == node_address:
+        remedy = f"give the HOST:PORT of the second machine; the node has {node_address}"
+        raise BackupError(f"--mirror: {address!r} is no address for a mirror; {remedy}")
+    # A node that listens on all interfaces has a mirror that does so too.
+    host = settings.listen.rpartition(":")[0]
+    listen = f"{host}:{address.rpartition(':')[2]}" if host in ("0.0.0.0", "[::]") else address
+    write_settings(folder / MEMBER, member.model_copy(update={"address": address, "listen": listen}))
+    write_settings(folder / SAVED_SETTINGS, settings.model_copy(update={"mirror_of": node_address, "listen": listen}))
+    (folder / NOTE).unlink(missing_ok=True)
 
 
 def prepare_node(folder: Path) -> None:

@@ -14,7 +14,7 @@ import typer
 
 from coordinator.node.setup.home import Home
 from gridaccord.backup import codes
-from gridaccord.backup.folder import LEDGER, Manifest, read_manifest
+from gridaccord.backup.folder import LEDGER, BackupError, Manifest, read_manifest
 from gridaccord.backup.invoice_folders import (
     has_invoices,
     ledger_note,
@@ -80,10 +80,15 @@ def restore(
     as_json: _Json = False,
     quiet: Quiet = False,
     identity: Annotated[Path | None, typer.Option(help="The file with the key of an encrypted backup.")] = None,
+    mirror: Annotated[
+        str | None, typer.Option(metavar="HOST:PORT", help="Make a mirror of the running node, with this address.")
+    ] = None,
 ) -> None:
     """Restore a node or a folder of invoices. A node votes again only when it cannot contradict a forgotten vote."""
     say = progress_printer(quiet)
     manifest = read_manifest(source, identity)
+    if mirror is not None and (chain is not None or has_invoices(manifest)):
+        raise BackupError("--mirror: a mirror is a whole node; give the backup of a node, and leave out --chain")
     say(f"restoring the backup of {manifest.created}")
     if has_invoices(manifest) and chain is None:
         restore_invoices(source, home, identity)
@@ -91,6 +96,9 @@ def restore(
     elif has_invoices(manifest) and chain is not None:
         replaced = restore_own_ledger(source, home, chain, identity)
         result = f"{home}: restored the ledger" + (f"; the replaced one is in {replaced}" if replaced else "")
+    elif mirror is not None:
+        restore_node(source, home, identity, mirror)
+        result = f"{home}: a mirror of {manifest.node} at {Home(home).settings.mirror_of}; run `gridaccord serve` on it"
     elif chain is None:
         restore_node(source, home, identity)
         result = f"{home}: restored {manifest.node}; never run another folder with the same keys again"
@@ -98,7 +106,7 @@ def restore(
         replaced = restore_ledger(source, Home(home), chain, identity)
         result = f"{home}: restored one ledger; the replaced files are in {replaced}"
         manifest.heights = {chain: manifest.heights[chain]}
-    diagnostics = [*_diagnostics(home, manifest, is_restored=True)]
+    diagnostics = [*_diagnostics(home, manifest, is_restored=True)] if mirror is None else []
     _show(manifest, result, diagnostics, as_json)
 
 

@@ -17,12 +17,15 @@ from coordinator.consensus.disaster.reports import Report
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.ledger.storage.keys import load_ring
+from coordinator.node.api.mirror import held_guards
 from coordinator.node.between.accepted_loss import note_accepted_loss
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import statuses_of
 from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import MEMBER
 from gridaccord.backup.folder import BackupError
 from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
+from gridaccord.backup.promotion import Promotion
 from gridaccord.backup.report_files import Filed, read_reports, unused_file, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.terminal import Quiet, echo
@@ -93,15 +96,22 @@ def recover(
     """Agree with the other validators to go on with chains that have lost too many disks.
 
     Every validator runs this command, and repeats it when the folder has new files. Exit code 3 means that it waits.
+
+    On a stopped mirror, the command first promotes it, and makes the other members refuse the old machine.
     """
     opened = Home(home)
     names = [one.name for one in opened.settings.chains]
     if not names or (chain is not None and chain not in names):
         raise BackupError(f"{home}: does not validate {chain or 'any chain'}; its chains: {', '.join(names) or 'none'}")
+    promoted: list[str] = []
+    if opened.settings.mirror_of:
+        if chain is not None:
+            raise BackupError("--chain: a mirror takes over all chains of its node; leave it out")
+        opened, promoted = _promote(opened, without or (), accept_loss, wait, as_json, quiet)
     ring = load_ring(opened.validator_key)
     with ExitStack() as stack:
         chains = [stack.enter_context(StoppedChain(opened, name, ring)) for name in ([chain] if chain else names)]
-        member = _Member(opened, ring.public_keys, folder, chains, without or (), accept_loss)
+        member = _Member(opened, ring.public_keys, folder, chains, without or (), accept_loss, bool(promoted))
         folder.mkdir(parents=True, exist_ok=True)
         shown: set[str] = set()
         while True:
@@ -123,11 +133,46 @@ def recover(
             time.sleep(_LOOK_S)
     if as_json:
         by_chain = {name: asdict(progress) for name, progress in results.items()}
-        echo(json_text({"chains": by_chain, "unused": warning_texts(unused), **diagnostics_json(unused)}))
+        document = {"chains": by_chain, "unused": warning_texts(unused), **diagnostics_json(unused)}
+        echo(json_text(document | ({"promotion": promoted} if promoted else {})))
     else:
-        echo("\n".join(f"{name}: {line}" for name, one in results.items() for line in (one.message, *one.loss)))
+        lines = [f"{name}: {line}" for name, one in results.items() for line in (one.message, *one.loss)]
+        echo("\n".join((*lines, *promoted)))
     if is_refused or not is_done:
         raise typer.Exit(1 if is_refused else WAITING_CODE)
+
+
+def _promote(
+    home: Home, without: Collection[str], accepts_loss: bool, waits: bool, as_json: bool, quiet: bool
+) -> tuple[Home, list[str]]:
+    """Promote a mirror, and return its folder and the lines to print. Exit if it needs consent, or must wait."""
+
+    def stop(lines: Sequence[str], code: int) -> typer.Exit:
+        document = {"chains": {}, "unused": [], **diagnostics_json([]), "promotion": lines}
+        echo(json_text(document) if as_json else "\n".join(lines))
+        return typer.Exit(code)
+
+    with held_guards(home, load_ring(home.validator_key).first_key):
+        promotion = Promotion(home, without)
+        promotion.check_node_is_off()
+        notes = [*promotion.lost_files()]
+        if promotion.losses and not accepts_loss:
+            losses = [f"{name}: {line}" for name, lines in promotion.losses.items() for line in lines]
+            consent = f"later blocks of {', '.join(promotion.losses)} may be on the old machine alone"
+            raise stop([*losses, *notes, f"not promoted: {consent}; give --accept-loss to drop them"], 1)
+        shown = ""
+        while awaited := promotion.advance():
+            if not waits:
+                raise stop([f"not promoted yet: {awaited}"], WAITING_CODE)
+            if awaited != shown and not quiet:
+                echo(awaited, err=True)
+                shown = awaited
+            time.sleep(_LOOK_S)
+        promoted = promotion.finish()
+    admit = f"it must run `gridaccord member admit` with {home.path / MEMBER}"
+    notes += (f"{name} still accepts the old machine; {admit}" for name in without)
+    steps = f"once the node runs, run `gridaccord member rotate {home.path} --validator`, and make a backup"
+    return promoted, [*notes, f"promoted with a new key; {steps}"]
 
 
 class _Member:
@@ -141,7 +186,9 @@ class _Member:
         chains: Sequence[StoppedChain],
         without: Collection[str],
         accepts_loss: bool,
+        is_promoted: bool = False,
     ) -> None:
+        self._is_promoted = is_promoted
         self._home = home
         self._own_keys = own_keys
         self._folder = folder
@@ -174,7 +221,7 @@ class _Member:
             if filed.report.final.chain_id not in ids and filed.report.key not in self._names
         )
         results = {chain.name: self._advance(chain, reports, unused) for chain in self._chains}
-        if self.has_agreed(results):
+        if self._is_promoted or self.has_agreed(results):
             # The lost disk also held seats on chains that tolerate the loss. Their validators run, and never report.
             for chain in self._chains:
                 if results[chain.name].status is Status.NEEDS_REPORTS:

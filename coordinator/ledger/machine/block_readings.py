@@ -93,14 +93,23 @@ def check_block_readings(
         raise InvalidReadings(
             "the batches do not match the block's commitments: a batch is missing, or there is an extra one"
         )
-    devices, view, chain_id = Devices(before), before.view, block.header.chain_id
+    view = before.view
     for place, commitment in commitments:
         batch = batches[place]
-        if not same_readings(batch.commitment, commitment):
-            raise InvalidReadings("the batch does not match the hash and summary in its transaction")
-        owner = vouching_owner(commitment, view, chain_id, scheme)
-        owner = owner if owner and binds_signatures(batch) else None
-        for signed in batch.columns:
-            if not devices.belongs_to(signed.column.device, owner):
-                check_signature(signed, devices.key(signed.column.device), chain_id, scheme)
+        check_committed_batch(before, commitment, batch, scheme)
         check_places(batch, pending, reading_rules(view), block.header.time_ms // 1000, MeterFacts(view))
+
+
+def check_committed_batch(
+    before: LedgerState, commitment: pb.ReadingsCommitment, batch: MeterBatch, scheme: Scheme
+) -> None:
+    """Raise InvalidReadings unless a batch matches its commitment, and has the signatures that `before` demands."""
+    if not same_readings(batch.commitment, commitment):
+        raise InvalidReadings("the batch does not match the hash and summary in its transaction")
+    devices = Devices(before)
+    chain_id = before.header.chain_id
+    owner = vouching_owner(commitment, before.view, chain_id, scheme)
+    owner = owner if owner and binds_signatures(batch) else None
+    for signed in batch.columns:
+        if not devices.belongs_to(signed.column.device, owner):
+            check_signature(signed, devices.key(signed.column.device), chain_id, scheme)

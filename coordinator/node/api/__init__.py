@@ -18,6 +18,8 @@ snapshots        sends a snapshot to a peer
 server           the methods of the API
 own_nodes        submits transactions for the organization's other nodes
 own_gateway      signs offers and plans for the organization's gateway
+mirror           compares a mirror with its node
+own_mirror       serves and watches the node's mirror, and accepts the promoted mirrors of peers
 standby          stands in for a node whose PKCS#11 token is away
 upkeep_metrics   the release, the last backup, the ends of certificates, and the sizes of ledgers
 proving          lets a client verify a node's replies against a genesis document that it trusts

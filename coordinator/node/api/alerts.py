@@ -94,6 +94,7 @@ class Kind(enum.StrEnum):
     TOKEN = "token"
     PARENT = "parent"
     FEEDER = "feeder"
+    MIRROR = "mirror"
 
 
 @dataclass(frozen=True, slots=True)

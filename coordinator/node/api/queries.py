@@ -47,6 +47,14 @@ class Queries(StoreThread[TransactionIndex]):
         certificate = store.certificate(height)
         return pb.BlockReply(block=block.encode(), certificate=b"" if certificate is None else certificate.encode())
 
+    def batch(self, height: int, place: int) -> bytes:
+        """Return the encoded readings of a final transaction. Raises NotFound."""
+        store = self._now()
+        batch = store.readings.batch_arrays(height, place) if height <= store.state.header.height else None
+        if batch is None:
+            raise NotFound(f"transaction {place} of block {height} has no stored readings")
+        return batch.encode()
+
     def transaction(self, digest: bytes) -> pb.ReceiptProof:
         """Return the receipt of a final transaction with its proof. Raises NotFound."""
         store, found = self._now(), self._index.find(digest)

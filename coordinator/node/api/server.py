@@ -407,6 +407,14 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
     )
 
 
+def ledger_handler(**behaviors: Callable[..., Any]) -> grpc.GenericRpcHandler:
+    """Return the handler of further methods of the service Ledger, each of which takes one request."""
+    described = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name
+    makers = {False: grpc.unary_unary_rpc_method_handler, True: grpc.unary_stream_rpc_method_handler}
+    methods = {name: _method(name, call, makers[described[name].server_streaming]) for name, call in behaviors.items()}
+    return grpc.method_handlers_generic_handler(LEDGER_SERVICE, methods)
+
+
 def _method(name: str, behavior: Callable[..., Any], make_handler: Callable[..., Any]) -> Any:
     method = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name[name]
     request, reply = (getattr(pb, message.name) for message in (method.input_type, method.output_type))

@@ -8,22 +8,27 @@ node never votes on this chain, so it keeps no record of votes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
 from coordinator.consensus.certificate import Certificate, verify_certificate
 from coordinator.consensus.errors import InvalidCertificate, SafetyViolation
 from coordinator.consensus.signing import VoteKind
-from coordinator.ledger.errors import InvalidBlock
+from coordinator.ledger.errors import InvalidBlock, InvalidReadings
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.history import leaves_root
+from coordinator.ledger.formats.meter_batch import decode_batch_arrays
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX
+from coordinator.ledger.machine.block_readings import check_committed_batch, committed_batches
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.store import Finalized, Store
+from coordinator.node.chain.host import readings_kept_s
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
@@ -31,6 +36,9 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 Claim = tuple[Block, Certificate | None] | tuple[Block, Certificate | None, pb.BlockResults]
 """An unverified block from a peer, its certificate (None if a later block's makes it final), and maybe its results."""
+Batches = Mapping[tuple[int, int], bytes]
+"""Unverified batches of readings, by the height of their block and the place of their transaction."""
+_PRUNING_BLOCKS = 256
 _T = TypeVar("_T")
 
 
@@ -103,12 +111,34 @@ def _applied(machine: Machine, state: LedgerState, claim: Claim) -> Applied:
         raise SafetyViolation(f"block {block.header.height} is final but not valid: {error}") from None
 
 
+def _with_readings(machine: Machine, before: LedgerState, final: Finalized, sent: Batches) -> Finalized:
+    """Add the readings to a final block. Raises PeerRefused or DecodeError if some are false or missing.
+
+    Like a validator, the node does without a missing batch only if that is too old for any correction.
+    """
+    header = final.block.header
+    may_be_pruned = header.time_ms / 1000 < runtime().time_s() - reading_rules(before.view).late_limit_s
+    batches = {}
+    for place, commitment in committed_batches(final.block, final.applied):
+        if encoded := sent.get((header.height, place)):
+            batches[place] = decode_batch_arrays(encoded)
+            try:
+                check_committed_batch(before, commitment, batches[place], machine.scheme)
+            except InvalidReadings as flaw:
+                raise PeerRefused(f"its readings of block {header.height} are false: {flaw}") from None
+        elif not may_be_pruned:
+            raise PeerRefused(f"it lacks the readings of block {header.height}")
+    return replace(final, batches=batches)
+
+
 class FollowedLedger:
     """One ledger file with its own worker thread. Call `open` and `take` through `submit`, so that they run there."""
 
     store: Store
 
-    def __init__(self, folder: Path, genesis: Genesis, machine: Machine) -> None:
+    def __init__(self, folder: Path, genesis: Genesis, machine: Machine, dated: Sequence[bytes] = ()) -> None:
+        """The entries whose keys begin with one of `dated` stay on disk."""
+        self._dated = dated
         self._path = folder / "ledger.sqlite"
         self._genesis = genesis
         self._machine = machine
@@ -121,18 +151,27 @@ class FollowedLedger:
     def open(self) -> None:
         """Open the ledger, or create it from genesis. Raises StoreError or ConfigurationError."""
         if self._path.exists():
-            self.store = Store.open(self._path)
+            self.store = Store.open(self._path, dated=self._dated)
         else:
-            self.store = Store.create(self._path, self._genesis, self._machine)
+            self.store = Store.create(self._path, self._genesis, self._machine, dated=self._dated)
         if self.store.genesis.chain_id != self._genesis.chain_id:
             raise ConfigurationError(
                 f"{self._path}: this ledger belongs to another chain; delete it, and the node will fetch the right one"
             )
 
-    def take(self, run: Sequence[Claim]) -> list[Finalized]:
-        """Verify the next blocks and write them to disk. Raises StoreError, and the errors of `finalized_run`."""
-        found = finalized_run(self._machine, self.store.state, run)
-        self.store.commit(found)
+    def take(self, run: Sequence[Claim], batches: Batches | None = None) -> list[Finalized]:
+        """Verify the next blocks and write them to disk. Raises StoreError, and the errors of `finalized_run`.
+
+        A mirror gives `batches`. The ledger then stores no block without its readings, and prunes them as a validator.
+        """
+        store = self.store
+        found = finalized_run(self._machine, store.state, run)
+        if batches is not None:
+            states = (store.state, *(final.applied.state for final in found))
+            found = [_with_readings(self._machine, *pair, batches) for pair in zip(states, found, strict=False)]
+        store.commit(found)
+        if batches is not None and any(final.block.header.height % _PRUNING_BLOCKS == 0 for final in found):
+            store.prune_readings(readings_kept_s(store.genesis, store.state.view))
         return found
 
     def close(self) -> None:

@@ -5,7 +5,8 @@ honest. The node takes each block from whichever validator is fastest, but trust
 verifies each block from genesis on. If a validator lies, sends nothing or lags, the node reads from another one
 instead. The node uses only calls that are open to every client, and neither sends nor receives votes.
 
-If another node of the organization validates the chain with the same key, that node is the only source.
+If another node of the organization validates the chain with the same key, that node is the only source. A mirror
+also fetches the readings of each block from there.
 """
 
 from __future__ import annotations
@@ -24,22 +25,23 @@ from coordinator.consensus.certificate import Certificate, decode_certificate
 from coordinator.consensus.errors import DecodeError, InvalidCertificate, SafetyViolation
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.consensus.validators import max_faulty
-from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block
+from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block, decode_payload
+from coordinator.ledger.formats.meter_batch import BATCH_MAX
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
+from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized
-from coordinator.node.between.followed_ledger import Claim, FollowedLedger, check_finality
+from coordinator.node.between.followed_ledger import Batches, Claim, FollowedLedger, check_finality
 from coordinator.node.network.access import Trust
-from coordinator.node.network.client import Client
+from coordinator.node.network.client import Client, client_of
 from coordinator.node.network.traffic import TRANSACTION
 from coordinator.node.network.transport import Transport
 from coordinator.node.network.waiting import Notice, first_error, first_of
 from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
 from coordinator.node.setup.home import PeerSettings
-from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.setup.modules import MODULES
@@ -52,6 +54,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _LOOK_S, _SUBMIT_S, _FINAL_S = 1.0, 5.0, 60.0
 _FIRST_PAUSE_S, _LAST_PAUSE_S = 1.0, 60.0
+_BATCH_S = 300.0
 _LAG_BLOCKS = 256
 _AHEAD_BLOCKS = 16
 _SIGNATURES_KEPT = 1_024
@@ -86,8 +89,7 @@ def connecting(chain_id: bytes, trust: Trust, with_results: bool = True) -> Conn
 
     @asynccontextmanager
     async def connect(peer: PeerSettings) -> AsyncIterator[Source]:
-        name = server_name(bytes.fromhex(peer.public_key))
-        async with Client(peer.address, trust.credentials, name) as client:
+        async with client_of(peer, trust) as client:
             yield _Remote(client, chain_id, with_results)
 
     return connect
@@ -105,6 +107,20 @@ class _Remote:
 
     async def submit(self, transaction: bytes) -> None:
         await self._client.call("Submit", pb.SubmitRequest(chain_id=self._chain_id, transaction=transaction), _SUBMIT_S)
+
+    async def batch(self, height: int, place: int) -> bytes:
+        """Return the readings of a transaction, or nothing if the node lacks them. Raises ServiceError."""
+        request = pb.BatchRequest(chain_id=self._chain_id, height=height, place=place)
+        encoded = bytearray()
+        try:
+            async with asyncio.timeout(_BATCH_S), aclosing(self._client.replies("StreamBatch", request)) as parts:
+                async for part in parts:
+                    encoded += part.data
+                    if len(encoded) > BATCH_MAX:
+                        raise PeerRefused(f"its readings of block {height} are too long")
+        except TimeoutError:
+            raise CallFailed(f"its readings of block {height} did not arrive within {_BATCH_S:.0f} s") from None
+        return bytes(encoded)
 
     async def submit_unsigned(self, kind: str, content: bytes) -> Receipt:
         request = pb.NodeRequest(chain_id=self._chain_id, kind=kind, content=content)
@@ -162,13 +178,15 @@ class FollowedChain:
         executes: bool = False,
         own_node: PeerSettings | None = None,
         transport: Transport | None = None,
+        keeps_readings: bool = False,
     ) -> None:
         """`peers` are all known nodes. Blocks are read from those that validate the chain.
 
         With `executes`, the node executes every block, even if a source sends its results. `own_node` has this
         node's key and validates the chain. It replaces all other sources. `transport` counts the node's messages,
-        and has its simulated delays.
+        and has its simulated delays. With `keeps_readings`, the node is the mirror of `own_node`.
         """
+        self._keeps_readings = keeps_readings
         self._transport = transport
         self.on_submission: list[Callable[[SignedTransaction], None]] = []
         """Called with each transaction that the node passes to the chain's validators."""
@@ -182,7 +200,7 @@ class FollowedChain:
         self.machine = machine_of(
             genesis, MODULES, RememberedSignatures(runtime().shared_scheme(Ed25519Scheme()), _SIGNATURES_KEPT)
         )
-        self.ledger = FollowedLedger(folder, genesis, self.machine)
+        self.ledger = FollowedLedger(folder, genesis, self.machine, self.machine.dated if keeps_readings else ())
         self.outcomes = Outcomes()
         self.new_block: asyncio.Event = Notice()
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
@@ -317,11 +335,14 @@ class FollowedChain:
         """
         ahead: asyncio.Queue[pb.BlockReply | Exception] = asyncio.Queue(_AHEAD_BLOCKS)
         reading = asyncio.get_running_loop().create_task(self._read_ahead(source, ahead))
+        public_key = peer.settings.public_key
         try:
             while True:
                 replies = [await ahead.get()]
                 while not ahead.empty():
                     replies.append(ahead.get_nowait())
+                if peer.settings.public_key != public_key:  # This may be the old machine of a promoted mirror.
+                    raise CallFailed("it has a new key")
                 if peer.source is None and isinstance(replies[0], pb.BlockReply):
                     peer.source = source
                     self._log.info("reading", peer=peer.name, from_height=self.durable_state.header.height + 1)
@@ -363,7 +384,9 @@ class FollowedChain:
             self._add(peer, (block, certificate, reply.results) if has_results else (block, certificate))
         certified = max((number for number, claim in enumerate(peer.run, 1) if claim[1] is not None), default=0)
         if certified:
-            found = await asyncio.wrap_future(self.ledger.submit(self.ledger.take, peer.run[:certified]))
+            run = peer.run[:certified]
+            batches = await _batches_of(run, peer.source) if self._keeps_readings else None
+            found = await asyncio.wrap_future(self.ledger.submit(self.ledger.take, run, batches))
             del peer.run[:certified]
             peer.helped()
             self._finalized(found)
@@ -453,6 +476,17 @@ class FollowedChain:
         while self.durable_state.header.height < receipt.height:
             await self.new_block.wait()
         return Outcome(receipt.height, receipt)
+
+
+async def _batches_of(run: Sequence[Claim], source: Source | None) -> Batches:
+    """Fetch the readings of some blocks. Raises ServiceError and DecodeError."""
+    assert isinstance(source, _Remote), "a mirror is connected to its node"
+    return {
+        (block.header.height, place): await source.batch(block.header.height, place)
+        for block in (claim[0] for claim in run)
+        for place, signed in enumerate(decode_payload(block.payload))
+        if signed.transaction.kind == READINGS
+    }
 
 
 def _size_bytes(claim: Claim) -> int:

@@ -98,7 +98,8 @@ class Interregional:
         settling = {chain_id: one for chain_id, one in ledgers.items() if _settles(one[0])}
         self.readers = {chain_id: EscrowReader(ledger) for chain_id, (_, ledger) in settling.items()}
         """Readers by chain id, for the chains that take part in settlements."""
-        self._members = members_of(home, [chain_id for chain_id, (genesis, _) in settling.items() if is_hub(genesis)])
+        hubs = [chain_id for chain_id, (genesis, _) in settling.items() if is_hub(genesis)]
+        self._members = members_of(home, [] if home.settings.mirror_of else hubs)  # A mirror must sign nothing.
         """The regions and groups of each hub. Only a tree of groups has more than one hub."""
         self._home = home
         self._engines: dict[bytes, IntervalEngine] = {}

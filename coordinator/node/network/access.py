@@ -46,6 +46,8 @@ _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     (SUBMIT_READINGS, (Role.GATEWAY,)),
     (LEDGER + "StreamSnapshot", (Role.VALIDATOR,)),
     (LEDGER + "SubmitForNode", (Role.VALIDATOR,)),
+    *((LEDGER + method, (Role.VALIDATOR,)) for method in ("CompareMirror", "StreamBatch", "TakeOver")),
+    *((LEDGER + method, (Role.GATEWAY,)) for method in ("StreamExcerpt", "ListReadings", "ReportAlerts")),
     (SUBMIT, (Role.VALIDATOR, Role.COORDINATOR, Role.GATEWAY)),
     (LEDGER, _ALL),
     ("/grpc.health.v1.Health/", _ALL),
@@ -185,6 +187,8 @@ class Gate(grpc.aio.ServerInterceptor):
         self._lines = Bucket(_LINES_PER_S, _LINES_BURST)
         self._unlogged = 0
         self._held_bytes: Counter[bytes] = Counter()
+        self.is_replaced: Callable[[Identity], bool] = lambda identity: False
+        """Returns whether a caller is a peer's old machine, which lacks the peer's new key."""
 
     def authenticate(self, auth: Mapping[str, Any]) -> Identity:
         """Return the caller's identity from the certificate of the connection. Raises PeerRefused."""
@@ -301,6 +305,9 @@ class Gate(grpc.aio.ServerInterceptor):
             raise
         if not any(role in allowed(method) for role in identity.roles):
             reason = f"{identity.name} has the roles {', '.join(identity.roles)}; calling {method} needs another role"
+            await self.refuse(context, grpc.StatusCode.PERMISSION_DENIED, method, peer, reason)
+        if method.startswith(LEDGER) and self.is_replaced(identity):
+            reason = f"{identity.name} has a newer key than this caller; a mirror took over, or the backup is old"
             await self.refuse(context, grpc.StatusCode.PERMISSION_DENIED, method, peer, reason)
         if len(self._callers) > _IDENTITIES_MAX:
             self._callers = {key: caller for key, caller in self._callers.items() if caller.calls}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import aclosing, contextmanager, suppress
 from copy import copy
 from types import TracebackType
 from typing import Any, Self
@@ -178,13 +178,21 @@ class Client:
 
     async def snapshot(self, request: pb.SnapshotRequest) -> AsyncGenerator[bytes, None]:
         """Yield the bytes of an unverified snapshot. Raises CallFailed."""
-        path = access.LEDGER + "StreamSnapshot"
-        ask = self._channel.unary_stream(path, pb.SnapshotRequest.SerializeToString, pb.SnapshotPart.FromString)
+        async with aclosing(self.replies("StreamSnapshot", request)) as parts:
+            async for part in parts:
+                yield part.data
+
+    async def replies(self, method: str, request: Message) -> AsyncGenerator[Any, None]:
+        """Call a method of the service Ledger that answers with a stream. Raises CallFailed."""
+        reply = getattr(pb, _METHODS[method].output_type.name)
+        ask = self._current_channel().unary_stream(
+            access.LEDGER + method, type(request).SerializeToString, reply.FromString
+        )
         call = ask(request)
         try:
             with self._reporting_failures():
                 async for part in call:
-                    yield part.data
+                    yield part
         finally:
             call.cancel()
 

@@ -171,6 +171,11 @@ class Transport:
         self._dialing: dict[bytes, asyncio.Task[None]] = {}
         self._delays_s: Mapping[str, float] = {}
         self.traffic = Traffic()
+        gate.is_replaced = self._is_replaced
+
+    def _is_replaced(self, identity: Identity) -> bool:
+        link = self.links.get(identity.keys[0])
+        return link is not None and not link.accepts(identity)
 
     def start(self, chains: Mapping[bytes, Chain]) -> None:
         """Start to dial the peers whose public keys sort after this node's key."""

@@ -11,6 +11,7 @@ tls/authority.pem, tls/revoked.pem
 chains/<name>/genesis.json, ledger.sqlite, consensus.journal, sign.guard, batches.sqlite, index.sqlite,
                                 escrow.sqlite
 gateway/<name>/                 the keys of meters, and the data of `gridaccord gateway`
+mirror.json                     the address of the node's mirror: `mirror_files.MirrorNote`
 last-backup.txt                 the time of the last complete backup, for the metrics
 """
 
@@ -134,14 +135,18 @@ class NodeSettings(Strict):
     then reads those chains only from there, and lets that node sign its transactions for them. A run sets this key."""
     retain_days: Annotated[int, Field(ge=0, strict=True)] | None = None
     """Erase the blocks that are older than this many whole UTC days. Without this key, the node keeps all blocks."""
+    mirror_of: str = ""
+    """HOST:PORT of the node whose mirror this folder is, or empty. `restore --mirror` sets it; `recover` removes it."""
 
-    _dump = without_unused("executes_followed", "follows_own_node", "retain_days")
+    _dump = without_unused("executes_followed", "follows_own_node", "retain_days", "mirror_of")
 
     @model_validator(mode="after")
     def _check_chains(self) -> Self:
         both = {chain.name for chain in self.chains} & {chain.name for chain in self.follows}
         if self.follows_own_node and not is_address(self.follows_own_node):
             raise ValueError("follows_own_node is not a host with a port; write it like node.example.org:7101")
+        if self.mirror_of and not is_address(self.mirror_of):
+            raise ValueError("mirror_of is not a host with a port; write it like node.example.org:7101")
         if both:
             raise ValueError(f"chain {min(both)} is listed under both chains and follows; remove one")
         return self

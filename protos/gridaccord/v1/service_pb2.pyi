@@ -6,6 +6,109 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class ExcerptRequest(_message.Message):
+    __slots__ = ("chain_id",)
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ...) -> None: ...
+
+class ExcerptPart(_message.Message):
+    __slots__ = ("keys", "values", "deleted_keys", "header", "first_height", "public_key")
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    DELETED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    FIRST_HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    values: _containers.RepeatedScalarFieldContainer[bytes]
+    deleted_keys: _containers.RepeatedScalarFieldContainer[bytes]
+    header: bytes
+    first_height: int
+    public_key: bytes
+    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[bytes]] = ..., deleted_keys: _Optional[_Iterable[bytes]] = ..., header: _Optional[bytes] = ..., first_height: _Optional[int] = ..., public_key: _Optional[bytes] = ...) -> None: ...
+
+class ReadingsRequest(_message.Message):
+    __slots__ = ("chain_id", "devices", "starts_s")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FIELD_NUMBER: _ClassVar[int]
+    STARTS_S_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    devices: _containers.RepeatedScalarFieldContainer[str]
+    starts_s: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, chain_id: _Optional[bytes] = ..., devices: _Optional[_Iterable[str]] = ..., starts_s: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ReadingsReply(_message.Message):
+    __slots__ = ("columns",)
+    COLUMNS_FIELD_NUMBER: _ClassVar[int]
+    columns: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, columns: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class AlertsReport(_message.Message):
+    __slots__ = ("chain_id", "content")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    content: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ..., content: _Optional[bytes] = ...) -> None: ...
+
+class AlertsReceipt(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class MirrorRequest(_message.Message):
+    __slots__ = ("address", "lag_ms", "digests")
+    class DigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    lag_ms: int
+    digests: _containers.ScalarMap[str, bytes]
+    def __init__(self, address: _Optional[str] = ..., lag_ms: _Optional[int] = ..., digests: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+
+class MirrorReply(_message.Message):
+    __slots__ = ("heights", "settings", "differing", "files")
+    class HeightsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class FilesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    HEIGHTS_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    DIFFERING_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    heights: _containers.ScalarMap[str, int]
+    settings: str
+    differing: _containers.RepeatedScalarFieldContainer[str]
+    files: _containers.ScalarMap[str, bytes]
+    def __init__(self, heights: _Optional[_Mapping[str, int]] = ..., settings: _Optional[str] = ..., differing: _Optional[_Iterable[str]] = ..., files: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+
+class TakeOverRequest(_message.Message):
+    __slots__ = ("address",)
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    def __init__(self, address: _Optional[str] = ...) -> None: ...
+
+class TakeOverReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class SignRequest(_message.Message):
     __slots__ = ("chain_id", "transaction")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
@@ -159,14 +262,16 @@ class BatchPart(_message.Message):
     def __init__(self, chain_id: _Optional[bytes] = ..., root: _Optional[bytes] = ..., size: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
 
 class ReadingsPart(_message.Message):
-    __slots__ = ("chain_id", "size", "data")
+    __slots__ = ("chain_id", "size", "data", "signature")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     chain_id: bytes
     size: int
     data: bytes
-    def __init__(self, chain_id: _Optional[bytes] = ..., size: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
+    signature: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ..., size: _Optional[int] = ..., data: _Optional[bytes] = ..., signature: _Optional[bytes] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("chain_id", "transaction", "wait", "force")

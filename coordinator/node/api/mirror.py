@@ -1,0 +1,133 @@
+"""The work of a mirror beside following its chains: it compares itself with its node, and takes up changed files."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from coordinator.ledger.storage.sign_guard import SignGuard
+from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.between.following import FollowedChain
+from coordinator.node.network.access import Trust
+from coordinator.node.network.client import client_of
+from coordinator.node.setup.certificates import write_private
+from coordinator.node.setup.errors import ServiceError
+from coordinator.node.setup.home import Home, NodeSettings, PeerSettings
+from coordinator.node.setup.members import MEMBER, Member, write_settings
+from coordinator.node.setup.mirror_files import REMAKE, is_copied, read_note, shared_digests, write_note
+from coordinator.runtime import runtime
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
+from gridaccord_base.text import some_of
+from protos.gridaccord.v1 import service_pb2 as pb
+
+COMPARE_S = 5.0
+LAG_S = 30.0
+"""A mirror lags if it may lack a block that is this old."""
+_SHARED_SETTINGS = ("chains", "follows", "peers", "retain_days")
+
+
+@contextmanager
+def held_guards(home: Home, first_key: bytes) -> Iterator[None]:
+    """Lock the sign guards of a mirror, as a validator does. Raises StoreError if another program has the folder."""
+    with ExitStack() as guards:
+        for chain in home.settings.chains if home.settings.mirror_of else ():
+            if (path := home.chain_folder(chain.name) / "sign.guard").exists():
+                guards.enter_context(SignGuard(path, home.genesis(chain.name).chain_id, first_key))
+        yield
+
+
+def mirror_lag_alerts(lag_s: float, mirror: str, remedy: str) -> Iterator[Alert]:
+    """Yield the alert about a mirror that lags. Both the mirror and its node show it."""
+    if lag_s > LAG_S:
+        yield Alert(Kind.MIRROR, f"{mirror} may lack the blocks of the last {lag_s:,.0f} s: {remedy}", "lag")
+
+
+class Mirror:
+    """Compares the `chains` and the folder of a mirror with those of its `node`."""
+
+    def __init__(self, home: Home, node: PeerSettings, chains: Mapping[bytes, FollowedChain], trust: Trust) -> None:
+        """Raises ConfigurationError."""
+        self._home = home
+        self._node = node
+        self._chains = chains
+        self._trust = trust
+        self._address = read_settings(home.path / MEMBER, Member).address
+        self._note = read_note(home.path)
+        if self._note.former_key:
+            raise ConfigurationError(f"{home.path}: this mirror's promotion has begun; repeat `gridaccord recover`")
+        self._complete_s: float | None = None
+        """The last time up to which the mirror surely has all blocks of the node."""
+        self._awaited: tuple[float, Mapping[str, int]] | None = None
+        """A time, and the node's heights at that time, which the mirror has not reached yet."""
+        self._problem = ""
+
+    @property
+    def lag_s(self) -> float:
+        """The age of the oldest block that the mirror may lack."""
+        if self._complete_s is not None:
+            return runtime().monotonic_s() - self._complete_s
+        oldest_ms = min((chain.durable_state.header.time_ms for chain in self._chains.values()), default=0)
+        return runtime().time_s() - oldest_ms / 1000
+
+    def alerts(self) -> Iterator[Alert]:
+        """Yield the alerts about a lag, and about files that a promotion would lack."""
+        faults = (f"{chain.genesis.name}, {chain.fault}; {REMAKE}" for chain in self._chains.values() if chain.fault)
+        remedy = self._problem or next(faults, f"see `source left` in its log; if the node erased the blocks, {REMAKE}")
+        yield from mirror_lag_alerts(self.lag_s, "this mirror", remedy)
+        if outdated := self._note.outdated:
+            yield Alert(Kind.MIRROR, f"this mirror lacks the node's {some_of(outdated)}: {REMAKE}", "files")
+
+    async def run(self) -> None:
+        """Compare until cancelled."""
+        while True:
+            try:
+                await self._compare()
+                self._problem = ""
+            except (ServiceError, OSError, ValueError) as error:
+                self._problem = f"check its node ({error}); if that is lost, run `gridaccord recover` here"
+            await asyncio.sleep(COMPARE_S)
+
+    async def _compare(self) -> None:
+        self._note_progress()
+        digests = await asyncio.to_thread(shared_digests, self._home.path)
+        asked_s = runtime().monotonic_s()
+        request = pb.MirrorRequest(address=self._address, lag_ms=max(0, round(1000 * self.lag_s)), digests=digests)
+        async with client_of(self._node, self._trust) as client:
+            reply: pb.MirrorReply = await client.call("CompareMirror", request)
+        self._awaited = self._awaited or (asked_s, reply.heights)
+        self._note_progress()
+        copied = {name: content for name, content in reply.files.items() if is_copied(name)}
+        for name, content in copied.items():
+            await asyncio.to_thread(_install, self._home.path / name, content)
+        if (outdated := tuple(sorted({*reply.differing} - {*copied}))) != self._note.outdated:
+            self._note = replace(self._note, outdated=outdated)
+            write_note(self._home.path, self._note)
+        if not any(map(is_copied, outdated)):  # A new chain needs all its files first.
+            self._take_settings(NodeSettings.model_validate_json(reply.settings))
+
+    def _note_progress(self) -> None:
+        own = {chain.genesis.name: chain.durable_state.header.height for chain in self._chains.values()}
+        has_fault = any(chain.fault for chain in self._chains.values())
+        if self._awaited and not has_fault:
+            asked_s, heights = self._awaited
+            if all(own.get(name, 0) >= height for name, height in heights.items()):
+                self._complete_s = asked_s
+                self._awaited = None
+
+    def _take_settings(self, wanted: NodeSettings) -> None:
+        self._home = self._home.refreshed()
+        settings = self._home.settings
+        changed = settings.model_copy(update={key: getattr(wanted, key) for key in _SHARED_SETTINGS})
+        if changed != settings:
+            write_settings(self._home.path / "node.yaml", changed)
+
+
+def _install(path: Path, content: bytes) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    unfinished = path.with_name(f"{path.name}.new")
+    write_private(unfinished, content)
+    unfinished.replace(path)

@@ -1,0 +1,89 @@
+"""The files that tie a node to its mirror: the note that each of them keeps, and the files that both must share.
+
+A mirror is a copy of a node's folder on a second site, with `mirror_of` in its `node.yaml`. It stores all blocks and
+readings, but signs nothing until `gridaccord recover` promotes it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from dataclasses import asdict, dataclass
+from functools import lru_cache
+from pathlib import Path
+
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.credential_files import Stamp, change_stamp
+from coordinator.node.setup.home import NodeSettings
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.json_text import json_text
+from gridaccord_base.stamps import Format
+
+NOTE = "mirror.json"
+REMAKE = "make the mirror anew from a new backup"
+_FORMAT = Format("mirror")
+_PART = r"[^/.\0][^/\0]*"
+_COPIED = re.compile(
+    rf"chains/{_PART}/({_PART}\.json|region\.secret|(equivalents|terms)(/{_PART})+)(?<!\.new)"
+    r"|tls/(authority|revoked)\.pem|gateway-key/authority\.pem"
+)
+_COMPARED = re.compile(rf"keys/{_PART}\.key")
+"""Private keys never cross the network. The mirror only notices that they have changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorNote:
+    """The content of `mirror.json`. A node uses the first two fields, and a mirror the others."""
+
+    address: str = ""
+    is_promoted: bool = False
+    """True once the node has seen that its mirror has taken over. The node then never starts again."""
+    outdated: tuple[str, ...] = ()
+    """The files that differed from those of the node at the last comparison."""
+    former_key: str = ""
+    """The validator key from before a promotion that is under way."""
+
+
+def read_note(home: Path) -> MirrorNote:
+    """Return a folder's note, which is empty if there is no file. Raises GridAccordError."""
+    path = home / NOTE
+    if not path.exists():
+        return MirrorNote()
+    try:
+        content = _FORMAT.read_json(path)
+        outdated = tuple(map(str, content["outdated"]))
+        return MirrorNote(str(content["address"]), bool(content["is_promoted"]), outdated, str(content["former_key"]))
+    except (OSError, ValueError, KeyError, TypeError):
+        raise ConfigurationError(f"{path}: cannot be read; delete it, unless a mirror has taken over") from None
+
+
+def write_note(home: Path, note: MirrorNote) -> None:
+    replace_file(home / NOTE, json_text(_FORMAT.stamped(asdict(note))).encode())
+
+
+def running_settings(settings: NodeSettings) -> NodeSettings:
+    """Return the settings with which a node runs. A mirror only follows the chains that its node validates."""
+    if not settings.mirror_of:
+        return settings
+    return settings.model_copy(update={"chains": (), "follows": (*settings.chains, *settings.follows), "parties": ""})
+
+
+def is_copied(name: str) -> bool:
+    """Return whether a mirror takes the file with this relative path from its node."""
+    return _COPIED.fullmatch(name) is not None
+
+
+def shared_digests(home: Path) -> dict[str, bytes]:
+    """Return the SHA-256 of each file that a node and its mirror must share, by its relative path. Raises OSError."""
+    paths = (*home.glob("*/*.*"), *home.glob("chains/*/*.*"), *home.glob("chains/*/*/**/*"))
+    by_name = {path.relative_to(home).as_posix(): path for path in paths}
+    return {
+        name: _digest(path, change_stamp(path))
+        for name, path in sorted(by_name.items())
+        if (is_copied(name) or _COMPARED.fullmatch(name)) and path.is_file()
+    }
+
+
+@lru_cache(maxsize=4096)
+def _digest(path: Path, stamp: Stamp) -> bytes:
+    return hashlib.sha256(path.read_bytes()).digest()

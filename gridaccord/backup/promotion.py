@@ -1,0 +1,126 @@
+"""Promotes a mirror to its organization's node. `coordinator.node.api.own_mirror` says why that is safe.
+
+Each step of a promotion looks whether it is done, so a repeated command continues an interrupted promotion.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+
+from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.storage.keys import extend_ring, load_key, load_ring, token_of
+from coordinator.ledger.storage.sign_guard import SignGuard
+from coordinator.ledger.storage.store import Store
+from coordinator.node.api.own_mirror import same_member
+from coordinator.node.network.access import Trust
+from coordinator.node.network.client import client_of, statuses_of
+from coordinator.node.setup.certificates import CERTIFICATE_DAYS, can_certify_itself, renew_own
+from coordinator.node.setup.errors import ServiceError
+from coordinator.node.setup.home import Home, PeerSettings
+from coordinator.node.setup.identity import read_identity
+from coordinator.node.setup.members import MEMBER, Member, rewrite_member, write_settings
+from coordinator.node.setup.mirror_files import NOTE, read_note, write_note
+from coordinator.runtime import runtime
+from gridaccord.backup.folder import GUARD, JOURNAL, LEDGER, SETTINGS, BackupError
+from gridaccord.backup.losses import describe_loss
+from gridaccord.backup.restoring import demand_rejoin
+from gridaccord_base.settings import read_settings
+from gridaccord_base.text import some_of
+from protos.gridaccord.v1 import service_pb2 as pb
+
+_ANSWER_S = 5.0
+
+
+class Promotion:
+    """The promotion of a stopped mirror. The caller holds its guards. Methods raise GridAccordError or OSError."""
+
+    def __init__(self, home: Home, without: Collection[str]) -> None:
+        """The promotion does not wait for the members that are named in `without`."""
+        self._home = home
+        self._note = read_note(home.path)
+        names = sorted(peer.name for peer in home.settings.peers)
+        for name in sorted({*without} - {*names}):
+            raise BackupError(f"--without {name}: no other member has this name; choose from: {', '.join(names)}")
+        self._unfenced = [peer for peer in home.settings.peers if peer.name not in without]
+        self.losses: dict[str, tuple[str, ...]] = {}
+        """For each chain that no other validator has, the consequences of going on from the mirror's ledger."""
+        for chain in home.settings.chains:
+            with Store.open(home.chain_folder(chain.name) / LEDGER, read_only=True) as store:
+                if len(committee(store.state.view, CURRENT).members) == 1:
+                    self.losses[chain.name] = describe_loss(home, store, ())
+
+    def check_node_is_off(self) -> None:
+        """Raise BackupError if the node still answers. A promotion would drop its newest blocks for nothing."""
+        address = self._home.settings.mirror_of
+        node = same_member(self._home, load_ring(self._home.validator_key).first_key, address)
+        if asyncio.run(statuses_of([node], Trust(self._home))):
+            raise BackupError(f"{self._home.path}: the node at {address} still runs; stop it before the promotion")
+
+    def lost_files(self) -> Iterator[str]:
+        """Say what else the mirror lacks."""
+        yield "not mirrored: newer --key names; check a payment with `gridaccord outcome` before you repeat it"
+        if self._note.outdated:
+            yield f"not mirrored: the node's {some_of(self._note.outdated)}; copy them from a newer backup"
+
+    def advance(self) -> str:
+        """Shut the old machine out. Return what the promotion waits for, or an empty text when the mirror may go on."""
+        if not self._certify_new_key():
+            steps = "send this file to the certificate authority, and install its answer with `gridaccord tls install`"
+            return f"waiting for a certificate with the new key in {self._home.path / MEMBER}; {steps}"
+        if refusals := asyncio.run(self._fence()):
+            remedy = "their nodes must run; to go on without a member, give --without NAME"
+            return f"waiting until all members refuse the old machine ({'; '.join(refusals)}); {remedy}"
+        return ""
+
+    def _certify_new_key(self) -> bool:
+        """Create a validator key that the old machine lacks. Return whether the node's certificate names it."""
+        home = self._home
+        newest = load_key(home.validator_key)
+        if not self._note.former_key:
+            self._note = replace(self._note, former_key=newest.public_key.hex())
+            write_note(home.path, self._note)
+        if newest.public_key.hex() == self._note.former_key:
+            extend_ring(home.validator_key, token_of(newest))
+        new_key = load_key(home.validator_key).public_key
+        if read_settings(home.path / MEMBER, Member).validator_key != new_key.hex():
+            rewrite_member(home, home.path / "keys" / "participant.key")
+        if self._certified_key() != new_key and can_certify_itself(home.path):
+            renew_own(home.path, runtime().utc_now(), CERTIFICATE_DAYS)
+        return self._certified_key() == new_key
+
+    def _certified_key(self) -> bytes:
+        credentials = self._home.credentials()
+        return read_identity(credentials.certificate, credentials.authority).public_key
+
+    async def _fence(self) -> Sequence[str]:
+        """Tell the members of the new key and address. Return a line about each one that has not confirmed them."""
+        trust = Trust(self._home)
+        request = pb.TakeOverRequest(address=read_settings(self._home.path / MEMBER, Member).address)
+        refusals = {}
+
+        async def tell(peer: PeerSettings) -> None:
+            try:
+                async with client_of(peer, trust) as client:
+                    await client.call("TakeOver", request, _ANSWER_S)
+            except (ServiceError, ValueError) as error:
+                refusals[peer] = f"{peer.name} at {str(error).partition(';')[0]}"
+
+        await asyncio.gather(*map(tell, self._unfenced))
+        self._unfenced = [peer for peer in self._unfenced if peer in refusals]
+        return [refusals[peer] for peer in self._unfenced]
+
+    def finish(self) -> Home:
+        """Make the folder a node's. Like a restored node, it has forgotten its votes, and must rejoin or recover."""
+        home = self._home
+        key = load_ring(home.validator_key).first_key
+        for chain in home.settings.chains:
+            folder = home.chain_folder(chain.name)
+            chain_id = home.genesis(chain.name).chain_id
+            demand_rejoin(folder / JOURNAL, chain_id, key)
+            if not (folder / GUARD).exists():  # The node has gained this seat since the mirror was made.
+                SignGuard.create(folder / GUARD, chain_id, key).close()
+        write_settings(home.path / SETTINGS, home.settings.model_copy(update={"mirror_of": ""}))
+        (home.path / NOTE).unlink()
+        return Home(home.path)
