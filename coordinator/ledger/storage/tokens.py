@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote
@@ -18,6 +19,7 @@ from urllib.parse import quote, unquote
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import KeyFileError
 from coordinator.ledger.storage.files import is_private
+from gridaccord_base.time_limit import Hangs, TimeLimit
 
 SCHEME = "pkcs11:"
 PROBED_BYTES = 2**20
@@ -34,6 +36,8 @@ _sessions: dict[tuple[str, bytes], Any] = {}
 """The session for each module and token's serial number. A process can log in to a token only once."""
 _refused_pins: set[tuple[Token, str]] = set()
 """A token locks itself after a few wrong PINs, so a process tries each only once."""
+SIGNING = TimeLimit(86_400.0)
+"""A command may wait for a slow token. A node lowers this limit, because it signs in its event loop."""
 
 
 class TokenAway(KeyFileError):
@@ -143,7 +147,11 @@ class TokenSigner:
             key = session.get_key(pkcs11.ObjectClass.PRIVATE_KEY, id=self.public_key)
             return bytes(key.sign(message, mechanism=pkcs11.Mechanism.EDDSA))
 
-        signature = self.token.call(work)
+        try:
+            signature = SIGNING.call(partial(self.token.call, work))
+        except Hangs:
+            problem = f"the PKCS#11 token {self.token.label} has not answered for {SIGNING.limit_s:.0f} s"
+            raise TokenAway(f"{problem}; check {self.token.module} and its device") from None
         if not Ed25519Scheme().verify(self.public_key, message, signature):
             raise TokenAway(f"the PKCS#11 token {self.token.label} signs wrongly; restore its keys")
         return signature
