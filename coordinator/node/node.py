@@ -10,8 +10,8 @@ import asyncio
 import datetime
 import resource
 import signal
-from collections.abc import Coroutine, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from wsgiref.simple_server import WSGIServer
@@ -28,10 +28,10 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.errors import Flaw, GenesisError, KeyFileError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_ring
-from coordinator.ledger.storage.tokens import TokenAway
+from coordinator.ledger.storage.tokens import SIGNING, TokenAway
+from coordinator.node.api.advice import Adviser
 from coordinator.node.api.alerts import (
     Alert,
-    AlertReporter,
     Kind,
     alerts,
     certificate_alerts,
@@ -45,8 +45,10 @@ from coordinator.node.api.clock_alerts import with_clock_alert
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.feeder_alerts import feeder_alerts, parent_alerts
 from coordinator.node.api.gateway_alerts import gateway_alerts
+from coordinator.node.api.health import Health
 from coordinator.node.api.member_alerts import (
     AbsentPeers,
+    MutePeers,
     RefusedOffers,
     SilentSeats,
     conviction_alerts,
@@ -65,7 +67,7 @@ from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerServ
 from coordinator.node.api.standby import RETRY_S, wait_for_token
 from coordinator.node.api.stuck_alerts import stuck_alerts
 from coordinator.node.api.upkeep_metrics import show_upkeep
-from coordinator.node.between.catching_up import CatchUp
+from coordinator.node.between.catching_up import CatchUp, is_old
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
 from coordinator.node.between.interregional import Interregional
@@ -111,6 +113,10 @@ _FILES_MIN = _CONNECTIONS_MAX + 512
 _SHARED_SIGNATURES = 2**11
 """The chains of a node share this many recent signatures. Each region checks the same certificates of the hub."""
 _WATCH_S = 1.0
+_READERS_S = 5.0
+"""Alerts and health wait no longer for the threads that read the ledgers."""
+_TOKEN_S = 10.0
+"""A token that takes longer counts as away. A signature takes milliseconds."""
 _GRACE_S = 1.0
 _HANDSHAKE_S = 5.0
 _QUEUED_CALL_S = 30.0
@@ -149,15 +155,21 @@ def logged_failure(log: Log) -> Iterator[None]:
         raise
 
 
-async def serve_folder(path: Path, log: Log, force_rejoin: bool = False) -> None:
-    """Run a folder's node until SIGTERM or SIGINT, and open it anew for other chains or keys, or an earlier time."""
+async def serve_folder(
+    path: Path, log: Log, force_rejoin: bool = False, show_more: Callable[[NodeMetrics, Home], None] | None = None
+) -> None:
+    """Run a folder's node until SIGTERM or SIGINT, and open it anew for other chains or keys, or an earlier time.
+
+    If the node has a metrics page, `show_more` may add figures that the packages above this one compute.
+    """
+    SIGNING.limit_s = _TOKEN_S
     stopping = _stop_signal()
     while not stopping.is_set():
         with logged_failure(log):
             await wait_for_token(Home(path), log, _server_options(), stopping)
             if stopping.is_set():
                 return
-            node = Node(Home(path), log, ends_with_its_chains=True, checks_clock=True)
+            node = Node(Home(path), log, ends_with_its_chains=True, checks_clock=True, show_more=show_more)
         try:
             await node.run(force_rejoin, stopping)
         except* TokenAway:
@@ -196,6 +208,7 @@ class Node:
         watch_s: float = _WATCH_S,
         syncs_votes: bool = True,
         checks_clock: bool = False,
+        show_more: Callable[[NodeMetrics, Home], None] | None = None,
     ) -> None:
         """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change.
 
@@ -215,6 +228,8 @@ class Node:
         self._trust = Trust(home)
         ring = load_ring(home.validator_key)
         self._metrics = NodeMetrics()
+        if show_more is not None and settings.metrics:
+            show_more(self._metrics, home)
         own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
         try:
             self._trust.check(own)
@@ -237,7 +252,9 @@ class Node:
         self._readers: dict[bytes, Queries] = {}
         self._intakes: dict[bytes, BatchIntake] = {}
         self._absent_peers = AbsentPeers()
+        self._mute_peers = MutePeers()
         self._silent_seats = SilentSeats(*own.keys)
+        self._adviser = Adviser(own.keys)
         self._refused_offers: list[RefusedOffers] = []
         self._carriers: dict[bytes, Carrier] = {}
         for chain in settings.chains:
@@ -296,6 +313,9 @@ class Node:
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent, scheme
         )
         self._health = health.aio.HealthServicer()
+        self._own_health = Health(
+            self._metrics, self._log, [home.chain_folder(one.genesis.name) for one in self._chains]
+        )
         self._party_server: grpc.aio.Server | None = None
         self._page: WSGIServer | None = None
         self._unusable_files: list[Alert] = []
@@ -369,13 +389,20 @@ class Node:
             stopping = _stop_signal()
         with logged_failure(self._log), held_guards(self._home, self._signer.first_key):
             allow_files(_FILES_MIN)
-            await self._serve(force_rejoin, stopping)
+            try:
+                # If a second copy of the node has the port, the lock of the ledgers gives the clearer error.
+                with suppress(OSError):
+                    self._open_page()
+                await self._serve(force_rejoin, stopping)
+            finally:
+                await asyncio.to_thread(self._close_page)
         self._log.info("stopped")
 
     async def _serve(self, force_rejoin: bool, stopping: asyncio.Event) -> None:
         server = await self._open(force_rejoin)
         try:
-            await self._work(stopping)
+            with self._own_health.watched():
+                await self._work(stopping)
         finally:
             await self._transport.stop()
             await server.stop(_GRACE_S)
@@ -390,10 +417,16 @@ class Node:
                 await chain.close()
         await asyncio.to_thread(self._catch_up.install)
 
+    def _open_page(self) -> None:
+        if self._settings.metrics and self._page is None:
+            self._page = metrics_page(self._settings.metrics, self._metrics.registry, self._own_health.probes)
+            show_upkeep(self._metrics, self._home, self._trust)
+
     def _close_page(self) -> None:
         if self._page is not None:
             self._page.shutdown()
             self._page.server_close()
+            self._page = None
 
     async def _open(self, force_rejoin: bool) -> grpc.aio.Server:
         await self._own_mirror.check()
@@ -418,10 +451,11 @@ class Node:
             self._interregional.readers,
             self._intakes,
             self._transport,
-            lambda: [alert.text for alert in self._alerts()],
+            lambda: [(alert.text, self._own_health.reporter.details(alert)) for alert in self._alerts()],
             self._gate.authenticate,
             self._interregional.is_restoring,
             self._interregional.uncleared,
+            self._adviser.advice,
         )
         parties = PartyService(
             self._signer.public_key, self._hosts, self._readers, ledger, self._signer.public_keys[:-1]
@@ -443,9 +477,7 @@ class Node:
         if self._settings.parties:
             self._party_server = await parties.listen(self._settings.parties, self._trust, letters.handler())
         await server.start()
-        if self._settings.metrics:
-            show_upkeep(self._metrics, self._home, self._trust)
-            self._page = metrics_page(self._settings.metrics, self._metrics.registry)
+        self._open_page()
         mailboxes = {
             channel: UnderRecentKeys(mailbox, self._transport.keys_of)
             for channel, mailbox in self._interregional.mailboxes.items()
@@ -469,6 +501,7 @@ class Node:
             mirror = self._mirror
             services.append(mirror.run() if mirror else self._seats.run(self._hosts.values(), self._followed.values()))
             services.append(self._catch_up.run(self._peers))
+            services.append(self._adviser.run(self._hosts.values(), self._peers, self._trust))
         if days := self._settings.retain_days:
             services += (retain(chain, self._chains, days, self._is_restoring, self._log) for chain in self._chains)
         tasks = [asyncio.create_task(service) for service in (*services, self._must_reopen.wait())]
@@ -506,15 +539,25 @@ class Node:
 
     async def _watch(self) -> None:
         """Regularly reload changed certificates and peers, and update alerts, health and metrics."""
-        reporter = AlertReporter(self._metrics, self._log)
         while True:
             self._reload_files()
             self._transport.check_sessions()
             if self._checks_clock:
                 self._watch_clock()
-            reporter.report(self._alerts())
-            await self._update_status(list(self._hosts.values()))
+            healthy = {chain.genesis.name: chain.is_healthy for chain in self._chains}
+            self._own_health.publish(self._alerts(), healthy, list(self._obstacles()))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_READERS_S):
+                    await self._update_status(list(self._hosts.values()))
             await asyncio.sleep(self._watch_s)
+
+    def _obstacles(self) -> Iterator[str]:
+        """Yield the reasons why clients should call another node."""
+        for chain in self._chains:
+            if not chain.is_healthy:
+                yield f"chain {chain.genesis.name}: {self._adviser.advice(chain).text or 'no new blocks'}"
+            elif is_old(chain) or self._interregional.is_restoring(chain.genesis.chain_id):
+                yield f"chain {chain.genesis.name}: catching up"
 
     def _watch_clock(self) -> None:
         if any(host.is_ahead_of_clock for host in self._hosts.values()):
@@ -578,6 +621,7 @@ class Node:
     def _alerts(self) -> list[Alert]:
         now = runtime().utc_now()
         current = [
+            *self._own_health.disk_alerts(),
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
             *self._member_alerts(now),
@@ -589,6 +633,9 @@ class Node:
             *self._feeder_alerts(),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]
+        # The ledger of a newcomer is old, so it says nothing about today's schedules.
+        awaited = {host.genesis.name for host in self._hosts.values() if self._adviser.advice(host).awaits_seat}
+        current = [alert for alert in current if alert.kind is not Kind.NO_SCHEDULE or alert.subject not in awaited]
         current = self._causes.without_consequences(current, self._hosts.values())
         return with_clock_alert(current, self._clock_check, self._hosts.values(), now)
 
@@ -620,6 +667,7 @@ class Node:
         absent = [link for link in links if link.session is None]
         obstacles = {link.peer.name: link.obstacle for link in absent}
         yield from self._absent_peers.alerts(obstacles.keys(), now, obstacles)
+        yield from self._mute_peers.alerts(self._hosts.values(), links, now)
         yield from self._silent_seats.alerts(self._hosts.values(), now)
         for refused in self._refused_offers:
             yield from refused.alerts(now)
@@ -643,24 +691,23 @@ class Node:
         for host in hosts:
             name, status = host.genesis.name, host.core.status
             await self._health.set(name, serving if host.is_healthy else failing)
-            metrics.healthy.labels(name).set(host.is_healthy)
+            metrics.awaits_seat.labels(name).set(self._adviser.advice(host).awaits_seat)
             metrics.view.labels(name).set(status.view)
             metrics.epoch.labels(name).set(status.epoch)
             metrics.waiting.labels(name).set(len(host.mempool))
         for chain in self._followed.values():
             name, header = chain.genesis.name, chain.durable_state.header
             await self._health.set(name, serving if chain.is_healthy else failing)
-            metrics.healthy.labels(name).set(chain.is_healthy)
             metrics.epoch.labels(name).set(header.epoch)
             metrics.sources.labels(name).set(len(chain.sources))
         chains: dict[bytes, ChainHost | FollowedChain] = {**self._hosts, **self._followed}
+        await self._health.set("", serving if all(chain.is_healthy for chain in chains.values()) else failing)
         for chain_id, reader in self._interregional.readers.items():
             found = pb.ChainStatus()
             await reader.fill_status(found, chains[chain_id].durable_state.header.state_root)
             metrics.set_settlements(chains[chain_id].genesis.name, found)
             money_of(chains[chain_id]).show(metrics, self._settings.organization)
         self._interregional.show(metrics)
-        await self._health.set("", serving if all(chain.is_healthy for chain in chains.values()) else failing)
         for link in self._transport.links.values():
             metrics.connected.labels(link.peer.name).set(link.session is not None)
             metrics.queued.labels(link.peer.name).set(len(link.outbox))

@@ -3,6 +3,7 @@
 ledgers      finds the ledgers, and opens them briefly while a node writes to them
 flows        the scheduled flows between regions
 market       prices, flows and settlements, for everybody
+grid         the grid now: prices, gates, tie-lines, set points and meters
 blocks       a block with the proof that it is final, for everybody
 formula_words  a tariff's formula in words
 tariffs      tariffs in words

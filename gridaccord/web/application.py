@@ -32,6 +32,7 @@ from gridaccord.operation.serving.limits import Limits
 from gridaccord.operation.serving.replies import json_reply
 from gridaccord.web import blocks, operators
 from gridaccord.web.customers import Customers
+from gridaccord.web.grid import Grid
 from gridaccord.web.holders import Recording
 from gridaccord.web.ledgers import Folder
 from gridaccord.web.market import Market
@@ -133,6 +134,7 @@ class Site:
         self._writer, self._places_to_record = ThreadPoolExecutor(1, "consent"), asyncio.Semaphore(8)
         self._public, self._private = Share(self._thread, 0.05), Share(self._thread, 0.25)
         self._market, self._customers = Market(folder), Customers(folder)
+        self._grid = Grid(folder)
         self._clients: LRUCache[str, Bucket] = LRUCache(4096)
         self._recent_market, self._recent_status = _Recent(self._market_now), _Recent(self._status_now)
         routes = [
@@ -181,8 +183,11 @@ class Site:
         return document | {"audience": self._customers.audience.hex(), "now_ms": time.time_ns() // 10**6}
 
     async def _status_now(self) -> object:
-        metering = await asyncio.get_running_loop().run_in_executor(self._thread, operators.metering, self._folder)
-        return metering | await operators.health(self._folder)
+        def read_ledgers() -> dict[str, object]:
+            return operators.metering(self._folder) | {"grid": self._grid.document(time.time())}
+
+        stored = await asyncio.get_running_loop().run_in_executor(self._thread, read_ledgers)
+        return stored | await operators.health(self._folder)
 
     async def _block_by_hash(self, request: Request) -> Response:
         return json_reply(await self._public.run(blocks.block_by_hash, self._folder, request.path_params["digest"]))

@@ -16,8 +16,8 @@ function showChosen() {
     return tile(area(region), number(price, 2), unit, alone ? `${period}; cleared alone` : period, alone);
   }), one.borders.length ? tile("Trade between regions", number(sum(one.borders.map((border) => Math.abs(border.mw))) * power.factor, 1), power.unit, period) : []);
   const rows = one.borders.map((border) => [
-    pairOf(border.mw < 0 ? { from: border.to, to: border.from } : border), number(Math.abs(border.mw) * power.factor, 1), number(border.price, 2)]);
-  put("borders", el("h3", {}, period), rows.length ? grid(["Direction", power.unit, `${unit} at the border`], rows, "tnn") : note(one.coupled === false ? "The regions were not coupled." : "This server does not know the flows of this interval."),
+    pairOf(border.mw < 0 ? { from: border.to, to: border.from } : border), number(Math.abs(border.mw) * power.factor, 1), number(border.price, 2), percent(border.loading)]);
+  put("borders", el("h3", {}, period), rows.length ? grid(["Direction", power.unit, `${unit} at the border`, "Fullest line"], rows, "tnnn") : note(one.coupled === false ? "The regions were not coupled." : "This server does not know the flows of this interval."),
     known(one.height) ? note(["The coupling ended in ", blockLink(hubOf().id, one.height, `block ${number(one.height)} of the hub`), "."]) : []);
 }
 

@@ -18,12 +18,9 @@ from coordinator.interval.statements.topics import Interval, claim_nonce, exchan
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import MICRO
-from coordinator.node.setup.home import INTERCONNECTION
-from coordinator.node.setup.interval_files import terms_folder
 from gridaccord.operation.openadr.prices import price_per_mwh
-from gridaccord.web.flows import borders
+from gridaccord.web.flows import borders, interconnection_of
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
-from topology.region_files import read_interconnection
 from topology.regions import Interconnection
 
 INTERVALS, _SETTLEMENTS = 168, 48
@@ -81,8 +78,7 @@ class _Hub:
 
     def _grid(self, ledger: OpenLedger, files: bytes) -> Interconnection | None:
         if self.grids.get(files) is None:
-            file = terms_folder(ledger.path.parent, files) / INTERCONNECTION
-            self.grids[files] = read_interconnection(file) if file.exists() else None
+            self.grids[files] = interconnection_of(ledger, files)
         return self.grids[files]
 
     def _settle(self, event: object, height: int) -> None:

@@ -1,15 +1,84 @@
-// The operator's page: what needs attention first, then the nodes and the meters. The token stays in this tab.
+// The operator's page: the grid first, then the alerts, the money, the nodes and the meters. The token stays in this tab.
 
 // Texts of the node put commands in backticks.
 const withCode = (text) => capital(text).split("`").map((part, at) => (at % 2 ? el("code", {}, part) : part));
 const someOf = (rows, total) => (total > rows.length ? note(`These are the first ${number(rows.length)} of ${number(total)}.`) : []);
 
-function showAlerts(alerts, hasNodes) {
+const clockOf = (seconds, step) => (step % 60 ? `${timeOf(seconds)}:${two(dateOf(seconds).getSeconds())}` : timeOf(seconds));
+const periodOf = ({ start_s, end_s }) => `${dayOf(start_s)} ${clockOf(start_s, end_s - start_s)}–${clockOf(end_s, end_s - start_s)}`;
+// The power of a village is shown in kW.
+function powerUnit(powersW) {
+  const [unit, watts] = powersW.some((powerW) => Math.abs(powerW) >= 1e6) ? ["MW", 1e6] : ["kW", 1e3];
+  return { unit, shown: (powerW) => (known(powerW) ? number(powerW / watts, 2) : null) };
+}
+
+function showMarket({ now_s, regions }) {
+  const price = (region) => (region.is_current
+    ? tile(`Price in ${area(region.name)}`, number(region.price_per_mwh, 2), `${region.asset}/MWh`, periodOf(region.interval))
+    : tile(`Price in ${area(region.name)}`, "–", "", region.interval ? `no schedule since ${when(region.interval.end_s)}` : "no schedule has begun", region.interval));
+  const [next] = regions.filter((region) => known(region.next_gate_s)).sort((first, second) => first.next_gate_s - second.next_gate_s);
+  const gate = ({ next_gate_s, gate_closure_s }) => {
+    const waitS = next_gate_s - now_s;
+    const wait = waitS < 120 ? `${waitS} s` : `${number(Math.floor(waitS / 60))} min`;
+    return tile("Next gate", clockOf(next_gate_s, next_gate_s), `in ${wait}`, `for delivery from ${dayOf(next_gate_s + gate_closure_s)} ${clockOf(next_gate_s + gate_closure_s, next_gate_s + gate_closure_s)}`);
+  };
+  put("market", regions.map(price), next ? gate(next) : []);
+}
+
+// A meter is marked if it misses its set point by more than this share of the larger of the two.
+const NOTICED_DEVIATION = 0.1;
+function showResources({ regions, resources, resources_total }) {
+  const { unit, shown } = powerUnit(resources.flatMap((row) => [row.set_point_w, row.scheduled_w, row.metered_w]));
+  const isOff = (row) => Math.abs(row.deviation_w) > NOTICED_DEVIATION * Math.max(Math.abs(row.scheduled_w), Math.abs(row.metered_w));
+  const deviation = (row) => (known(row.deviation_w) ? el("span", { class: isOff(row) ? "pill bad" : null }, `${row.deviation_w > 0 ? "+" : ""}${shown(row.deviation_w)}`) : null);
+  byId("plants").hidden = !resources.length;
+  put("resources", note(`Power in ${unit}; output is positive. A meter's mean is compared with the set point of the last billed interval.`),
+    el("div", { class: "rows" }, grid(["Resource", "Set point now", "Set point then", "Meter", "Deviation", "Metered interval"], resources.map((row) => [
+      regions.length > 1 ? `${row.name} (${row.region})` : row.name, shown(row.set_point_w) ?? "none", shown(row.scheduled_w),
+      shown(row.metered_w) ?? (row.interval && "no reading"), deviation(row), row.interval && periodOf(row.interval)]), "tnnnnn")),
+    someOf(resources, resources_total));
+}
+
+function showTies(ties) {
+  byId("interchange").hidden = !ties;
+  if (!ties) return;
+  const { unit, shown } = powerUnit(ties.lines.map((line) => line.flow_w));
+  const loading = ({ loading: share, is_in_service }) => {
+    if (!is_in_service) return pill("bad", "out of service");
+    const isFull = share >= 0.995;
+    return known(share) ? el("span", { class: isFull ? "loading full" : "loading" }, [
+      el("i", { style: `--share: ${Math.min(share, 1)}`, "aria-hidden": "true" }), el("span", {}, isFull ? `full, ${percent(share)}` : percent(share))]) : null;
+  };
+  const direction = (line) => (line.flow_w < 0 ? [line.to_region, line.from_region] : [line.from_region, line.to_region]).map(area).join(" → ");
+  const rows = ties.lines.toSorted((first, second) => second.loading - first.loading).map((line) => [
+    line.name, loading(line), direction(line), shown(Math.abs(line.flow_w)), shown(line.limit_w)]);
+  put("ties", note([ties.is_current ? "" : [pill("bad", "out of date"), " "], `The hub's schedule for ${periodOf(ties.interval)}.`]),
+    rows.length ? el("div", { class: "rows" }, grid(["Line", "Loading", "Direction", `Flow, ${unit}`, `Limit, ${unit}`], rows, "tssnn"))
+      : note(ties.is_coupled ? "This server does not know the flows of this interval." : "The regions were not coupled."));
+}
+
+function showGrid(now) {
+  byId("grid").hidden = !now.regions.length && !now.ties;
+  showMarket(now);
+  whenChanged("resources", [now.resources, now.resources_total], () => showResources(now));
+  whenChanged("ties", now.ties, () => showTies(now.ties));
+}
+
+function showAlerts(unsorted, hasNodes) {
+  const isCritical = (alert) => alert.rank === "critical";
+  const alerts = unsorted.toSorted((first, second) => isCritical(second) - isCritical(first) || (first.since_ms ?? Infinity) - (second.since_ms ?? Infinity) || 0);
+  // The grid comes first, so a line above it points to what cannot wait.
+  const critical = alerts.filter(isCritical);
+  byId("urgent").hidden = !critical.length;
+  put("urgent", critical.length ? [el("b", {}, plural(critical.length, "critical alert")), el("p", {}, [
+    withCode(critical[0].problem), " ", button("Show the remedies", () => byId("attention").scrollIntoView())])] : []);
   // One cause often alerts several nodes. Problems with the same remedy stand together.
   const grouped = (rows, field) => [...Map.groupBy(rows, (one) => one[field])];
-  const line = ([problem, same]) => el("p", {}, [el("b", {}, `${same.map((one) => one.node).join(", ")}: `), withCode(problem)]);
+  const line = ([problem, same]) => el("p", {}, [
+    same[0].rank ? [pill(isCritical(same[0]) ? "bad" : "", same[0].rank), " "] : "", el("b", {}, `${same.map((one) => one.node).join(", ")}: `), withCode(problem),
+    same[0].rank ? [" ", el("time", {}, same[0].since_ms ? `raised ${exactly(same[0].since_ms)}` : "raised just now")] : ""]);
   put("alerts", alerts.length
-    ? grouped(alerts, "remedy").map(([remedy, same]) => el("div", { class: "alert" }, [grouped(same, "problem").map(line), el("p", { class: "soft" }, withCode(remedy))]))
+    ? grouped(alerts, "remedy").map(([remedy, same]) => el("div", { class: same[0].rank === "warning" ? "alert mild" : "alert" }, [grouped(same, "problem").map(line), el("p", { class: "soft" }, withCode(remedy))]))
     : note(hasNodes ? "Nothing needs your attention." : "No node is running in this folder, so there are no alerts."));
 }
 
@@ -18,8 +87,10 @@ function showNodes(nodes) {
   put("nodes", nodes.map((one) => el("div", {}, [
     el("h3", {}, [one.name, " ", one.answers ? "" : pill("bad", "does not answer")]),
     one.answers ? grid(["Chain", "State", "Height", "Finality", "Waiting"], one.chains.map((chain) => [
-      chain.name, pill(chain.healthy ? "good" : "bad", chain.healthy ? chain.role : "stalled"), number(chain.height),
+      chain.name, chain.awaits_seat ? pill("", "waits for its seat") : pill(chain.healthy ? "good" : "bad", chain.healthy ? chain.role : "stalled"), number(chain.height),
       known(chain.finality_ms) ? `${number(chain.finality_ms)} ms` : null, number(chain.waiting)]), "ssnnn") : "",
+    // The advice about a stalled chain is the remedy of its alert.
+    one.chains.filter((chain) => chain.advice && (chain.healthy || chain.awaits_seat)).map((chain) => note(`${chain.name}: ${chain.advice}`)),
     el("div", { class: "peers" }, one.peers.length ? ["Peers", one.peers.map((peer) => pill(peer.connected ? "good" : "bad", `${peer.connected ? "✓" : "✕"} ${peer.name}`))] : []),
   ])));
 }
@@ -73,6 +144,7 @@ function showStatus(status) {
     tile("Alerts", number(alerts.length), "", "from the nodes", alerts.length)] : [],
   tile("Held readings", number(status.held_total), "", "wait for a decision", status.held_total),
   tile("Suspected meters", number(status.suspects_total), "", "show too little", status.suspects_total));
+  showGrid(status.grid);
   whenChanged("alerts", [alerts, nodes.length], () => showAlerts(alerts, nodes.length));
   whenChanged("nodes", nodes, () => showNodes(nodes));
   whenChanged("money", nodes, () => showMoney(nodes));
@@ -100,7 +172,7 @@ function enter(token) {
   });
 }
 
-entitle("Operator", `Health, alerts, money and meters · times in ${ZONE}`);
+entitle("Operator", `Grid, alerts, money and meters · times in ${ZONE}`);
 byId("door").addEventListener("submit", attempt(() => enter(byId("token").value.trim())));
 byId("leave").addEventListener("click", () => { sessionStorage.removeItem("token"); location.reload(); });
 addEventListener("hashchange", () => location.reload());

@@ -5,13 +5,17 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterator
+from contextlib import suppress
+from itertools import zip_longest
 from pathlib import Path
 
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.node.api.alerts import CRITICAL, WARNING
 from coordinator.node.api.member_alerts import absence
 from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.meter_keys import state_folder
+from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
 from gridaccord.runs.runner.run_folder import COMPLETE
 from gridaccord.web.ledgers import Folder, Json
@@ -35,7 +39,7 @@ async def _node(home: Path) -> Json:
         async with Client(opened.settings.listen, opened.credentials("auditor")) as client:
             status: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), _STATUS_S)
     except GridAccordError as error:
-        alert = _alert(f"The node does not answer: {error}", f"Start it with `gridaccord serve {home}`.")
+        alert = _without_status(home, error)
         return {"name": home.resolve().name, "answers": False, "alerts": [alert], "chains": [], "peers": []}
     chains = [
         {
@@ -43,6 +47,8 @@ async def _node(home: Path) -> Json:
             "height": chain.height,
             "healthy": chain.healthy and not chain.fault,
             "role": "follows" if chain.followed else "votes" if chain.may_vote else "does not vote yet",
+            "awaits_seat": chain.awaits_seat,
+            "advice": chain.advice,
             "waiting": chain.waiting_transactions,
             "finality_ms": chain.finality_p50_us / 1000 if chain.finality_samples else None,
             "collateral": [_fields(region) for region in chain.collateral],
@@ -61,34 +67,51 @@ def _fields(message: pb.Collateral | pb.Funds) -> Json:
     return {field.name: getattr(message, field.name) for field in message.DESCRIPTOR.fields}
 
 
+def _without_status(home: Path, error: GridAccordError) -> Json:
+    """Return the alert about a node that gives no status. Its time is that of the last change of its ledgers."""
+    changes_s = []
+    for file in home.glob(f"chains/*/{LEDGER}*"):
+        with suppress(OSError):  # SQLite may just have removed its log.
+            status = file.stat()
+            # Readers also touch the index of the log, and create an empty log.
+            changes_s += [status.st_mtime] if status.st_size and not file.name.endswith("-shm") else []
+    since_ms = round(1000 * max(changes_s)) if changes_s else None
+    _, is_standby, own_alert = str(error).partition("ALERT: ")
+    if is_standby:
+        problem, _, remedy = own_alert.partition(": ")
+        return _alert(problem, remedy, CRITICAL, since_ms)
+    remedy = (
+        f"If it is not running, start it with `gridaccord serve {home}`. If it hangs, check its disk, and restart it."
+    )
+    return _alert(f"The node does not answer: {error}", remedy, CRITICAL, since_ms)
+
+
 def alerts(status: pb.StatusReply) -> Iterator[Json]:
     """Yield the node's own alerts, and those that follow from its status."""
-    for text in status.alerts:
+    for text, details in zip_longest(status.alerts, status.alert_details):
         problem, _, remedy = text.partition(": ")
-        yield _alert(problem, remedy)
+        yield _alert(problem, remedy, details.rank, details.since_ms) if details else _alert(problem, remedy)
     for chain in status.chains:
         if chain.fault:
-            yield _alert(
-                f"The chain {chain.name} is no longer followed: {chain.fault}", "Ask for an audit of the chain."
-            )
-        elif not chain.healthy:
-            remedy = (
-                "Too few validators answer in time. Check the connections, and the load of the machine and disk."
-                " If too many have lost their disks, all run `gridaccord recover`."
-            )
-            yield _alert(f"The chain {chain.name} has no new blocks.", remedy)
-        if any(chain.time_ms - one.since_ms > _IN_DOUBT_MS for one in chain.in_doubt):
+            problem = f"The chain {chain.name} is no longer followed: {chain.fault}"
+            yield _alert(problem, "Ask for an audit of the chain.", CRITICAL, chain.time_ms)
+        elif not (chain.healthy or chain.awaits_seat):
+            remedy = chain.advice or "Check the connections to its validators, and the load of the machine and disk."
+            yield _alert(f"The chain {chain.name} has no new blocks.", remedy, CRITICAL, chain.time_ms)
+        due_ms = min((one.since_ms + _IN_DOUBT_MS for one in chain.in_doubt), default=chain.time_ms)
+        if chain.time_ms > due_ms:
             problem = f"Money of {chain.name} has waited for the hub's decision for over 15 minutes."
-            yield _alert(problem, "Check that the hub has new blocks, and that this node reads them.")
+            yield _alert(problem, "Check that the hub has new blocks, and that this node reads them.", WARNING, due_ms)
     for peer in status.peers:
         # After a while, the node has an alert of its own.
         if not peer.connected and not any(absence(peer.name) in text for text in status.alerts):
             remedy = "Check its address in `node.yaml` and the firewall, or ask its operator to start it."
-            yield _alert(f"There is no connection to {peer.name}: {peer.reason}", remedy)
+            yield _alert(f"There is no connection to {peer.name}: {peer.reason}", remedy, WARNING)
 
 
-def _alert(problem: str, remedy: str) -> Json:
-    return {"problem": problem, "remedy": remedy}
+def _alert(problem: str, remedy: str, rank: str = "", since_ms: int | None = None) -> Json:
+    """Return an alert. Nodes up to 0.8.0 give theirs no rank and no time."""
+    return {"problem": problem, "remedy": remedy, **({"rank": rank, "since_ms": since_ms or None} if rank else {})}
 
 
 def metering(folder: Folder) -> Json:

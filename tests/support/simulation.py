@@ -26,6 +26,7 @@ from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
+from urllib.error import HTTPError
 from urllib.parse import urlsplit
 
 from prometheus_client import generate_latest
@@ -37,6 +38,7 @@ from benchmarks.processes import SERVE, Forked
 from benchmarks.week.global_clock import simulated_time
 from coordinator.node.node import serve_folder
 from coordinator.node.setup.log import Log
+from gridaccord.cli.consortium.serve import _show_grid
 from gridaccord_base.settings import read_settings
 from tests.support.shortcuts import shortcuts
 
@@ -83,12 +85,16 @@ class Simulation:
         """The program that asks, or None if the test asks."""
         return self.programs.get(PROCESS.get(None))
 
-    def serve_page(self, address, registry):
-        self._pages[address] = registry
-        return SimpleNamespace(shutdown=lambda: self._pages.pop(address), server_close=lambda: None)
+    def serve_page(self, address, registry, probes):
+        self._pages[address] = registry, probes
+        return SimpleNamespace(shutdown=lambda: self._pages.pop(address, None), server_close=lambda: None)
 
     def open_page(self, url, timeout=None):
-        return io.BytesIO(generate_latest(self._pages[urlsplit(url).netloc]))
+        registry, probes = self._pages[urlsplit(url).netloc]
+        probe = probes.get(urlsplit(url).path)
+        if probe and (reasons := probe()):
+            raise HTTPError(url, 503, "", None, io.BytesIO("\n".join(reasons).encode()))
+        return io.BytesIO(b"ok" if probe else generate_latest(registry))
 
     def lock(self, handle, operation):
         _flock(handle, operation)
@@ -238,7 +244,7 @@ def launch(arguments: Sequence[str], log: Path) -> Forked | Program:
 
 async def serve(home: str, force_rejoin: bool = False) -> None:
     """Run a node, real or simulated."""
-    await serve_folder(Path(home), Log(), force_rejoin)
+    await serve_folder(Path(home), Log(), force_rejoin, _show_grid)
 
 
 def _gateway(file: Path, log: Path) -> Program:

@@ -2,6 +2,8 @@
 
 money            debts and free money, for status, metrics and alerts
 alerts           conditions that an operator must act on
+health           answers /healthz and /readyz, and notices a node that hangs
+advice           says why a validator gets no blocks, and when a coming seat begins
 gateway_alerts   the file through which a gateway passes its alerts to its node
 causes           traces a suspended market to its cause, so that one cause gives one alert
 member_alerts    absent nodes, uncoupled regions, refused offers and convicted validators

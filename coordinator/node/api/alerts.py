@@ -32,7 +32,9 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.identity import Credentials, is_endorsed, issuer_of, scope_of
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
+from coordinator.runtime import runtime
 from gridaccord_base.text import some_of
+from protos.gridaccord.v1 import service_pb2 as pb
 
 _CERTIFICATE_DAYS = 60
 _URGENT_DAYS = 14
@@ -95,6 +97,23 @@ class Kind(enum.StrEnum):
     PARENT = "parent"
     FEEDER = "feeder"
     MIRROR = "mirror"
+    HUNG = "hung"
+
+
+CRITICAL, WARNING = "critical", "warning"
+_CRITICAL_KINDS = frozenset(
+    (
+        *(Kind.HUNG, Kind.TOKEN, Kind.CLOCK, Kind.SILENT, Kind.HALTED, Kind.STATEMENTS, Kind.GATEWAY, Kind.UNIT),
+        *(Kind.NO_SCHEDULE, Kind.EXCLUDED, Kind.SHORTAGE, Kind.OFFERS, Kind.PARENT),
+        *(Kind.COLLATERAL_USED_UP, Kind.FROZEN, Kind.FALSE_HUB, Kind.CONVICTED),
+    )
+)
+"""With these, a node, a plant or the market has stopped, or a member has cheated. The others can wait for the day."""
+
+
+def rank_of(kind: Kind) -> str:
+    """Return how urgent an alert is, as a `severity` of Prometheus."""
+    return CRITICAL if kind in _CRITICAL_KINDS else WARNING
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,19 +136,30 @@ class AlertReporter:
     def __init__(self, metrics: NodeMetrics, log: Log) -> None:
         self._metrics = metrics
         self._log = log
-        self._logged: set[tuple[Kind, str]] = set()
+        self._since_s: dict[tuple[Kind, str], float] = {}
 
     def report(self, current: Collection[Alert]) -> None:
         """Update the metrics, and log the new alerts. If a problem goes away and comes back, it is logged again."""
         for alert in current:
-            if (alert.kind, alert.subject) not in self._logged:
+            if (alert.kind, alert.subject) not in self._since_s:
                 facts: dict[str, int | str] = {}
                 if alert.amount_micro is not None:
                     facts = {"amount_micro": alert.amount_micro, "parties": ", ".join(alert.parties)}
-                self._log.warning("alert", kind=alert.kind, subject=alert.subject, reason=alert.text, **facts)
-        self._logged = {(alert.kind, alert.subject) for alert in current}
+                rank = rank_of(alert.kind)
+                self._log.warning(
+                    "alert", kind=alert.kind, subject=alert.subject, reason=alert.text, rank=rank, **facts
+                )
+        self._since_s = {(alert.kind, alert.subject): self._began_s(alert) for alert in current}
         for kind in Kind:
             self._metrics.alerts.labels(kind).set(sum(alert.kind is kind for alert in current))
+
+    def details(self, alert: Alert) -> pb.AlertDetails:
+        """Return an alert's rank and time, for the status."""
+        since_ms = round(1000 * self._began_s(alert))
+        return pb.AlertDetails(kind=alert.kind, subject=alert.subject, rank=rank_of(alert.kind), since_ms=since_ms)
+
+    def _began_s(self, alert: Alert) -> float:
+        return self._since_s.get((alert.kind, alert.subject), runtime().time_s())
 
 
 def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Alert]:

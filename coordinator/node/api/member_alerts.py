@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -27,13 +28,16 @@ from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.api.causes import Causes, Suspended
 from coordinator.node.between.differences import shown_time
 from coordinator.node.chain.host import ChainHost
-from coordinator.node.network.transport import Obstacle
+from coordinator.node.network.transport import Link, Obstacle
 from coordinator.node.setup.home import DISPUTE
 from coordinator.node.setup.interval_files import missing_terms, terms_folder
 from coordinator.node.setup.members import validator_of
+from gridaccord_base.text import some_of
 
 _ABSENT = datetime.timedelta(seconds=30)
 """A restart takes less than this."""
+_MUTE = datetime.timedelta(seconds=15)
+"""A node that has just connected, or has itself been held up, hears its peers within this time."""
 _ABSENCE_ENDINGS = {
     None: ": ask its operator to start it, or check the network; if it has left, remove it from `peers`",
     Obstacle.LACKS_NEW_KEY: (
@@ -80,6 +84,29 @@ class AbsentPeers:
         ]
 
 
+class MutePeers:
+    """Remembers since when each connected peer has sent nothing on a chain on which it and this node have seats."""
+
+    def __init__(self) -> None:
+        self._since: dict[str, datetime.datetime] = {}
+
+    def alerts(self, hosts: Collection[ChainHost], links: Collection[Link], now: datetime.datetime) -> list[Alert]:
+        """Return an alert for each peer that has been mute for a while."""
+        chains_of = defaultdict[str, list[str]](list)
+        for host in (host for host in hosts if host.may_vote):
+            silent_keys = host.silent_validators()
+            for link in links if silent_keys else ():
+                if link.session is not None and not silent_keys.isdisjoint(link.keys):
+                    chains_of[link.peer.name].append(host.genesis.name)
+        self._since = {peer: self._since.get(peer, now) for peer in sorted(chains_of)}
+        remedy = "ask its operator to check its token, its disk and `gridaccord status`"
+        return [
+            Alert(Kind.PEER, f"the node {peer} is connected, but silent on {some_of(chains_of[peer])}: {remedy}", peer)
+            for peer, since in self._since.items()
+            if now - since >= _MUTE
+        ]
+
+
 class SilentSeats:
     """Remembers since when the node has not voted on each chain, although it has a seat there."""
 
@@ -106,17 +133,13 @@ class SilentSeats:
 def _reason_of_silence(host: ChainHost) -> str:
     state = host.core.state
     if state.pledge is None or not is_bound_by_pledge(state):
-        remedy = "wait until it has caught up; if the chain makes no blocks, all validators run `gridaccord recover`"
+        remedy = "wait until it has caught up; `gridaccord status` tells if the chain needs more than that"
         return f"because it may have lost records of its votes: {remedy}"
     last_height = boundary_height(state.epoch, host.genesis.epoch_length)
     problem = (
         f"because it has signed for a recovery from block {state.pledge.plan.header.height:,} that was not finished"
     )
-    remedy = (
-        f"keep all other validators running until it votes again after block {last_height:,};"
-        " if the chain makes no blocks, all run `gridaccord recover`"
-    )
-    return f"{problem}: {remedy}"
+    return f"{problem}: keep all other validators running until it votes again after block {last_height:,}"
 
 
 class _Refusal(NamedTuple):

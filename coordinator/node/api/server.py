@@ -16,6 +16,8 @@ from coordinator.escrow.ledger.registration import is_hub, region_section
 from coordinator.ledger.errors import InvalidReadings, InvalidTransaction, StoreError
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of, protocol
 from coordinator.ledger.storage.store import Finalized, Store
+from coordinator.node.api.advice import Advice
+from coordinator.node.api.alerts import Kind
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries
@@ -55,10 +57,11 @@ class LedgerService:
         escrow_readers: Mapping[bytes, EscrowReader],
         intakes: Mapping[bytes, BatchIntake],
         transport: Transport,
-        alerts: Callable[[], list[str]],
+        alerts: Callable[[], list[tuple[str, pb.AlertDetails]]],
         identify: Callable[[Mapping[str, Any]], Identity],
         is_restoring: Callable[[bytes], bool] = lambda chain_id: False,
         uncleared: Callable[[], Mapping[str, str]] = dict,
+        advise: Callable[[ChainHost | FollowedChain], Advice] = lambda chain: Advice(),
     ) -> None:
         """`escrow_readers` covers only the chains that have settlements. `identify` reads a caller's certificate."""
         self._settings = settings
@@ -73,6 +76,7 @@ class LedgerService:
         self._identify = identify
         self._is_restoring = is_restoring
         self._uncleared = uncleared
+        self._advise = advise
         self._getting_snapshots: set[str] = set()
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
         self._recent = {chain_id: RecentResults() for chain_id, host in hosts.items() if is_hub(host.genesis)}
@@ -180,20 +184,26 @@ class LedgerService:
             )
             for link in self._transport.links.values()
         ]
+        alerts = self._alerts()
+        chains = [*map(chain_status, self._hosts.values()), *map(followed_status, self._followed.values())]
+        for status in chains:
+            chain = self._hosts.get(status.chain_id) or self._followed[status.chain_id]
+            status.advice, status.awaits_seat, status.seat_height = self._advise(chain)
+            # The details come from the disk. If that hangs, the caller must still get the alert.
+            if all(details.kind != Kind.HUNG for _, details in alerts):
+                await self._add_details(status, context)
         return pb.StatusReply(
             node=self._settings.name,
             organization=self._settings.organization,
             public_key=self._key,
-            chains=[
-                await self._with_details(found, context)
-                for found in (*map(chain_status, self._hosts.values()), *map(followed_status, self._followed.values()))
-            ],
+            chains=chains,
             peers=peers,
-            alerts=self._alerts(),
+            alerts=[text for text, _ in alerts],
+            alert_details=[details for _, details in alerts],
             uncleared=self._uncleared(),
         )
 
-    async def _with_details(self, found: pb.ChainStatus, context: Any) -> pb.ChainStatus:
+    async def _add_details(self, found: pb.ChainStatus, context: Any) -> None:
         if not found.followed:
             found.MergeFrom(await self._read(found.chain_id, context, "extent"))
         reader = self._escrow_readers.get(found.chain_id)
@@ -206,7 +216,6 @@ class LedgerService:
             with suppress(PeerRefused):
                 if host is not None and not self._refusal(host, self._identify(context.auth_context())):
                     money_of(host).fill_accounts(found, self._settings.organization)
-        return found
 
     async def settlement(self, request: pb.SettlementRequest, context: Any) -> Any:
         """Return a settlement by its ID on the hub."""
@@ -357,6 +366,7 @@ def chain_status(host: ChainHost) -> pb.ChainStatus:
         sync_p50_us=round(percentile(sync, 0.5) * 1e6),
         fault=host.fault,
         seats=sorted(key.hex() for key in seats),
+        served_seats=sorted(key.hex() for key in seats if host.serves(key)),
     )
 
 

@@ -1,4 +1,4 @@
-"""Stands in for a node whose PKCS#11 token is away.
+"""Stands in for a node whose PKCS#11 token is away or hangs.
 
 A vote that cannot be signed leaves consensus halfway through a step. So the node closes its chains, as at a stop, and
 opens them from its disk when the token is back.
@@ -14,7 +14,8 @@ import grpc
 
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.ledger.storage.tokens import TokenAway
-from coordinator.node.api.alerts import Alert, AlertReporter, Kind
+from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.api.health import Health
 from coordinator.node.api.server import LEDGER_SERVICE
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.sockets import Options, sockets
@@ -32,7 +33,13 @@ async def wait_for_token(home: Home, log: Log, options: Options, stopping: async
         return
     trust = Trust(home)
     metrics = NodeMetrics()
-    AlertReporter(metrics, log).report([Alert(Kind.TOKEN, problem)])
+    health = Health(metrics, log, ())
+    healthy = {chain.name: False for chain in (*home.settings.chains, *home.settings.follows)}
+
+    def publish() -> None:
+        health.publish([Alert(Kind.TOKEN, problem)], healthy, ["the node waits for its key"])
+
+    publish()
 
     async def refuse(request: object, context: Any) -> None:
         await context.abort(grpc.StatusCode.UNAVAILABLE, f"ALERT: {problem}")
@@ -46,10 +53,11 @@ async def wait_for_token(home: Home, log: Log, options: Options, stopping: async
         await server.start()
         closing.push_async_callback(server.stop, RETRY_S)
         if home.settings.metrics:
-            page = metrics_page(home.settings.metrics, metrics.registry)
+            page = metrics_page(home.settings.metrics, metrics.registry, health.probes)
             closing.callback(page.server_close)
             closing.callback(page.shutdown)
         while not stopping.is_set() and (problem := _problem(home)):
+            publish()
             await asyncio.sleep(RETRY_S)
 
 

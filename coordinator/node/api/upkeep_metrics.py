@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from contextlib import suppress
 from datetime import datetime
-from functools import partial
 from pathlib import Path
 
 from cryptography import x509
@@ -24,15 +23,18 @@ def show_upkeep(metrics: NodeMetrics, home: Home, trust: Trust) -> None:
         """Return the certificate in use. The file may have a newer one, which the node could not load."""
         return x509.load_pem_x509_certificate(trust.credentials.certificate)
 
+    def read_files() -> None:
+        metrics.last_backup.set(_last_backup_s(home.path / LAST_BACKUP))
+        for holder in ("gateway", "auditor"):
+            ends.labels(holder).set(_end_in_file_s(home.path / "tls" / f"{holder}.pem"))
+        for chain in (*home.settings.chains, *home.settings.follows):
+            metrics.ledger_size.labels(chain.name).set(_size_bytes(home.chain_folder(chain.name)))
+
     metrics.release.labels(VERSION).set(1)
-    metrics.last_backup.set_function(partial(_last_backup_s, home.path / LAST_BACKUP))
     ends = metrics.certificate_end
     ends.labels(NODE).set_function(lambda: _end_s(own()))
     ends.labels("authority").set_function(lambda: _end_s(issuer_of(own(), trust.credentials.authority)))
-    for holder in ("gateway", "auditor"):
-        ends.labels(holder).set_function(partial(_end_in_file_s, home.path / "tls" / f"{holder}.pem"))
-    for chain in (*home.settings.chains, *home.settings.follows):
-        metrics.ledger_size.labels(chain.name).set_function(partial(_size_bytes, home.chain_folder(chain.name)))
+    metrics.file_readers.append(read_files)
 
 
 def _last_backup_s(file: Path) -> float:

@@ -31,17 +31,17 @@ class Attendance:
         self._config = config
         self._clocks: dict[bytes, _Clock] = {}
         self._voted_at_heights: dict[bytes, int] = {}
-        self._heard: set[bytes] = set()
+        self._heard_at_s: dict[bytes, float] = {}
 
     def forget(self, peer: bytes) -> None:
         """Forget a peer that has connected anew. It may have lost its disk or changed its clock."""
         self._clocks.pop(peer, None)
         self._voted_at_heights.pop(peer, None)
-        self._heard.discard(peer)
+        self._heard_at_s.pop(peer, None)
 
     def note(self, peer: bytes, message: Message, height: int, at_s: float, utc_s: float) -> None:
         """Take a message that arrives at this node's final `height`, at the monotonic time `at_s`."""
-        self._heard.add(peer)
+        self._heard_at_s[peer] = at_s
         if isinstance(message, Proposal):
             ahead_s = utc_s - message.header.time_ms / 1000
             self._read_clock(peer, message, at_s, ahead_s)
@@ -65,7 +65,11 @@ class Attendance:
 
     def runs_chain(self, peer: bytes) -> bool:
         """Return whether a peer has sent any message of this chain since it last connected."""
-        return peer in self._heard
+        return peer in self._heard_at_s
+
+    def was_heard(self, peer: bytes, since_s: float) -> bool:
+        """Return whether a peer has sent any message of this chain since a monotonic time."""
+        return peer in self._heard_at_s and self._heard_at_s[peer] >= since_s
 
     def has_voted(self, peer: bytes, since_height: int) -> bool:
         """Return whether a peer has voted for a block since this height, and since it last connected."""

@@ -327,6 +327,16 @@ class ChainHost:
 
         return set(filter(is_present, keys))
 
+    def silent_validators(self) -> set[bytes]:
+        """Return the keys of the other validators that have sent nothing for longer than a running one could.
+
+        A validator votes on each block. While there is none, it repeats its vote after four times consensus's delta.
+        """
+        patience_s = self.pace.stalled_after_s + self.idleness.rest_s + 4 * self.core.state.delta_ns / 1e9
+        since_s = runtime().monotonic_s() - patience_s
+        others = set(self._voters) - {self._own_key}
+        return {key for key in others if not self._attendance.was_heard(self._keys_of(key)[0], since_s)}
+
     def stir(self) -> None:
         """Let an idle chain make a few blocks, so that this node sees who votes."""
         self.idleness.stir()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import logging
 import sys
 import threading
@@ -15,16 +16,33 @@ from gridaccord_base.json_text import json_text
 Value = str | int | float | bool | None
 
 
+class Level(enum.StrEnum):
+    """The levels of events, from the lowest to the highest."""
+
+    INFO = "info"
+    WARNING = "warning"
+    ERROR = "error"
+
+
 class Log:
     """Writes events with fields."""
 
     def __init__(self, stream: TextIO | None = None, **fields: Value) -> None:
         self._stream = stream or sys.stderr
         self._fields = fields
+        self._levels = tuple(Level)
+
+    def from_level(self, lowest: Level) -> Log:
+        """Return a log that leaves out the events below a level."""
+        log = self.bind()
+        log._levels = tuple(Level)[tuple(Level).index(lowest) :]
+        return log
 
     def bind(self, **fields: Value) -> Log:
         """Return a log that adds these fields to all its events."""
-        return Log(self._stream, **{**self._fields, **fields})
+        log = Log(self._stream, **{**self._fields, **fields})
+        log._levels = self._levels
+        return log
 
     def info(self, event: str, **fields: Value) -> None:
         """Log a normal event."""
@@ -44,6 +62,8 @@ class Log:
         self.error(event, reason=f"{type(error).__name__}: {error}", traceback=trace)
 
     def _write(self, level: str, event: str, fields: dict[str, Value]) -> None:
+        if level not in self._levels:
+            return
         record = {"time": round(runtime().time_s(), 6), "level": level, "event": event, **self._fields, **fields}
         # If the disk is full, the program must continue without a log.
         with suppress(OSError):

@@ -1,20 +1,53 @@
-"""Metrics for Prometheus, and the percentiles that `status` shows."""
+"""Metrics for Prometheus, the page that serves them with the checks of health, and the percentiles of `status`."""
 
 from __future__ import annotations
 
 import threading
 from array import array
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
+from wsgiref.types import StartResponse, WSGIEnvironment
 
-from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
+from prometheus_client import (
+    CollectorRegistry,
+    Counter,
+    Gauge,
+    GCCollector,
+    Histogram,
+    Metric,
+    PlatformCollector,
+    ProcessCollector,
+    make_wsgi_app,
+    start_http_server,
+)
+from prometheus_client.registry import Collector
 
+from gridaccord_base.time_limit import Hangs, TimeLimit
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _SAMPLES = 4096
 _BUCKETS = (0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
+_READING_S = 3.0
+
+Probes = Mapping[str, Callable[[], Sequence[str]]]
+"""The checks of a node's health, by their paths. Each returns the reasons for which it fails."""
+
+
+class _FileReaders(Collector):
+    """Sets the metrics that come from files, at the start of each scrape. If the disk hangs, they keep their values."""
+
+    def __init__(self, readers: Sequence[Callable[[], None]]) -> None:
+        self._readers = readers
+        self._limit = TimeLimit(_READING_S)
+
+    def collect(self) -> Iterable[Metric]:
+        """Call the readers."""
+        with suppress(Hangs):
+            for reader in self._readers:
+                self._limit.call(reader)
+        return ()
 
 
 class NodeMetrics:
@@ -22,6 +55,9 @@ class NodeMetrics:
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
+        self.file_readers: list[Callable[[], None]] = []
+        """Each function sets some metrics from files."""
+        self.registry.register(_FileReaders(self.file_readers))
         gauge = partial(Gauge, registry=self.registry)
         counter = partial(Counter, registry=self.registry)
         histogram = partial(Histogram, buckets=_BUCKETS, registry=self.registry)
@@ -29,7 +65,8 @@ class NodeMetrics:
         self.height = gauge("gridaccord_height", "Last final block", chain)
         self.view = gauge("gridaccord_view", "View of consensus", chain)
         self.epoch = gauge("gridaccord_epoch", "Epoch of consensus", chain)
-        self.healthy = gauge("gridaccord_healthy", "1 while blocks become final", chain)
+        self.healthy = gauge("gridaccord_healthy", "1 while blocks become final, and the node does not hang", chain)
+        self.awaits_seat = gauge("gridaccord_awaits_seat", "1 while a newcomer waits for its first blocks", chain)
         self.transactions = counter("gridaccord_transactions", "Final transactions", chain)
         self.refused = counter("gridaccord_transactions_refused", "Refused transactions", chain)
         self.faults = counter("gridaccord_peer_faults", "Faults of validators", chain)
@@ -64,6 +101,11 @@ class NodeMetrics:
             ["holder"],
         )
         self.ledger_size = gauge("gridaccord_ledger_bytes", "Size of a ledger on disk, with its indices", chain)
+        self.price = gauge("gridaccord_price_per_mwh", "A region's average price now", ["chain", "asset"])
+        self.next_gate = gauge("gridaccord_next_gate_timestamp_seconds", "Unix time of the next gate closure", chain)
+        line = ["line", "from_region", "to_region"]
+        self.tie_flow = gauge("gridaccord_tie_flow_watts", "Scheduled flow on a tie-line or link now", line)
+        self.tie_loading = gauge("gridaccord_tie_loading_ratio", "Scheduled flow as a share of its limit", line)
 
     def set_settlements(self, chain: str, status: pb.ChainStatus) -> None:
         """Update the number of a chain's settlements by state."""
@@ -164,9 +206,24 @@ class PageCaller(WSGIRequestHandler):
         """Log nothing."""
 
 
-def metrics_page(address: str, registry: CollectorRegistry) -> WSGIServer:
-    """Serve the metrics at HOST:PORT, and return the server."""
+def metrics_page(address: str, registry: CollectorRegistry, probes: Probes | None = None) -> WSGIServer:
+    """Serve the probes at HOST:PORT, and the metrics of the registry and the process at any other path."""
+    show_metrics = make_wsgi_app(registry)
+
+    def answer(request: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        probe = (probes or {}).get(request["PATH_INFO"].rstrip("/"))
+        if probe is None:
+            body: Iterable[bytes] = show_metrics(request, start_response)
+            return body
+        reasons = probe()
+        status = "503 Service Unavailable" if reasons else "200 OK"
+        start_response(status, [("Content-Type", "text/plain; charset=utf-8"), ("Cache-Control", "no-store")])
+        return [f"{reason}\n".encode() for reason in reasons or ["ok"] if request["REQUEST_METHOD"] != "HEAD"]
+
     host, _, port = address.rpartition(":")
     page, _ = start_http_server(int(port), host, registry)
     page.RequestHandlerClass = PageCaller
+    page.set_app(answer)
+    for collector in (ProcessCollector, PlatformCollector, GCCollector):
+        collector(registry=registry)
     return page

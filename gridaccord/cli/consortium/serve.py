@@ -11,6 +11,7 @@ import os
 import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -29,7 +30,7 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.keys import load_key, load_ring
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.log import Log, log_all
+from coordinator.node.setup.log import Level, Log, log_all
 from coordinator.node.setup.members import validator_of
 from gridaccord.cli.consortium.feeder_status import bidding_lines, bidding_of
 from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, read_ledger, scores_of
@@ -41,6 +42,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 if TYPE_CHECKING:
     from coordinator.node.network.client import Client
+    from coordinator.node.setup.metrics import NodeMetrics
 
 VALID_BLOCKS = 1_000
 """A transaction submitted by a command expires after this many blocks."""
@@ -73,20 +75,30 @@ def serve(
         bool,
         typer.Option("--rejoin", help="Use once after losing a disk or restoring a backup. Prevents double votes."),
     ] = False,
+    log_level: Annotated[
+        Level, typer.Option(help="Leave out events below this level. Alerts are warnings.")
+    ] = Level.INFO,
 ) -> None:
     """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
     from coordinator.node.node import serve_folder
 
-    log = Log()
+    log = Log().from_level(log_level)
     log_all(log)
 
     async def run() -> None:
         try:
-            await serve_folder(home, log, rejoin)
+            await serve_folder(home, log, rejoin, _show_grid)
         except Exception:
             raise typer.Exit(1) from None
 
     asyncio.run(run())
+
+
+def _show_grid(metrics: NodeMetrics, home: Home) -> None:
+    """Add the grid to a node's metrics. A node without them need not load the readers of the web pages."""
+    from gridaccord.web.grid import show_grid
+
+    show_grid(metrics, home)
 
 
 def status(
@@ -144,11 +156,13 @@ def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
     from coordinator.node.setup.founding.outlines import read_outlines
 
     for chain in reply.chains:
-        if not (chain.healthy or chain.followed or chain.may_vote or chain.fault):
-            remedy = "if too many validators have lost their disks, all run `gridaccord recover`"
-            return f"{chain.name}: no new blocks, and this node does not vote yet; {remedy}"
+        if chain.seat_height and (chain.healthy or chain.awaits_seat) and not chain.followed:
+            # The advice has the remaining time, and would be printed again with each block.
+            return (
+                f"{chain.name}: this node's seat begins with block {chain.seat_height:,}; `status` estimates the time"
+            )
         if not chain.healthy:
-            return f"{chain.name}: no new blocks"
+            return f"{chain.name}: no new blocks; {chain.advice}".removesuffix("; ")
         if not (chain.may_vote or chain.followed):
             return f"{chain.name}: this node does not vote yet"
         if chain.catching_up:
@@ -418,21 +432,24 @@ def status_document(reply: pb.StatusReply) -> dict[str, object]:
 
 
 def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
-    lines = [f"{reply.node}  {reply.public_key.hex()[:16]}", *(f"  ALERT: {alert}" for alert in reply.alerts)]
+    lines = [f"{reply.node}  {reply.public_key.hex()[:16]}"]
+    for alert, details in zip_longest(reply.alerts, reply.alert_details):
+        lines.append(f"  ALERT: {alert}")
+        if details is not None:
+            lines.append(f"    {'CRITICAL ' * (details.rank == 'critical')}since {utc_text(details.since_ms / 1000)}")
     for chain in reply.chains:
         place = f"  {chain.name:<12} height {chain.height:,}  {utc_text(chain.time_ms / 1000)}  epoch {chain.epoch}"
         lines.append(
             f"{place}  {_following(chain)}"
             if chain.followed
-            else f"{place}  view {chain.view}  {'healthy' if chain.healthy else 'NOT FINALIZING'}"
+            else f"{place}  view {chain.view}  {_progress(chain)}"
             f"{'' if chain.may_vote else '  does not vote yet'}  {chain.waiting_transactions:,} waiting"
             f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
         )
         if chain.protocol_version:
             lines[-1] += f"  protocol {chain.protocol_version}"
-        is_own_quorum = chain.may_vote and len(chain.seats) == 1
-        if not (chain.followed or chain.healthy or chain.fault or is_own_quorum):
-            lines.append("    if too many validators do not vote, the chain needs `gridaccord recover`")
+        if chain.advice:
+            lines.append(f"    {chain.advice}")
         lines += _settlement_lines(chain)
         lines += _money_lines(chain)
     lines += [
@@ -441,6 +458,12 @@ def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
     ]
     lines += [f"  score {score:,} of {BEST:,} in {region}" for region, score in scores.items()]
     return "\n".join(lines)
+
+
+def _progress(chain: pb.ChainStatus) -> str:
+    if chain.healthy:
+        return "healthy"
+    return "waits for its seat" if chain.awaits_seat else "NOT FINALIZING"
 
 
 def _following(chain: pb.ChainStatus) -> str:

@@ -377,7 +377,7 @@ class AlertDetails(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., subject: _Optional[str] = ..., rank: _Optional[str] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class ChainStatus(_message.Message):
-    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro", "unsettled_micro", "seats", "frozen_regions", "catching_up", "protocol_version", "first_height", "first_time_ms", "ledger_bytes", "advice", "awaits_seat", "seat_height")
+    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro", "unsettled_micro", "seats", "frozen_regions", "catching_up", "protocol_version", "first_height", "first_time_ms", "ledger_bytes", "advice", "awaits_seat", "seat_height", "served_seats")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     HEIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -417,6 +417,7 @@ class ChainStatus(_message.Message):
     ADVICE_FIELD_NUMBER: _ClassVar[int]
     AWAITS_SEAT_FIELD_NUMBER: _ClassVar[int]
     SEAT_HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    SERVED_SEATS_FIELD_NUMBER: _ClassVar[int]
     name: str
     chain_id: bytes
     height: int
@@ -456,7 +457,8 @@ class ChainStatus(_message.Message):
     advice: str
     awaits_seat: bool
     seat_height: int
-    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ..., unsettled_micro: _Optional[int] = ..., seats: _Optional[_Iterable[str]] = ..., frozen_regions: _Optional[_Iterable[str]] = ..., catching_up: _Optional[bool] = ..., protocol_version: _Optional[int] = ..., first_height: _Optional[int] = ..., first_time_ms: _Optional[int] = ..., ledger_bytes: _Optional[int] = ..., advice: _Optional[str] = ..., awaits_seat: _Optional[bool] = ..., seat_height: _Optional[int] = ...) -> None: ...
+    served_seats: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ..., unsettled_micro: _Optional[int] = ..., seats: _Optional[_Iterable[str]] = ..., frozen_regions: _Optional[_Iterable[str]] = ..., catching_up: _Optional[bool] = ..., protocol_version: _Optional[int] = ..., first_height: _Optional[int] = ..., first_time_ms: _Optional[int] = ..., ledger_bytes: _Optional[int] = ..., advice: _Optional[str] = ..., awaits_seat: _Optional[bool] = ..., seat_height: _Optional[int] = ..., served_seats: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Collateral(_message.Message):
     __slots__ = ("region", "asset", "limit_micro", "debt_micro", "reserved_micro", "free_micro", "low")
