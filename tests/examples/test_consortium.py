@@ -13,7 +13,7 @@ import pytest
 import yaml
 from prometheus_client import generate_latest
 
-from coordinator.node.api.alerts import Kind
+from coordinator.node.api.alerts import Kind, rank_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.metrics import NodeMetrics
@@ -94,7 +94,7 @@ def test_rules_and_dashboard_use_metrics_of_a_node() -> None:
         rule for group in yaml.safe_load((FOLDER / "alerts.yaml").read_text())["groups"] for rule in group["rules"]
     ]
     expressions = [rule["expr"] for rule in rules] + dashboard_queries()
-    assert len(expressions) == 23
+    assert len(expressions) == 26
     used = {name for expression in expressions for name in METRIC.findall(expression)}
     assert used <= known, f"no node has {sorted(used - known)}"
 
@@ -108,8 +108,10 @@ def test_prometheus_parses_the_rules_and_the_queries_of_the_dashboard(tmp_path: 
 def test_prometheus_fires_one_alert_for_each_kind(tmp_path: Path) -> None:
     series = [{"series": f'gridaccord_alerts{{kind="{kind}"}}', "values": "1+0x10"} for kind in Kind]
     names = dict.fromkeys(Kind, "Alert") | dict.fromkeys((Kind.CERTIFICATE, Kind.AUTHORITY), "RenewalDue")
-    fired = [{"labels": f'{{alertname="GridAccord{names[kind]}",kind="{kind}"}}', "value": 1} for kind in Kind]
-    query = {"expr": 'sum by (alertname, kind) (ALERTS{alertstate="firing"})', "eval_time": "6m", "exp_samples": fired}
+    labels = (f'{{alertname="GridAccord{names[kind]}",kind="{kind}",severity="{rank_of(kind)}"}}' for kind in Kind)
+    fired = [{"labels": one, "value": 1} for one in labels]
+    expression = 'sum by (alertname, kind, severity) (ALERTS{alertstate="firing"})'
+    query = {"expr": expression, "eval_time": "6m", "exp_samples": fired}
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": [test]}))
     check("promtool", "test", "rules", tmp_path / "test.yaml")
@@ -128,6 +130,21 @@ def test_prometheus_warns_of_an_old_backup_and_of_a_gateways_certificate(tmp_pat
     names = ("BackupDue", "ClientRenewalDue")
     fired = [{"labels": f'{{alertname="GridAccord{name}",instance="due"}}', "value": 1} for name in names]
     query = {"expr": "sum by (alertname, instance) (ALERTS)", "eval_time": "6m", "exp_samples": fired}
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": [test]}))
+    check("promtool", "test", "rules", tmp_path / "test.yaml")
+
+
+def test_prometheus_does_not_take_a_newcomer_for_a_stalled_chain(tmp_path: Path) -> None:
+    values = {
+        'healthy{instance="newcomer"}': 0,
+        'awaits_seat{instance="newcomer"}': 1,
+        'healthy{instance="stalled"}': 0,
+        'awaits_seat{instance="stalled"}': 0,
+    }
+    series = [{"series": f"gridaccord_{name}", "values": f"{value}+0x10"} for name, value in values.items()]
+    fired = [{"labels": '{instance="stalled"}', "value": 1}]
+    query = {"expr": "sum by (instance) (ALERTS)", "eval_time": "6m", "exp_samples": fired}
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": [test]}))
     check("promtool", "test", "rules", tmp_path / "test.yaml")
