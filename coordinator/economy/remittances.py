@@ -79,6 +79,11 @@ def allow(records: Records, party: str, allowance: Allowance) -> None:
     set_sum(records, money_key(_ALLOWED, allowance.region.encode(), party), allowance.amount)
 
 
+def allowed_micro(records: Records, region: str, party: str) -> int:
+    """Return the sum that a region may still take from a party's account."""
+    return money(records, money_key(_ALLOWED, region.encode(), party))
+
+
 def on_allow(context: Context, content: bytes) -> None:
     """Carry out `allow_debits`."""
     allow(context.records, context.signer, Allowance.decode(content))

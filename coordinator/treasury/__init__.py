@@ -3,6 +3,7 @@
 balances  the balance of each party on a chain, and the closing of each day
 bank      records payments that were made at a bank
 surplus   pays out the surplus of a neutral account
+orders    which transactions need the approvers of an organization
 module    the ledger module
 cover     debts and free money, and whether a limit is near
 """

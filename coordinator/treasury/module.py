@@ -1,4 +1,4 @@
-"""The ledger module for bank payments, surpluses and unpaid bills. It needs no section in genesis."""
+"""The ledger module for bank payments, approvers, surpluses and unpaid bills. It needs no section in genesis."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from coordinator.interval.chain.region import RegionIntervals, pay
 from coordinator.interval.chain.region.feeder_accounts import send_letters
 from coordinator.ledger.formats.records import ACCOUNT
 from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.approvals import APPROVERS, LOST_APPROVERS, on_approvers, on_lost_approvers
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.treasury.balances import NAME, close_day
 from coordinator.treasury.bank import BANK_PAYMENT, on_bank_payment
+from coordinator.treasury.orders import order_of
 from coordinator.treasury.surplus import SURPLUS, pay_out
 
 
@@ -38,8 +40,14 @@ def _collect_debts(context: Context) -> None:
 
 TREASURY = Module(
     name=NAME,
-    handlers={BANK_PAYMENT: on_bank_payment},
-    changes={SURPLUS: pay_out},
+    handlers={BANK_PAYMENT: on_bank_payment, APPROVERS: on_approvers},
+    changes={SURPLUS: pay_out, LOST_APPROVERS: on_lost_approvers},
     end_of_block=_end_of_block,
-    since={BANK_PAYMENT: Rule.BANK_PAYMENTS.since, SURPLUS: Rule.SURPLUS_PAYOUT.since},
+    since={
+        BANK_PAYMENT: Rule.BANK_PAYMENTS.since,
+        SURPLUS: Rule.SURPLUS_PAYOUT.since,
+        APPROVERS: Rule.APPROVERS.since,
+        LOST_APPROVERS: Rule.APPROVERS.since,
+    },
+    order_of=order_of,
 )

@@ -54,6 +54,7 @@ WALKS = [
     ["guides/neighbours"],
     ["guides/parties"],
     ["guides/pay"],
+    ["guides/approvers"],
     ["guides/operate"],
     ["examples/unattended/README"],
 ]

@@ -4,6 +4,7 @@ money           reads and writes amounts of money in the state
 hub_index       finds the settlements to decide or close at the end of a block
 chains          light clients of other chains, kept in the state
 books           the books of hub and region
+approving       the approvers of a payment between regions
 region_section  reads the escrow settings in a region's genesis document
 handlers        the transactions of hub and region
 registration    the transaction that registers a region on the hub

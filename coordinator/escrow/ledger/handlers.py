@@ -29,6 +29,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Annotated
 
+from coordinator.escrow.ledger.approving import with_approvals
 from coordinator.escrow.ledger.books import HubLedger, RegionLedger
 from coordinator.escrow.ledger.chains import Fork
 from coordinator.escrow.ledger.region_section import LIMITS_MAX, MODULE, OPENERS_MAX, read_region_section
@@ -37,7 +38,7 @@ from coordinator.escrow.protocol.books import HubParameters, RegionEntry
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import accept_receipt, end_of_block, freeze, open_payment
 from coordinator.escrow.protocol.records import HubTransition
-from coordinator.escrow.protocol.region_record import Moment, on_hub_event, replay
+from coordinator.escrow.protocol.region_record import Moment, replay
 from coordinator.escrow.protocol.types import HUB, NEUTRAL, AssetName, Committed, RegionName, SettlementId
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Size, check_ascending
@@ -230,7 +231,7 @@ def _region_event(context: Context, content: bytes) -> None:
     books = RegionLedger(context)
     moment = Moment(context.block.height, context.block.epoch)
     try:
-        books.apply(on_hub_event(books, books.chains.event(content), moment))
+        books.apply(with_approvals(books, books.chains.event(content), moment))
     except InvalidSettlement as error:
         raise Rejected(f"escrow_{error.rule.lower()}", str(error)) from None
 

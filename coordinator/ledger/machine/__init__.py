@@ -7,6 +7,7 @@ registry         participants, devices, keys and validators
 versions         the protocol version whose rules are in force
 accounts         money: accounts, escrows, minting and burning
 agreements       actions that need the consent of several participants
+approvals        dual control: orders that need two approvers of an organization
 invariants       checks after each block that all money adds up
 state            applies blocks
 meter_log        installations, exchanges, rollovers, corrections and removals of meters

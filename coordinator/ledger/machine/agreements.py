@@ -81,14 +81,13 @@ def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Pro
         raise Rejected("bad_time", f"until_ms must be within {OPEN_MAX_MS // 86_400_000} days from now")
     if len(content) > _CONTENT_MAX:
         raise Rejected("too_long", f"the agreement has {len(content):,} bytes; use at most {_CONTENT_MAX:,}")
-    view.put(_expiry(agreement), b"\x01")
     proposal = Proposal((), agreement)
     if signer in agreement.parties:
         return _accepted(view, signer, proposal)
     if not Rule.CARRIED_PROPOSALS.applies(view):
         remedy = f"to propose for others, the chain needs protocol version {Rule.CARRIED_PROPOSALS.since}"
         raise Rejected("not_party", f"{signer} is not a party of this agreement; {remedy}")
-    view.put(AGREEMENT + agreement.id, proposal.encode())
+    store(view, proposal)
     return proposal
 
 
@@ -111,8 +110,15 @@ def _accepted(view: View, signer: str, proposal: Proposal) -> Proposal:
     if signer not in agreement.parties:
         raise Rejected("not_party", f"{signer} is not a party of this agreement")
     proposal = Proposal((*proposal.accepted, signer), agreement)
-    view.put(AGREEMENT + agreement.id, proposal.encode())
+    store(view, proposal)
     return proposal
+
+
+def store(view: View, proposal: Proposal) -> None:
+    """Keep a proposal until it is closed or expires."""
+    if view.get(_expiry(proposal.agreement)) is None:
+        view.put(_expiry(proposal.agreement), b"\x01")
+    view.put(AGREEMENT + proposal.agreement.id, proposal.encode())
 
 
 def close(view: View, agreement: Agreement) -> None:

@@ -10,8 +10,8 @@ A transaction can fail in two ways:
   unknown, is frozen (blocked by a quorum), or has sent too many bytes. The proposer must leave such a transaction out,
   or the whole block is invalid.
 - It is rejected (`Rejected`) if it is valid but cannot be carried out. Its receipt says why. It uses up its sequence
-  number, and normally changes nothing else. There is one exception: if the last party accepts an `Agreement` that
-  cannot be carried out, the agreement is deleted.
+  number, and normally changes nothing else. There are two exceptions. If the last party accepts an `Agreement` that
+  cannot be carried out, the agreement is deleted. If a transaction lacks approval, its `Order` is queued.
 
 Any unexpected exception is a bug and stops the chain.
 """
@@ -34,7 +34,8 @@ from coordinator.ledger.formats.receipt import DONE, END_OF_BLOCK, Event, Receip
 from coordinator.ledger.formats.records import Participant
 from coordinator.ledger.formats.sizes import SMALL, Sizes, sizes_of
 from coordinator.ledger.formats.state_tree import StateTree
-from coordinator.ledger.formats.transaction import SignedTransaction
+from coordinator.ledger.formats.transaction import SignedTransaction, Transaction
+from coordinator.ledger.machine import approvals
 from coordinator.ledger.machine.accounts import QUORUM
 from coordinator.ledger.machine.agreements import Proposal, accept, close, drop_expired, drop_impossible, propose
 from coordinator.ledger.machine.invariants import check_changes
@@ -72,6 +73,7 @@ Handler = Callable[[Context, bytes], None]
 EndOfBlock = Callable[[Context], None]
 GenesisRule = Callable[[Context, Mapping[str, object]], None]
 Check = Callable[[View], None]
+Judge = Callable[[Context, str, bytes], approvals.Order | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +103,8 @@ class Module:
     the kind is unknown.
     `dated` lists the prefixes of the module's entries that pile up with time and are seldom read. Nodes keep these
     entries on disk. This changes no result.
+    `order_of` gets the kind and content of each transaction whose signer has approvers, and returns what they may have
+    to approve. Only one module of a chain has it.
     """
 
     name: str
@@ -114,6 +118,7 @@ class Module:
     agreements: Mapping[str, Handler] = field(default_factory=dict)
     since: Mapping[str, int] = field(default_factory=dict)
     dated: Sequence[bytes] = ()
+    order_of: Judge | None = None
 
     @property
     def prefix(self) -> bytes:
@@ -185,6 +190,7 @@ class Machine:
                 self._handlers[kind] = (module, handler)
         self._changes = {kind: (module, module.changes[kind]) for module in self.modules for kind in module.changes}
         self._agreements = {kind: (one, one.agreements[kind]) for one in self.modules for kind in one.agreements}
+        self._judge = next((module.order_of for module in self.modules if module.order_of), None)
         kinds = {kind: None for module in self.modules for kind in module.listeners}
         self._listeners = {kind: [one for one in self.modules if kind in one.listeners] for kind in kinds}
 
@@ -361,19 +367,9 @@ class Machine:
         transaction, before = signed.transaction, view.tree
         head = block.chain_id, block.height, place, signed.digest(block.chain_id)
         try:
-            if transaction.kind == SIGNAL:
-                events = self._signal(view, block, transaction.signer, transaction.content)
-            elif transaction.kind == PROPOSE:
-                proposal = propose(view, block, transaction.signer, transaction.content)
-                events = self._agree(view, block, proposal, is_new=True)
-            elif transaction.kind == ACCEPT:
-                events = self._agree(view, block, accept(view, block, transaction.signer, transaction.content))
-            else:
-                found = _find(self._handlers, transaction.kind, "transactions", block)
-                for module in self.modules:
-                    if guard := module.guards.get(transaction.kind):
-                        _call((module, guard), view, block, transaction.signer, transaction.content, is_trial=True)
-                events = _call(found, view, block, transaction.signer, transaction.content)
+            if waiting := self._hold(view, block, transaction):
+                return Receipt(*head, approvals.NEEDS_APPROVAL, (), approvals.instructions(waiting))
+            events = self._run(view, block, transaction)
         except (Rejected, DecodeError) as error:
             view.tree = before
             if transaction.kind == ACCEPT:
@@ -381,6 +377,32 @@ class Machine:
             code, detail = (error.code, error.detail) if isinstance(error, Rejected) else (MALFORMED, str(error))
             return Receipt(*head, code, (), detail)
         return Receipt(*head, DONE, (*events, *self._notify(view, block, events)))
+
+    def _run(self, view: View, block: BlockContext, transaction: Transaction) -> Sequence[Event]:
+        if transaction.kind == SIGNAL:
+            return self._signal(view, block, transaction.signer, transaction.content)
+        if transaction.kind == PROPOSE:
+            return self._agree(view, block, propose(view, block, transaction.signer, transaction.content), is_new=True)
+        if transaction.kind == ACCEPT:
+            return self._agree(view, block, accept(view, block, transaction.signer, transaction.content))
+        found = _find(self._handlers, transaction.kind, "transactions", block)
+        for module in self.modules:
+            if guard := module.guards.get(transaction.kind):
+                _call((module, guard), view, block, transaction.signer, transaction.content, is_trial=True)
+        return _call(found, view, block, transaction.signer, transaction.content)
+
+    def _hold(self, view: View, block: BlockContext, transaction: Transaction) -> Proposal | None:
+        """Queue a transaction's order if it lacks approval, and return its proposal. Else use the approval up."""
+        signer = transaction.signer
+        if self._judge is None or approvals.control_of(view, signer) is None or transaction.kind not in self.kinds:
+            return None
+        order = self._judge(Context(view, block, Records(view, b""), signer), transaction.kind, transaction.content)
+        if order is None or approvals.release(view, block, order):
+            return None
+        # A dry run spares the approvers an impossible order. A short `accept` must not repeat a long agreement's work.
+        if transaction.kind != ACCEPT:
+            self._run(View(view.tree), block, transaction)
+        return approvals.enqueue(view, block, order)
 
     def _signal(self, view: View, block: BlockContext, signer: str, content: bytes) -> Sequence[Event]:
         """Store a validator's signal, and make the change if a quorum wants it.
@@ -398,6 +420,8 @@ class Machine:
         Proposing an agreement triggers a dry run, so that the proposer learns at once if the agreement is not possible.
         """
         agreement = proposal.agreement
+        if agreement.kind == approvals.ORDER and not is_new:
+            return ()  # The order waits for its organization's transaction.
         is_agreed = len(proposal.accepted) == len(agreement.parties)
         if is_agreed:
             close(view, agreement)

@@ -51,6 +51,13 @@ class Payment:
     asset: str
     amount: int
 
+    @property
+    def legs(self) -> tuple[Leg, ...]:
+        """The debit and the credit, in the order of an OPEN."""
+        debit = Leg(self.source, self.owner.encode(), self.asset, -self.amount)
+        credit = Leg(self.target, self.account.encode(), self.asset, self.amount)
+        return tuple(sorted((debit, credit)))
+
 
 def hub_of(home: Home, region: str = "") -> Genesis:
     """Return the genesis of the hub among a node's chains. Raises ConfigurationError if there is none.
@@ -87,12 +94,8 @@ def sign_payment(wanted: Payment, hub: Genesis, height: int, signer: Signer, win
     The regions must vote on the payment before the hub has added `window_blocks` more blocks. If `window_blocks` is 0,
     they get the same time as for an interval's netting.
     """
-    legs = (
-        Leg(wanted.source, wanted.owner.encode(), wanted.asset, -wanted.amount),
-        Leg(wanted.target, wanted.account.encode(), wanted.asset, wanted.amount),
-    )
     deadline = height + (window_blocks or _window_blocks(_parameters(hub)))
-    body = Open(hub.chain_id, runtime().random.randbytes(32), Kind.PAYMENT, deadline, tuple(sorted(legs)))
+    body = Open(hub.chain_id, runtime().random.randbytes(32), Kind.PAYMENT, deadline, wanted.legs)
     signature = signer.sign(authorisation_bytes(seal(body).body_digest))
     authorisation = Authorisation(wanted.source, wanted.owner.encode(), signature)
     return seal(replace(body, authorisations=(authorisation,)))

@@ -39,18 +39,21 @@ _CONTRACT, _PAID = contracts.PREFIX + contracts.CONTRACT, contracts.PREFIX + con
 def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator[list[bytes]]:
     """Yield the keys of a party's entries in parts, from `first_part` on.
 
-    Part 0 has all that belongs to no interval. Then there is one part for each of the `last` intervals.
+    Part 0 has all that belongs to no interval. Then there is one part for each of the `last` intervals. On a
+    chain without a market, a party has only its registration and its proposals, which an approver needs.
     """
-    parameters, names = region.RegionIntervals.of(view).parameters, {party, *former_names(view, party)}
+    names = {party, *former_names(view, party)}
+    if view.get(region.PARAMETERS_PREFIX) is None:
+        yield from [[Participant.key(party), *_proposed(view, names)]][first_part:]
+        return
+    parameters = region.RegionIntervals.of(view).parameters
     sides = names | {RENT} if party == parameters.operator else names
     terms = ((key, contracts.Contract.decode(value).terms) for key, value in _mentioning(view, _CONTRACT, sides))
     agreed = [key for key, one in terms if sides & {one.payer, one.payee}]
     if first_part == 0:
         public = [region.PREFIX + region.PARAMETERS_KEY, region.PREFIX + region.GATE_KEY]
-        waiting = _mentioning(view, AGREEMENT, names)
-        proposed = [key for key, value in waiting if names & {*Proposal.decode(value).agreement.parties}]
         owed = region.PREFIX + money_key(region.OWED_KEY, party.encode(), parameters.asset)
-        own = [Participant.key(party), Account.key(party, parameters.asset), owed, *agreed, *proposed]
+        own = [Participant.key(party), Account.key(party, parameters.asset), owed, *agreed, *_proposed(view, names)]
         yield [key for key in (*public, *own) if view.get(key) is not None]
     intervals = list(_scheduled(view))[-last:] if last else []
     carriers = region_carriers(region.RegionIntervals.of(view))
@@ -80,6 +83,11 @@ def linked_keys(view: View, public_key: bytes, holder: Holder) -> list[bytes]:
         own = Connection(meter, tuple(consent.Consents.of(view).supplies(holder, meter)))
         keys += [_CONTRACT + number for number in market_contracts(view, [own]) if _CONTRACT + number not in keys]
     return keys + [key for start in starts for key, _ in view.items(start)]
+
+
+def _proposed(view: View, names: set[str]) -> list[bytes]:
+    waiting = _mentioning(view, AGREEMENT, names)
+    return [key for key, value in waiting if names & {*Proposal.decode(value).agreement.parties}]
 
 
 def _mentioning(view: View, prefix: bytes, names: set[str]) -> Iterator[tuple[bytes, bytes]]:

@@ -17,9 +17,9 @@ from cachetools import LRUCache, TTLCache
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme
 from coordinator.economy.contracts import END, PAY_DEBT
-from coordinator.interval.chain.region import NAME as REGION
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.transaction import decode_transaction
+from coordinator.ledger.machine.approvals import APPROVERS
 from coordinator.ledger.machine.state import ACCEPT, LedgerState
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, ProofFile, prove
@@ -35,7 +35,7 @@ from coordinator.runtime import runtime
 from coordinator.treasury.bank import BANK_PAYMENT
 from protos.gridaccord.v1 import service_pb2 as pb
 
-KINDS = (ACCEPT, END, PAY_DEBT, BANK_PAYMENT)
+KINDS = (ACCEPT, END, PAY_DEBT, BANK_PAYMENT, APPROVERS)
 """The kinds of transactions that SubmitOwn takes."""
 _CALLS_PER_S, _BURST_S = 200.0, 4
 _CONNECTIONS_MAX = 256
@@ -55,7 +55,7 @@ _OPTIONS = (
 
 
 class PartyService:
-    """Answers the parties of the regions that a node validates. `key` is the node's own."""
+    """Answers the parties of the chains that a node validates. `key` is the node's own."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class PartyService:
         """The cards of parties may still name one of the node's `former_keys`."""
         self._former_keys = former_keys
         self._key = key
-        self._hosts = {chain_id: host for chain_id, host in hosts.items() if host.genesis.has_module(REGION)}
+        self._hosts = dict(hosts)
         self._readers = readers
         self._ledger = ledger
         self._calls = Bucket(_CALLS_PER_S, _CALLS_PER_S * _BURST_S)

@@ -16,10 +16,11 @@ from rich.text import Text
 
 from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.chain.region.books import RegionIntervals
+from coordinator.interval.chain.region.books import PARAMETERS_PREFIX, RegionIntervals
 from coordinator.ledger.machine.accounts import QUORUM, asset_of
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import CENT_MICRO, MICRO
+from coordinator.node.api.member_alerts import dispute_alerts
 from coordinator.node.network.client import Client
 from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.errors import CallFailed
@@ -83,9 +84,12 @@ def statement(
     chains = _chains(home)
     days = [None if day is None else day.date() for day in (first, end)]
     statements = [read_statement(file, *days) for file in ([_named(chains, chain)] if chain else chains.values())]
+    disputes = [alert.text for file in chains.values() for alert in dispute_alerts(file.path.parent)]
     if as_json:
-        echo(json_text({"statements": [asdict(part) for part in statements]}, indent=2))
+        echo(json_text({"statements": [asdict(part) for part in statements], "disputes": disputes}, indent=2))
     else:
+        for dispute in disputes:
+            echo(printable(f"OPEN DISPUTE, so these amounts may be wrong: {dispute}") + "\n")
         for part in statements:
             _show(part, str(days[0] or "genesis"))
 
@@ -137,7 +141,8 @@ def _usual_asset(folder: Path, remote: RemoteRegion | None, stated: str = "") ->
     if stated in names:
         return stated
     if remote and not names:
-        return RegionIntervals.of(asyncio.run(remote.read()).view).parameters.asset
+        view = asyncio.run(remote.read()).view
+        return RegionIntervals.of(view).parameters.asset if view.get(PARAMETERS_PREFIX) else stated or "EUR"
     return names.pop() if len(names) == 1 else "EUR"
 
 
@@ -253,6 +258,8 @@ def _show(part: Statement, since: str) -> None:
         rows.append((line.party, line.asset, *map(_decimal, amounts)))
     if rows:
         _print_table(rows)
+    for text in (*(entry.text for entry in part.approvers), *(entry.text for entry in part.approved)):
+        echo(text)
     for transfers, verb in ((part.recorded, "has paid"), (part.to_pay, "owes")):
         for transfer in transfers:
             money = f"{_decimal(transfer.amount_micro)} {transfer.asset}{' of deposit' * transfer.is_deposit}"

@@ -10,6 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
+from textwrap import shorten
 from typing import Annotated
 from zoneinfo import available_timezones
 
@@ -49,8 +50,9 @@ from coordinator.interval.metering.energy import meters_by_owner, meters_of_owne
 from coordinator.interval.statements.shipments import is_address
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
-from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
-from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.agreements import Accepted, Agreement, Proposal, proposals
+from coordinator.ledger.machine.approvals import ORDER, SIGNATURES, Order, order_in
+from coordinator.ledger.machine.registry import QUORUM, participant_of
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from coordinator.ledger.machine.view import View
@@ -61,6 +63,7 @@ from coordinator.node.setup.home import Home
 from coordinator.settings.contract_file import ContractFile, ContractTerms, runs_as_typed
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.contract_text import described_for_party
+from gridaccord.cli.accounts.order_text import order_text
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import (
     Address,
@@ -95,6 +98,7 @@ TermsFile = Annotated[Path, typer.Argument(metavar="TERMS", help="A YAML file; `
 ContractId = Annotated[str, typer.Argument(metavar="ID", help="The first digits of the contract's or proposal's id.")]
 _OPEN = timedelta(days=30)
 _BAR = 24
+_ORDER_CHARACTERS = 60
 _Grants = dict[tuple[Interval, bool], list[Grant]]
 """A contract's energy in each interval. True marks that of day-ahead positions."""
 
@@ -376,6 +380,13 @@ def _contracts(agreement: Agreement) -> tuple[Terms, ...]:
     return Contracts.decode(agreement.content).contracts if agreement.kind == "contracts" else ()
 
 
+def _binding(agreement: Agreement) -> Agreement:
+    """Return the agreement to which an order for approvers would bind their organization, or else this agreement."""
+    if agreement.kind != ORDER or (order := Order.decode(agreement.content)).kind != ACCEPT:
+        return agreement
+    return replace(Agreement.decode(order.content), content=order.attachment)
+
+
 def _proposal(number: bytes, view: View) -> Agreement:
     """Return the open proposal with an id. Raises ConfigurationError if different ones have a contract with this id."""
     found = [one for one in proposals(view).values() if number in _ids(one.agreement)]
@@ -451,11 +462,11 @@ def _lost_meters(books: RegionIntervals, resource: str, seller: str, buyer: str)
 
 @commands.command()
 def accept(home: OwnFolder, wanted: ContractId, chain: ChainName = "", address: Address = "") -> None:
-    """Accept a proposal. Read it first with `gridaccord contract show`."""
+    """Accept a proposal, or approve an order of your organization. Read it first with `gridaccord contract show`."""
     view = _read(home, chain, address)
     found = _one(wanted, _proposed_ids(view))
     agreement = _proposal(found, view)
-    for terms in _contracts(agreement):
+    for terms in _contracts(_binding(agreement)):
         if terms.pays and not runs_as_typed(terms):
             problem = "its `pays`, `values` and `zone` do not give the formula and the local times that the chain runs"
             raise ConfigurationError(f"contract {printable(terms.name)}: {problem}; ask for a new proposal")
@@ -472,9 +483,12 @@ def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, addre
     for number, proposal in proposals(view).items():
         missing = sorted({*proposal.agreement.parties} - {*proposal.accepted})
         state = f"waits for {', '.join(missing)}"
+        empty = dict.fromkeys(("payer", "payee", "ends"), "")
+        if proposal.agreement.kind == ORDER:
+            name = shorten(order_text(order_in(proposal)), _ORDER_CHARACTERS)
+            rows.append({"id": number.hex(), "name": name, **empty, "meter": "", "state": _order_state(proposal)})
         if proposal.agreement.kind in (CONNECTION, SET_CONNECTIONS):
             meter = _meters_of(proposal.agreement)
-            empty = dict.fromkeys(("payer", "payee", "ends"), "")
             rows.append({"id": number.hex(), "name": "connection", **empty, "meter": meter, "state": state})
         for terms in _contracts(proposal.agreement):
             rows.append({**_row(id_of(terms), Contract(terms, terms.until_s, 0), now_s), "state": state})
@@ -488,6 +502,14 @@ def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, addre
         texts = (row[name] for name in ("name", "payer", "payee", "meter", "ends", "state"))
         table.add_row(row["id"][:12], *map(printable, texts))
     table_console(160).print(table)
+
+
+def _order_state(proposal: Proposal) -> str:
+    others = [name for name in proposal.agreement.parties if name != order_in(proposal).organization]
+    missing = [name for name in others if name not in proposal.accepted]
+    needed = SIGNATURES - (len(others) - len(missing))
+    state = f"waits for {needed} of {', '.join(missing)}" if needed > 0 else "approved; repeat its command"
+    return state + "; a quorum has declared the approvers lost" * (QUORUM in proposal.accepted)
 
 
 @commands.command()
@@ -548,7 +570,7 @@ def _all_regions(home: Home) -> list[str]:
 def _read(path: Path, chain: str, address: str, last: int = 0) -> View:
     """Return a region's state from the node's folder. A party without a seat gets only its own part, from a node."""
     if remote := remote_region(path, chain, address):
-        return read_excerpt(remote, last).view
+        return read_excerpt(remote, last, needs_market=False).view
     home = Home(path)
     return view_of(home, _chain(home, chain))
 
@@ -613,6 +635,10 @@ def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:
 
 def _proposed(agreement: Agreement) -> str:
     """Describe a proposal."""
+    if agreement.kind == ORDER:
+        order = Order.decode(agreement.content)
+        details = _proposed(_binding(agreement)) if order.kind == ACCEPT else order.attachment.hex()
+        return f"{order_text(order)}\n{details}".rstrip()
     if agreement.kind == NEW_PSEUDONYM:
         names = NewPseudonym.decode(agreement.content)
         return printable(f"{names.new} takes over the account, the debts and the score of {names.old}")

@@ -4,26 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 from google.protobuf.json_format import MessageToJson
 
-from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
-from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import NAME as REGION_MODULE
+from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.registry import pseudonym
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.parties.excerpts import Excerpt
-from coordinator.node.parties.folder import CARD, KEY, Card, CardNode, open_party
+from coordinator.node.parties.folder import CARD, KEY, Card, CardNode
 from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.home import Home, is_address
 from coordinator.node.setup.members import write_settings
 from gridaccord.cli.consortium.feeders import parent_card
-from gridaccord.cli.consortium.serve import ChainName, HomePath, view_of
+from gridaccord.cli.consortium.remote import remote_region as remote_region
+from gridaccord.cli.consortium.serve import ChainName, HomePath
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
@@ -50,7 +49,10 @@ def card(
 ) -> None:
     """Write the public card that tells the parties of a region how to reach your node."""
     opened = Home(home)
-    genesis, address = opened.genesis(own_region(opened, chain)), address or opened.settings.parties
+    # Approvers also need a card for a chain without a market.
+    is_named = not bus and any(seat.name == chain for seat in opened.settings.chains)
+    genesis = opened.genesis(chain if is_named else own_region(opened, chain))
+    address = address or opened.settings.parties
     if not opened.settings.parties:
         raise ConfigurationError(f"{home / 'node.yaml'}: add `parties: HOST:PORT`, and restart the node")
     if not is_address(address) or address.startswith(("0.0.0.0:", "[::]:")):
@@ -101,36 +103,13 @@ def own_region(home: Home, chain: str) -> str:
     return chain or regions[0]
 
 
-def remote_region(path: Path, chain: str, address: str) -> RemoteRegion | None:
-    """Return the region to call, if the folder is that of a party, or of a member without a seat in `chain`."""
-    is_node = (path / "node.yaml").exists()
-    if not is_node and (path / CARD).exists():
-        if chain not in ("", named := read_settings(path / CARD, Card).chain):
-            raise ConfigurationError(f"--chain {chain}: {path / CARD} is for {named}; leave out --chain")
-        region = open_party(path)
-    elif is_node and chain and (chain_id := _foreign_region(home := Home(path), chain)):
-        nodes = [(peer.address, bytes.fromhex(peer.public_key)) for peer in home.settings.peers]
-        region = RemoteRegion(chain_id, nodes, home.credentials("gateway"), load_key(path / KEY))
-    else:
-        return None
-    known = [node for node in region.nodes if address in ("", node[0])]
-    return replace(region, nodes=known or [(address, key) for _, key in region.nodes])
-
-
-def _foreign_region(home: Home, chain: str) -> bytes | None:
-    """Return the id of a region that the node does not validate, from its genesis file or else from the hub."""
-    own = [one.name for one in (*home.settings.chains, *home.settings.follows)]
-    if chain in own:
-        return None
-    if (home.chain_folder(chain) / "genesis.json").exists():
-        return home.genesis(chain).chain_id
-    hubs = (HubIntervals.of(view_of(home, name)) for name in own if home.genesis(name).has_module(HUB_MODULE))
-    return next((found.chain_id for hub in hubs if (found := hub.escrow.region(chain))), None)
-
-
-def read_excerpt(region: RemoteRegion, last: int = 0) -> Excerpt:
+def read_excerpt(region: RemoteRegion, last: int = 0, *, needs_market: bool = True) -> Excerpt:
     """Read a party's entries, and say on standard error how recent they are."""
     excerpt = asyncio.run(region.read(last))
+    if needs_market and not excerpt.view.get(PARAMETERS_PREFIX):
+        raise ConfigurationError(
+            f"chain {excerpt.whole.chain.name} has no market; a party can only use `contract` there"
+        )
     when = utc_text(excerpt.header.time_ms // 1000)
     echo(f"each entry is proven for {excerpt.whole.chain.name} at height {excerpt.header.height}, {when}", err=True)
     return excerpt

@@ -8,17 +8,21 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Annotated, Any
 
 import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.remittances import REMIT, Remittance
+from coordinator.escrow.ledger.approving import payment_order
 from coordinator.escrow.ledger.registration import is_hub
 from coordinator.escrow.protocol.types import SettlementId
 from coordinator.interval.chain.region import NAME as REGION_MODULE
 from coordinator.interval.chain.region.feeder_books import PARENT
 from coordinator.interval.statements.shipments import ADDRESS_BYTES_MAX, is_address
+from coordinator.ledger.machine.agreements import Proposal, proposals
+from coordinator.ledger.machine.approvals import ORDER, instructions
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.proving import verify_receipt
@@ -28,18 +32,21 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
+from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import (
     Address,
     AsJson,
     HomePath,
     SubmitKey,
     chain_of,
+    has_approvers,
     outcome_command,
     show_outcome,
     submit_once,
     with_client,
 )
 from gridaccord.cli.strict_check import stop_if_refused
+from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
@@ -99,13 +106,15 @@ def pay(
         digest = await _open(client, opened, hub, wanted, key)
         try:
             (sid,) = await _settlements(client, hub, digest)
-            reply = await _settlement(client, hub, sid, wait=wait)
+            reply = await _settlement(client, hub, sid, wait=wait or has_approvers(opened, source))
         except CallFailed as error:
             check = outcome_command(client, opened, hub.name, digest)
             raise CallFailed(
                 f"the hub has the payment, so do not pay again; check it with `{check}` ({error})"
             ) from None
-        _show_settlement(sid, reply, as_json, diagnostics)
+        is_refused = any((vote.region, vote.verdict) == (source, "no") for vote in reply.participants)
+        remedy = await _approval_remedy(opened, wanted) if is_refused else ""
+        _show_settlement(sid, reply, as_json, diagnostics, remedy + ", with a new --key" * bool(remedy and key))
 
     with_client(home, address, "gateway", work)
     show_diagnostics(diagnostics)
@@ -164,6 +173,23 @@ def _is_feeder(home: Home, name: str) -> bool:
     return PARENT in sections.get(REGION_MODULE, {})
 
 
+async def _approval_remedy(home: Home, wanted: Payment) -> str:
+    """Return what to do if the paying region has queued a payment for approvers. Its vote does not say so."""
+    ledger = home.chain_folder(wanted.source) / LEDGER
+    queued: dict[bytes, Proposal] = {}
+    if ledger.exists():
+        with open_view(ledger) as view:
+            queued = proposals(view)
+    elif remote := remote_region(home.path, wanted.source, ""):
+        with suppress(CallFailed):
+            queued = proposals((await remote.read()).view)
+    content = payment_order(wanted.source, wanted.owner, wanted.legs).encode()
+    for proposal in queued.values():
+        if (proposal.agreement.kind, proposal.agreement.content) == (ORDER, content):
+            return instructions(proposal)
+    return ""
+
+
 async def _remit(client: Client, home: Home, wanted: Payment, key: str, *, wait: bool, as_json: bool) -> None:
     """Submit a payment to the payer's own chain, which passes it on."""
     if wait:
@@ -204,10 +230,14 @@ async def _settlement(client: Client, hub: Genesis, sid: SettlementId, *, wait: 
 
 
 def _show_settlement(
-    sid: SettlementId, reply: pb.SettlementReply, as_json: bool, diagnostics: Sequence[Diagnostic] = ()
+    sid: SettlementId,
+    reply: pb.SettlementReply,
+    as_json: bool,
+    diagnostics: Sequence[Diagnostic] = (),
+    remedy: str = "",
 ) -> None:
     """Print the state of a payment. Raises CallFailed if the payment was aborted."""
     document = {"sid": str(sid), "state": reply.state, "reason": reply.reason, "deadline": reply.deadline_height}
     echo(json_text(document | diagnostics_json(diagnostics)) if as_json else f"{sid}  {reply.state}")
     if reply.state == "abort":
-        raise CallFailed(f"not paid: {refusal(reply)}")
+        raise CallFailed(f"not paid: {refusal(reply)}; {remedy}".removesuffix("; "))

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from coordinator.consensus.header import decode_header
 from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.machine.approvals import Approved, Policy, approved_orders, policies
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.storage.database import missing_history
 from coordinator.market.offers import CENT_MICRO
@@ -26,6 +27,7 @@ from coordinator.treasury.balances import (
     is_hub,
 )
 from coordinator.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Recorded, recorded_payments
+from gridaccord.cli.accounts.order_text import order_text, policy_text
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import ChainFile, stored_view
 
@@ -62,10 +64,34 @@ class Transfer:
 
 
 @dataclass(frozen=True, slots=True)
+class Approval:
+    """An order that an organization sent with the approval of these people, in the block at `height`."""
+
+    organization: str
+    approvers: list[str]
+    height: int
+    id: str
+    kind: str
+    amounts_micro: dict[str, int]
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Approvers:
+    """The present approvers of an organization, and what it may spend in a day without them."""
+
+    organization: str
+    names: list[str]
+    limits_micro: dict[str, int]
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class Statement:
     """The statement of one chain, which ends with the block at `height` and `time`.
 
     `recorded` has all payments since the period began. `to_pay` has what is still open of the closing balances.
+    `approved` has the approvals that were used in the period.
     """
 
     chain: str
@@ -74,6 +100,8 @@ class Statement:
     lines: list[Line]
     recorded: list[Transfer]
     to_pay: list[Transfer]
+    approvers: list[Approvers] = field(default_factory=list)
+    approved: list[Approval] = field(default_factory=list)
 
 
 def read_statement(chain: ChainFile, first_day: date | None = None, end_day: date | None = None) -> Statement:
@@ -137,6 +165,8 @@ class _Ledger:
             lines,
             [self._transfer(entry.payment) for entry in self._payments if entry.height > start.height],
             list(self._to_pay(end, later)),
+            [_approvers(organization, policy) for organization, policy in policies(self._view).items()],
+            [_approval(used) for used in approved_orders(self._view) if start.height < used.height <= end.height],
         )
 
     def still_to_pay(self, height: int) -> list[Transfer]:
@@ -232,6 +262,18 @@ class _Ledger:
                 due.update({(region, owner): amount for owner, amount in (+claims).items()})
             for (payer, payee), amount in _whole_cents(due).items():
                 yield Transfer(payer, payee, asset, amount, f"{region}-{end.height}")
+
+
+def _approvers(organization: str, policy: Policy) -> Approvers:
+    text = f"{organization} has {policy_text(policy)}"
+    return Approvers(organization, [name for name, _ in policy.keys], dict(policy.limits), text)
+
+
+def _approval(used: Approved) -> Approval:
+    order = used.order
+    text = f"{' and '.join(used.approvers)} approved: {order_text(order)}, at height {used.height}"
+    names = list(used.approvers)
+    return Approval(order.organization, names, used.height, used.id.hex(), order.kind, dict(order.amounts), text)
 
 
 def _whole_cents(amounts: Mapping[_Key, int]) -> dict[_Key, int]:

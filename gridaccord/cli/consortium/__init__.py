@@ -4,6 +4,7 @@ codes          the codes of diagnostics
 natural_units  reads times, MW and amounts in the contents of transactions
 contents       encodes the contents that users give to `submit` and `signal`
 feeder_status  the lines of `status` about bidding feeders
+remote         finds the nodes of a region whose ledger is elsewhere
 serve          `gridaccord serve`, `status`, `submit`
 creation       `gridaccord init`, `prepare`, `assemble`
 amending       `gridaccord amend`

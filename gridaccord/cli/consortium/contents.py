@@ -24,6 +24,7 @@ from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.machine.approvals import Approvers, LostApprovers
 from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import Step
 from coordinator.treasury.surplus import Payout
@@ -45,6 +46,7 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "register_device": pb.NewDevice,
     "rotate_key": pb.NewKey,
     "rotate_device_key": pb.NewKey,
+    "approvers": Approvers,
     "interval_target": Interval,
     "tie_outage": Outage,
     "mandate": Mandate,
@@ -76,6 +78,7 @@ _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "region": escrow.RegionChange,
     "thaw": escrow.Thaw,
     "surplus": Payout,
+    "lost_approvers": LostApprovers,
     "resource": NamedResource,
     "departure": Departure,
 }

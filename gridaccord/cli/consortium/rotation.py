@@ -39,6 +39,7 @@ from coordinator.runtime import runtime
 from gridaccord.cli.consortium.serve import (
     FINAL_WITHIN_S,
     VALID_BLOCKS,
+    has_approvers,
     view_of,
 )
 from gridaccord.terminal import echo
@@ -64,7 +65,8 @@ async def rotate_participant_key(client: Client, home: Home, token: Token | None
     former = [*map(load_key, (coming.with_name("participant.key"), *coming.parent.glob("retired-*.key")))]
     new = load_key(coming) if coming.exists() else create_key(coming, token or token_of(former[0]))
     _check_place(new, token)
-    for chain in validators:
+    # Approvers may take days. Their chains go first, so that the others keep the key that the node still uses.
+    for chain in sorted(validators, key=lambda name: not has_approvers(home, name)):
         await _register(home, validators, chain, home.settings.organization, former, new)
     finish_rotation(home)
     if can_certify_itself(home.path):

@@ -24,6 +24,7 @@ from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import SealedOffers, with_salt
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, decode_transaction, sign_transaction
+from coordinator.ledger.machine.approvals import APPROVERS, control_of
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.files import replace_file
@@ -33,7 +34,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Level, Log, log_all
 from coordinator.node.setup.members import validator_of
 from gridaccord.cli.consortium.feeder_status import bidding_lines, bidding_of
-from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, read_ledger, scores_of
+from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file, open_view, read_ledger, scores_of
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
@@ -198,6 +199,7 @@ def submit(
     the validator's key.
     """
     from gridaccord.cli.consortium.contents import SEALED_KINDS, encode_change, encode_content
+    from gridaccord.cli.consortium.remote import remote_region
 
     if kind in ("signal_validators", "signal_version"):  # The first release had no command `signal`.
         kind, encoded = "signal", encode_change(kind.removeprefix("signal_"), content)
@@ -209,7 +211,19 @@ def submit(
         whole = _sealed(kind, encoded, opened, genesis) if kind in SEALED_KINDS else encoded
         show_outcome(await submit_once(client, opened, genesis, kind, whole, key, force=force), as_json)
 
-    with_client(home, address, "gateway", send)
+    # An organization may keep money in a region in which it has no seat.
+    if kind == APPROVERS and (remote := remote_region(home, chain, address)):
+        if key:
+            raise ConfigurationError("--key works only on the chains of your own node; leave it out")
+        receipt = asyncio.run(remote.submit(kind, encoded))
+        reply = pb.SubmitReply(
+            digest=receipt.transaction, height=receipt.height, code=receipt.code, detail=receipt.detail
+        )
+        show_outcome(reply, as_json)
+    else:
+        with_client(home, address, "gateway", send)
+    if kind == APPROVERS:
+        echo("This holds only on this chain. Repeat it with --chain wherever else you keep money.", err=True)
 
 
 def outcome_command(client: Client, home: Home, chain: str, digest: bytes) -> str:
@@ -413,6 +427,15 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
 def view_of(home: Home, chain: str) -> View:
     """Return the latest state of a chain, from the node's folder."""
     return read_ledger(home.chain_folder(chain) / LEDGER)
+
+
+def has_approvers(home: Home, chain: str) -> bool:
+    """Return whether the node's folder has a chain on which its organization has approvers."""
+    ledger = home.chain_folder(chain) / LEDGER
+    if not ledger.exists():
+        return False
+    with open_view(ledger) as view:
+        return control_of(view, home.settings.organization) is not None
 
 
 def status_document(reply: pb.StatusReply) -> dict[str, object]:

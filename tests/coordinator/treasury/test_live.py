@@ -66,7 +66,7 @@ def running_nodes(tmp_path: Path, asset: str = "EUR") -> Iterator[Path]:
     (tmp_path / "grid").mkdir()
     for name, text in GRID.items():
         (tmp_path / "grid" / f"{name}.csv").write_text(text)
-    addresses = (f"127.0.0.1:{port}" for port in free_ports(4))
+    addresses = (f"127.0.0.1:{port}" for port in free_ports(5))
     chains: list[dict[str, object]] = [{"name": "hub", "role": "hub", "validators": ["alpha"]}]
     for region, owner in OWNERS.items():
         money = {"limits": {asset: 40 * EUR}, "assets": [{"name": asset, "issuer": owner}]}
@@ -74,6 +74,7 @@ def running_nodes(tmp_path: Path, asset: str = "EUR") -> Iterator[Path]:
         chains.append({"name": region, "role": "region", "validators": [owner], "accounts": accounts, **money})
         chains[-1]["parameters"] = {"early_limit_s": "1000000000", "late_limit_s": "1000000000"}
     members = [{"name": name, "address": next(addresses), "metrics": next(addresses)} for name in OWNERS.values()]
+    members[0]["parties"] = next(addresses)
     market = {"grid": "grid", "opens": "2030-01-01T00:00:00+00:00", "owners": OWNERS, "stepper": OWNERS}
     market |= {"collateral": 30 * EUR, "step_s": 15, "absent_s": 5}
     content = {"name": "pilot", "organizations": members, "chains": chains}

@@ -1,0 +1,117 @@
+"""Judges each kind of transaction for dual control (`coordinator/ledger/machine/approvals.py`).
+
+A kind is counted towards the daily amount, or always needs approval, or is `EXEMPT`. A kind that nobody has judged,
+such as that of an outside module, always needs approval. docs/guides/approvers.md gives the reasons.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+from coordinator.economy import remittances
+from coordinator.economy.contracts import CONTRACTS, END
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region_records import Mandate
+from coordinator.ledger.formats.envelope import PAYLOAD_MAX
+from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.agreements import AGREEMENT, Accepted, Agreement, Proposal
+from coordinator.ledger.machine.approvals import APPROVERS, ORDER, Order, policy_of
+from coordinator.ledger.machine.state import ACCEPT, PROPOSE
+from coordinator.ledger.machine.view import Context, Records
+from coordinator.treasury.bank import BANK_PAYMENT, BankPayment
+from protos.gridaccord.v1 import ledger_pb2 as pb
+
+_MARKET = (
+    *("interval_offers", "sealed_offers", "open_offers", "interval_target", "tie_outage", "grid_change"),
+    *("day_ahead_models", "day_ahead_plan", "day_ahead_release", "day_ahead_instructions", "day_ahead_derates"),
+    *("day_ahead_message", "day_ahead_leave", "day_ahead_result"),
+    *("register_device", "rotate_device_key", "readings", "meter_events"),
+)
+_OWED = ("pay_debt", "escrow_suspense")
+_RELAYED = (
+    *("escrow_open", "escrow_event", "escrow_receipt", "escrow_boundary", "escrow_hub_boundary", "escrow_fork"),
+    *("statement", "feeder_letter", "parent_letter", "evidence"),
+)
+_BY_QUORUM = ("signal", "escrow_region")
+_WITHOUT_MONEY = (
+    *("register_participant", "transfer_origin", "claim_origin", "reissue_origin", "links", "consent"),
+    *("price_list", "price_series", "community", "hourly_shares", "connections", "amendments", "skip_numbers"),
+    *("invoice_month", "invoice_customers", "payments", "correct_payments", "bank_orders"),
+)
+EXEMPT = frozenset((*_MARKET, *_OWED, *_RELAYED, *_BY_QUORUM, *_WITHOUT_MONEY))
+"""A payment between regions is exempt on the hub, because the paying region checks it before it votes."""
+
+
+def _transferred(_context: Context, content: bytes) -> tuple[str, int]:
+    message = parse(pb.Transfer, content, PAYLOAD_MAX)
+    return message.asset, message.amount
+
+
+def _issued(_context: Context, content: bytes) -> tuple[str, int]:
+    message = parse(pb.Issue, content, PAYLOAD_MAX)
+    return message.asset, message.amount
+
+
+def _remitted(_context: Context, content: bytes) -> tuple[str, int]:
+    remittance = remittances.Remittance.decode(content)
+    return remittance.asset, remittance.amount
+
+
+def _recorded(_context: Context, content: bytes) -> tuple[str, int]:
+    payment = BankPayment.decode(content)
+    return payment.asset, payment.amount
+
+
+def _added_credit(context: Context, content: bytes) -> tuple[str, int]:
+    message = parse(pb.CreditLimit, content, PAYLOAD_MAX)
+    return message.asset, message.limit - accounts.account(context.view, message.owner, message.asset).credit_limit
+
+
+def _added_debits(context: Context, content: bytes) -> tuple[str, int]:
+    wanted = remittances.Allowance.decode(content)
+    before = remittances.allowed_micro(Records(context.view, CONTRACTS.prefix), wanted.region, context.signer)
+    return RegionIntervals(context).parameters.asset, wanted.amount - before
+
+
+COUNTED: Mapping[str, Callable[[Context, bytes], tuple[str, int]]] = {
+    "transfer": _transferred,
+    "mint": _issued,
+    "burn": _issued,
+    "credit_limit": _added_credit,
+    remittances.REMIT: _remitted,
+    remittances.ALLOW: _added_debits,
+    BANK_PAYMENT: _recorded,
+}
+"""For each kind, the asset and the micro-units that a transaction moves or newly commits."""
+ALWAYS = (PROPOSE, ACCEPT, END, "mandate", "rotate_key", APPROVERS)
+"""These kinds commit an unknown amount, or change who controls the money."""
+
+
+def order_of(context: Context, kind: str, content: bytes) -> Order | None:
+    """Return the order in a transaction, or None if it needs no approval. Raises Rejected, DecodeError."""
+    signer = context.signer
+    if kind in EXEMPT or (kind == "mandate" and not Mandate.decode(content).agent):
+        return None
+    if kind in COUNTED:
+        asset, amount = COUNTED[kind](context, content)
+        return Order(signer, kind, ((asset, amount),), content) if amount > 0 else None
+    if kind == PROPOSE:
+        return _consent(signer, Proposal((), Agreement.decode(content)))
+    if kind == ACCEPT:
+        proposal = context.view.find(AGREEMENT + Accepted.decode(content).agreement, Proposal)
+        return None if proposal is None else _consent(signer, proposal)
+    if kind == APPROVERS:
+        # The approvers sign the keys too. A quorum could otherwise replace a key after they have approved the name.
+        return Order(signer, kind, (), policy_of(context.view, signer, content).encode())
+    return Order(signer, kind, (), content) if kind in ALWAYS else Order(signer, kind, (), b"", content)
+
+
+def _consent(signer: str, proposal: Proposal) -> Order | None:
+    """Return the order by which the signer would become bound to an agreement, if it would."""
+    agreement = proposal.agreement
+    if agreement.kind == ORDER or signer not in agreement.parties or signer in proposal.accepted:
+        return None
+    # A repeated command proposes the same terms with a later `until_ms`.
+    return Order(signer, ACCEPT, (), replace(agreement, until_ms=0, content=b"").encode(), agreement.content)

@@ -1,0 +1,81 @@
+"""Says in words what an order does, for its approvers and for the bank statement."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+from coordinator.economy.contracts import END, End
+from coordinator.economy.remittances import Allowance, Remittance
+from coordinator.escrow.ledger.approving import PAYMENT, Legs
+from coordinator.interval.chain.region_records import Mandate
+from coordinator.ledger.machine.agreements import Agreement
+from coordinator.ledger.machine.approvals import APPROVERS, Amounts, Order, Policy
+from coordinator.ledger.machine.state import ACCEPT
+from coordinator.market.offers import MICRO
+from coordinator.treasury.bank import BANK_PAYMENT, BankPayment
+from gridaccord_base.text import printable, utc_text
+from protos.gridaccord.v1 import ledger_pb2 as pb
+
+
+def order_text(order: Order) -> str:
+    """Return a sentence that begins with the organization's name."""
+    return printable(f"{order.organization} {_act(order)}")
+
+
+def policy_text(policy: Policy) -> str:
+    """Return the approvers with the first digits of their keys, and the daily amounts."""
+    names = ", ".join(f"{name} (key {key.hex()[:16]})" for name, key in policy.keys)
+    return f"the approvers {names}; {_money(policy.limits) or 'nothing'} a day needs no approval"
+
+
+def _act(order: Order) -> str:
+    money = _money(order.amounts)
+    content = order.content
+    match order.kind:
+        case "transfer":
+            return f"pays {money} to {pb.Transfer.FromString(content).to}"
+        case "remit":
+            remittance = Remittance.decode(content)
+            return f"pays {money} to {remittance.region}:{remittance.to}"
+        case kind if kind == PAYMENT:
+            credits = [leg for leg in Legs.decode(content).legs if leg.amount > 0]
+            payees = [f"{leg.region}:{leg.account.decode(errors='replace')}" for leg in credits]
+            if len(credits) > 1 or order.amounts != tuple((leg.asset, leg.amount) for leg in credits):
+                shares = (_money(((leg.asset, leg.amount),)) for leg in credits)
+                payees = [f"{payee} (who gets {share})" for payee, share in zip(payees, shares, strict=True)]
+            return f"pays {money} to {', '.join(payees)}"
+        case "mint" | "burn":
+            return f"{order.kind}s {money} in the account of {pb.Issue.FromString(content).owner}"
+        case "credit_limit":
+            credit = pb.CreditLimit.FromString(content)
+            return f"raises the credit of {credit.owner} by {money} to {_money(((credit.asset, credit.limit),))}"
+        case "allow_debits":
+            return f"lets {Allowance.decode(content).region} debit {money} more"
+        case kind if kind == BANK_PAYMENT:
+            payment = BankPayment.decode(content)
+            paid = f"{money}{' of deposit' * payment.is_deposit}"
+            return f"confirms that {payment.payer or 'the issuer'} has paid {paid}, reference {payment.reference}"
+        case "mandate":
+            mandate = Mandate.decode(content)
+            return f"lets {mandate.agent} make the offers of {mandate.resource}"
+        case kind if kind == END:
+            end = End.decode(content)
+            return f"ends contract {end.contract.hex()[:12]} at {utc_text(end.until_s)}"
+        case kind if kind == ACCEPT:
+            agreement = Agreement.decode(content)
+            return f"accepts an agreement of the kind {agreement.kind} between {', '.join(agreement.parties)}"
+        case "rotate_key":
+            return f"replaces its key by {pb.NewKey.FromString(content).public_key.hex()}"
+        case kind if kind == APPROVERS:
+            policy = Policy.decode(content)
+            return f"registers {policy_text(policy)}" if policy.keys else "removes all its approvers"
+    return f"sends a transaction of the kind {order.kind}"
+
+
+def _money(amounts: Amounts) -> str:
+    """Return amounts with cents, and with more digits where they have any."""
+    texts = []
+    for asset, micro in amounts:
+        whole, _, fraction = f"{Decimal(micro) / MICRO:,.6f}".partition(".")
+        texts.append(f"{whole}.{fraction.rstrip('0'):0<2} {asset}")
+    return " and ".join(texts)

@@ -1,0 +1,379 @@
+"""Above a daily amount, an organization's money needs two of its approvers. Alice has three, and 100 EUR a day."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.economy.contracts import END, End, id_of
+from coordinator.economy.remittances import ALLOW, REMIT, Allowance, Remittance
+from coordinator.economy.terms import Contracts
+from coordinator.interval.chain.region_records import Mandate
+from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
+from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
+from coordinator.ledger.machine.approvals import (
+    APPROVERS,
+    LOST_APPROVERS,
+    NEEDS_APPROVAL,
+    ORDER,
+    Approvers,
+    LostApprovers,
+    Order,
+    approved_orders,
+    control_of,
+    order_in,
+)
+from coordinator.ledger.machine.genesis import start
+from coordinator.ledger.machine.handlers import CORE
+from coordinator.ledger.machine.state import ACCEPT, PROPOSE, Machine, Module
+from coordinator.node.setup.modules import MODULES
+from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
+from coordinator.treasury.module import TREASURY
+from coordinator.treasury.orders import ALWAYS, COUNTED, EXEMPT
+from gridaccord.cli.accounts.order_text import order_text
+from protos.gridaccord.v1 import ledger_pb2 as pb
+from tests.coordinator.economy.economy_support import Region, hour
+from tests.coordinator.economy.test_contracts import TARIFF
+from tests.coordinator.escrow.test_escrow_ledger import START, EscrowChain, Ledgers
+from tests.coordinator.interval.test_any_content import MESSAGES, Maker
+from tests.coordinator.treasury.support import EUR, signal, with_treasury
+
+PEOPLE = ("cfo", "controller", "deputy")
+HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
+GUIDE = Path(__file__).parents[3] / "docs/guides/approvers.md"
+
+
+def send(chain: EscrowChain, kind: str, content: bytes, signer: str = "alice") -> str:
+    return chain.block((kind, content), signer=signer)[0]
+
+
+def payment(amount_micro: int, to: str = "bob") -> bytes:
+    return pb.Transfer(to=to, asset="EUR", amount=amount_micro).SerializeToString()
+
+
+def pay(chain: EscrowChain, amount_eur: int, to: str = "bob") -> str:
+    return send(chain, "transfer", payment(amount_eur * EUR, to))
+
+
+def listed(*names: str, limit_eur: int = 100) -> bytes:
+    return Approvers(names, (("EUR", limit_eur * EUR),)).encode()
+
+
+def new_key(chain: EscrowChain, name: str, key: str) -> pb.NewParticipant:
+    possession = prove_possession(chain.signer(key), ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
+    return pb.NewParticipant(participant=name, public_key=chain.key(key), possession=possession)
+
+
+def replace_key(chain: EscrowChain, name: str) -> None:
+    """Let a quorum give a participant another key."""
+    change = pb.Participants(participants=[new_key(chain, name, f"new {name}")])
+    assert signal(chain, "participants", change.SerializeToString()) == ""
+    chain.signers[name] = chain.signer(f"new {name}")
+
+
+def controlled(chain: EscrowChain, *organizations: str) -> EscrowChain:
+    with_treasury(chain)
+    for name in PEOPLE:
+        assert send(chain, "register_participant", new_key(chain, name, name).SerializeToString(), "v0") == ""
+    for organization in organizations or ("alice",):
+        assert send(chain, APPROVERS, listed(*PEOPLE), organization) == ""
+    return chain
+
+
+def newest_order(chain: EscrowChain) -> bytes:
+    orders = [entry.agreement for entry in proposals(chain.state.view).values() if entry.agreement.kind == ORDER]
+    return max(orders, key=lambda agreement: agreement.until_ms).id
+
+
+def approve(chain: EscrowChain, *names: str, order: bytes = b"") -> list[str]:
+    content = Accepted(order or newest_order(chain)).encode()
+    return [send(chain, ACCEPT, content, name) for name in names or PEOPLE[:2]]
+
+
+def send_approved(chain: EscrowChain, kind: str, content: bytes, signer: str = "alice") -> str:
+    """Check that a transaction waits for the second approver, and then passes. Return its order as text."""
+    assert send(chain, kind, content, signer) == NEEDS_APPROVAL
+    assert approve(chain, "cfo") == [""]
+    assert send(chain, kind, content, signer) == NEEDS_APPROVAL
+    assert approve(chain, "deputy") == [""]
+    assert send(chain, kind, content, signer) == ""
+    used = approved_orders(chain.state.view)[-1]
+    assert used.approvers == ("cfo", "deputy")
+    return order_text(used.order)
+
+
+def wait(chain: EscrowChain, duration_ms: int) -> None:
+    chain.blocks.append(chain.make(time_ms=chain.state.header.time_ms + duration_ms))
+
+
+@pytest.fixture
+def chain() -> EscrowChain:
+    return controlled(EscrowChain())
+
+
+def test_each_kind_is_judged_and_the_manual_says_how() -> None:
+    machine = Machine(MODULES[:1], EscrowChain().scheme)
+    kinds = {*machine.kinds, *(kind for module in MODULES for kind in module.handlers)}
+    assert sorted([*EXEMPT, *COUNTED, *ALWAYS]) == sorted(kinds), "judge each kind once, in treasury/orders.py"
+    rows = re.findall(r"^\| (above|always|never)[^|]*\|([^|]*)\|", GUIDE.read_text(encoding="utf-8"), re.MULTILINE)
+    stated = {(verdict, kind) for verdict, cell in rows for kind in re.findall(r"`(\w+)`", cell)}
+    judged = {
+        "above": [*COUNTED, "escrow_open"],
+        "always": [*ALWAYS, *(kind for module in MODULES for kind in module.agreements)],
+        "never": [*EXEMPT - {"escrow_open"}, *(kind for module in MODULES for kind in module.changes)],
+    }
+    assert not {(verdict, kind) for verdict, names in judged.items() for kind in names} - stated
+
+
+def test_a_large_payment_needs_two_approvers_and_their_approval_counts_once(chain: EscrowChain) -> None:
+    assert send_approved(chain, "transfer", payment(400 * EUR)) == "alice pays 400.00 EUR to bob"
+    (used,) = approved_orders(chain.state.view)
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    assert approve(chain, order=used.id) == ["no_agreement"] * 2
+    assert balance(chain.state.view, "alice", "EUR") == 600 * EUR
+    assert pay(chain, 100) == "", "an approved payment leaves the daily amount whole"
+    state = start(chain.genesis, chain.machine)
+    for final in chain.blocks:
+        state = chain.machine.apply(state, final.block).state
+    assert state.tree.root == chain.state.tree.root
+
+
+def test_an_approval_fits_no_other_order_and_expires(chain: EscrowChain) -> None:
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    assert approve(chain) == ["", ""]
+    assert [pay(chain, 400, "carol"), pay(chain, 401)] == [NEEDS_APPROVAL] * 2
+    wait(chain, 14 * DAY_MS)
+    assert pay(chain, 400) == NEEDS_APPROVAL
+
+
+def test_an_order_that_passes_within_the_daily_amount_leaves_the_queue(chain: EscrowChain) -> None:
+    assert [pay(chain, 60), pay(chain, 60)] == ["", NEEDS_APPROVAL]
+    wait(chain, 25 * HOUR_MS)
+    assert pay(chain, 60) == ""
+    assert not proposals(chain.state.view)
+
+
+def test_a_refused_payment_keeps_its_approval_and_an_impossible_one_is_not_queued(chain: EscrowChain) -> None:
+    assert [pay(chain, 400, "nobody"), pay(chain, 5000)] == ["unknown_participant", "insufficient_balance"]
+    assert not proposals(chain.state.view)
+    assert pay(chain, 1000) == NEEDS_APPROVAL
+    approve(chain)
+    assert [pay(chain, 100), pay(chain, 1000)] == ["", "insufficient_balance"]
+    assert send(chain, "transfer", payment(100 * EUR, "alice"), "bob") == ""
+    assert pay(chain, 1000) == ""
+
+
+def test_splitting_does_not_evade_the_daily_amount_even_across_midnight(chain: EscrowChain) -> None:
+    wait(chain, DAY_MS - chain.state.header.time_ms % DAY_MS - 60_000)
+    assert chain.block(*[("transfer", payment(40 * EUR))] * 3, signer="alice") == ["", "", NEEDS_APPROVAL]
+    assert send(chain, "transfer", payment(20 * EUR + 1, "carol")) == NEEDS_APPROVAL
+    assert pay(chain, 20, "carol") == ""
+    wait(chain, DAY_MS - 10_000)
+    assert pay(chain, 1) == NEEDS_APPROVAL
+    wait(chain, HOUR_MS)
+    assert pay(chain, 100) == ""
+
+
+def test_nobody_counts_twice(chain: EscrowChain) -> None:
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    assert approve(chain, "cfo", "cfo", "alice", "bob") == ["", "accepted", "accepted", "not_party"]
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    assert send(chain, "register_participant", new_key(chain, "alias", "cfo").SerializeToString(), "v0") == "key_taken"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "code"),
+    [
+        (Approvers(("cfo",)), "bad_approvers"),
+        (Approvers(("cfo", "cfo", "deputy")), "bad_approvers"),
+        (Approvers(("cfo", "bob")), "bad_approvers"),
+        (Approvers(("cfo", "bob-validator")), "bad_approvers"),
+        (Approvers((), (("EUR", 1),)), "bad_approvers"),
+        (Approvers(("cfo", "nobody")), "unknown_participant"),
+        (Approvers(PEOPLE, (("EUE", 1),)), "unknown_asset"),
+        (Approvers(PEOPLE, (("EUR", -1),)), "bad_amount"),
+    ],
+)
+def test_a_bad_list_is_refused(chain: EscrowChain, wanted: Approvers, code: str) -> None:
+    assert send(chain, APPROVERS, wanted.encode(), "bob") == code
+    assert send(chain, "transfer", payment(900 * EUR, "carol"), "bob") == ""
+
+
+def test_the_organization_cannot_propose_an_order_with_other_approvers(chain: EscrowChain) -> None:
+    order = Order("alice", "transfer", (("EUR", 400 * EUR),), payment(400 * EUR))
+    forged = Agreement(("bob", "carol"), chain.state.header.time_ms + DAY_MS, ORDER, order.encode())
+    assert send(chain, PROPOSE, forged.encode()) == "unknown_kind"
+
+
+def test_approvers_need_protocol_version_8() -> None:
+    assert send(with_treasury(EscrowChain(version=7)), APPROVERS, listed("bob", "carol")) == "unknown_kind"
+
+
+def test_a_change_of_the_rule_or_of_the_key_needs_approval(chain: EscrowChain) -> None:
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    approve(chain)
+    assert "50.00 EUR a day" in send_approved(chain, APPROVERS, listed(*PEOPLE, limit_eur=50))
+    assert pay(chain, 400) == NEEDS_APPROVAL, "older approvals have lapsed"
+    coming = new_key(chain, "alice", "next")
+    rotation = pb.NewKey(public_key=coming.public_key, possession=coming.possession).SerializeToString()
+    assert coming.public_key.hex() in send_approved(chain, "rotate_key", rotation)
+    chain.signers["alice"] = chain.signer("next")
+    assert pay(chain, 51) == NEEDS_APPROVAL
+    replace_key(chain, "alice")
+    assert pay(chain, 51) == NEEDS_APPROVAL
+    assert send_approved(chain, APPROVERS, Approvers(()).encode()) == "alice removes all its approvers"
+    assert pay(chain, 400) == ""
+
+
+def test_a_replaced_or_frozen_key_does_not_count(chain: EscrowChain) -> None:
+    assert send(chain, APPROVERS, listed(*PEOPLE, limit_eur=50)) == NEEDS_APPROVAL
+    approve(chain, "controller", "deputy")
+    replace_key(chain, "cfo")
+    assert send(chain, APPROVERS, listed(*PEOPLE, limit_eur=50)) == NEEDS_APPROVAL, "they approved another key"
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    assert approve(chain, "cfo", "controller") == ["", ""]
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    approve(chain, "deputy")
+    for is_frozen, code in ((True, NEEDS_APPROVAL), (False, "")):
+        assert signal(chain, "frozen", pb.Freeze(participant="deputy", frozen=is_frozen).SerializeToString()) == ""
+        assert pay(chain, 400) == code
+
+
+def test_a_quorum_replaces_lost_approvers_after_a_week_but_approves_no_payment(chain: EscrowChain) -> None:
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    assert signal(chain, LOST_APPROVERS, LostApprovers(newest_order(chain)).encode()) == "no_agreement"
+    assert send(chain, APPROVERS, listed("cfo", "carol")) == NEEDS_APPROVAL
+    unsignalled = listed("bob", "carol")
+    lost = LostApprovers(newest_order(chain)).encode()
+    assert send(chain, APPROVERS, unsignalled) == NEEDS_APPROVAL
+    assert signal(chain, LOST_APPROVERS, lost) == ""
+    wait(chain, 7 * DAY_MS - 60_000)
+    assert send(chain, APPROVERS, listed("cfo", "carol")) == NEEDS_APPROVAL
+    wait(chain, 60_000)
+    assert send(chain, APPROVERS, unsignalled) == NEEDS_APPROVAL
+    assert send(chain, APPROVERS, listed("cfo", "carol")) == ""
+    assert approved_orders(chain.state.view)[-1].approvers == ("quorum",)
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    approve(chain, "cfo", "carol")
+    assert pay(chain, 400) == ""
+
+
+def test_a_flood_of_orders_displaces_no_signed_one(chain: EscrowChain) -> None:
+    assert pay(chain, 400) == NEEDS_APPROVAL
+    approve(chain)
+    chain.block(*(("transfer", payment(500 * EUR + extra)) for extra in range(70)), signer="alice")
+    assert len(proposals(chain.state.view)) == 64
+    assert pay(chain, 400) == ""
+
+
+def test_a_kind_of_an_outside_module_needs_approval(chain: EscrowChain) -> None:
+    chain.machine = Machine((CORE, TREASURY, Module("levy", {"levy": lambda *_: None})), chain.scheme)
+    assert send_approved(chain, "levy", b"all") == "alice sends a transaction of the kind levy"
+    assert send(chain, ALLOW, Allowance("B", EUR).encode()) == "unknown_kind"
+
+
+def issue(amount_eur: int) -> bytes:
+    return pb.Issue(owner="carol", asset="EUR", amount=amount_eur * EUR).SerializeToString()
+
+
+def credit(limit_eur: int) -> bytes:
+    return pb.CreditLimit(owner="cfo", asset="EUR", limit=limit_eur * EUR).SerializeToString()
+
+
+@pytest.mark.parametrize(
+    ("kind", "content", "text"),
+    [
+        ("transfer", payment(60 * EUR + 1), "pays 60.000001 EUR to bob"),
+        ("mint", issue(60), "mints 60.00 EUR in the account of carol"),
+        ("burn", issue(60), "burns 60.00 EUR in the account of carol"),
+        ("credit_limit", credit(60), "raises the credit of cfo by 60.00 EUR to 60.00 EUR"),
+        (ALLOW, Allowance("B", 60 * EUR).encode(), "lets B debit 60.00 EUR more"),
+        (REMIT, Remittance("B", "bob", "EUR", 60 * EUR).encode(), "pays 60.00 EUR to B:bob"),
+        (BANK_PAYMENT, BankPayment("bob", ISSUER, "r", "EUR", 60 * EUR).encode(), "bob has paid 60.00 EUR"),
+        (BANK_PAYMENT, BankPayment(ISSUER, "carol", "r", "EUR", 60 * EUR).encode(), "issuer has paid 60.00 EUR"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_all_kinds_share_the_daily_amount(kind: str, content: bytes, text: str) -> None:
+    chain = controlled(Region().chain, "carol")
+    assert send(chain, "transfer", payment(500 * EUR, "carol")) == ""
+    assert send(chain, "transfer", payment(50 * EUR), "carol") == ""
+    assert text in send_approved(chain, kind, content, "carol")
+
+
+def test_less_credit_and_fewer_debits_need_no_approval() -> None:
+    chain = controlled(Region().chain, "carol")
+    for kind, content in (("credit_limit", credit), (ALLOW, lambda eur: Allowance("B", eur * EUR).encode())):
+        send_approved(chain, kind, content(900), "carol")
+        codes = [send(chain, kind, content(eur), "carol") for eur in (500, 540, 0, 500)]
+        assert codes == ["", "", "", NEEDS_APPROVAL]
+
+
+def test_a_contract_needs_the_approvers_of_each_party_but_its_payments_and_bills_need_none() -> None:
+    region = Region()
+    plain = Region()
+    chain = controlled(region.chain, "alice", "bob")
+    terms = replace(TARIFF, payee="alice")
+    wanted = Agreement(("alice", "bob"), chain.state.header.time_ms + DAY_MS, "contracts", Contracts((terms,)).encode())
+    assert send(chain, PROPOSE, replace(wanted, until_ms=wanted.until_ms - 1).encode()) == NEEDS_APPROVAL
+    assert order_in(proposals(chain.state.view)[newest_order(chain)]).attachment == wanted.content
+    send_approved(chain, PROPOSE, wanted.encode())
+    assert "contracts between alice, bob" in send_approved(chain, ACCEPT, Accepted(wanted.id).encode(), "bob")
+    assert plain.agree(terms, parties=("alice", "bob")) == ["", ""]
+    for market in (region, plain):
+        market.clear(hour(1))
+        market.bill(hour(1), 8_000_000, 8_000_000)
+    assert region.balances() == plain.balances()
+    assert region.balances()["bob"] < -100 * EUR
+    assert "ends contract" in send_approved(chain, END, End(id_of(terms), terms.until_s - 3600).encode())
+    assert "lets carol make the offers" in send_approved(chain, "mandate", Mandate("unit", "carol").encode())
+    assert send(chain, "mandate", Mandate("unit", "").encode()) == ""
+
+
+def test_the_paying_region_refuses_a_payment_between_regions_until_it_is_approved() -> None:
+    ledgers = Ledgers()
+    chain = controlled(ledgers.regions["A"])
+    nonces = iter(range(9))
+
+    def paid_eur(amount_eur: int) -> int:
+        assert ledgers.hub.block(("escrow_open", ledgers.opening(amount_eur * EUR, next(nonces)).encoded)) == [""]
+        ledgers.relay()
+        ledgers.relay()
+        payer, payee = ledgers.balances()
+        assert payer + payee == 2 * START
+        return (payee - START) // EUR
+
+    assert [paid_eur(60), paid_eur(60)] == [60, 60]
+    assert pay(chain, 41) == NEEDS_APPROVAL
+    assert paid_eur(200) == 60
+    approve(chain)
+    assert [paid_eur(200), paid_eur(200)] == [260, 260]
+    assert [order_text(used.order) for used in approved_orders(chain.state.view)] == ["alice pays 200.00 EUR to B:bob"]
+
+
+@pytest.mark.slow
+def test_no_content_stops_the_chain_or_the_text_of_its_order() -> None:
+    chain = controlled(Region().chain, "alice", "carol")
+    maker = Maker(Random(0), (bytes(32), chain.key("bob")))
+    records = {REMIT: Remittance, ALLOW: Allowance, BANK_PAYMENT: BankPayment, END: End, "mandate": Mandate}
+    records |= {APPROVERS: Approvers, ACCEPT: Accepted, PROPOSE: Agreement}
+    codes = set()
+    for _ in range(1_500):
+        kind = maker.random.choice((*COUNTED, *ALWAYS))
+        try:
+            content = maker.message(MESSAGES[kind]) if kind in MESSAGES else maker.record(records[kind]).encode()
+        except DecodeError:
+            continue  # The record cannot be encoded.
+        codes.add(
+            send(chain, kind, content[: maker.random.choice((3, None, None))], maker.random.choice(("alice", "carol")))
+        )
+    assert {"", NEEDS_APPROVAL, "malformed"} <= codes
+    assert control_of(chain.state.view, "alice") is not None
+    assert all(order_text(order_in(proposal)) for proposal in proposals(chain.state.view).values())
