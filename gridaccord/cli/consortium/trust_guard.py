@@ -7,7 +7,7 @@ which a node obeys at once. These commands therefore ask here before they write,
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -107,14 +107,16 @@ def _keys_of(home: Home, organization: str) -> set[bytes]:
 def _check_chains(home: Home, organization: str, shut_out: set[bytes], remedy: str) -> None:
     """Raise ConfigurationError if a chain has no quorum without these keys of an organization."""
     affected = [(chain, seats) for chain, seats in _committees(home) if seats & shut_out] if shut_out else []
-    absent: dict[bytes, str] = run(_absent_peers(home)) if affected else {}
+    links: list[pb.PeerStatus] = run(_links(home)) if affected else []
+    unreached = {link.public_key for link in links if not link.connected}
+    absent = {key: peer.name for peer in home.settings.peers if peer.is_among(unreached) for key in peer.consensus_keys}
     for chain, seats in affected:
         needed = quorum(len(seats))
         remaining = seats - shut_out
         if any(own.name == chain for own in home.settings.chains):
             # A key that was replaced earlier keeps its seat for two epochs, but this node no longer talks to it.
             peers = {key for peer in home.settings.peers for key in peer.consensus_keys}
-            remaining &= peers | _keys_of(home, home.settings.organization)
+            remaining &= peers | _shown_keys(home, chain, links) | _keys_of(home, home.settings.organization)
         # If the node is away anyway, the change takes no vote, and the chain goes on as soon as the others run.
         if len(remaining) >= needed and shut_out - absent.keys():
             away = sorted(absent[key] for key in remaining & absent.keys())
@@ -130,6 +132,16 @@ def _check_chains(home: Home, organization: str, shut_out: set[bytes], remedy: s
                 f" {len(remaining)} of its {len(seats)} validators remain, and a quorum needs {needed};"
                 f" {first_step}, or add --force if keys are lost or stolen"
             )
+
+
+def _shown_keys(home: Home, chain: str, links: Sequence[pb.PeerStatus]) -> set[bytes]:
+    """Return the newest keys of a chain's connected validators. `node.yaml` gets a rotated key a moment later.
+
+    A replaced node also keeps its link for a moment. It does not count, because `node.yaml` lacks the key of its seat.
+    """
+    seated = committee(view_of(home, chain), CURRENT).public_keys
+    names = {peer.name for peer in home.settings.peers if peer.is_among(seated)}
+    return {link.public_key for link in links if link.connected and link.name in names}
 
 
 def _committees(home: Home) -> Iterator[tuple[str, set[bytes]]]:
@@ -154,12 +166,11 @@ def _regions(hub: HubIntervals) -> Iterator[tuple[str, set[bytes]]]:
             yield region.name, set(chains.validators(region.chain_id, chains.epoch(region.chain_id)).public_keys)
 
 
-async def _absent_peers(home: Home) -> dict[bytes, str]:
-    """Return the names of the peers that a folder's node does not reach, by key. A stopped node knows of none."""
+async def _links(home: Home) -> list[pb.PeerStatus]:
+    """Return the status of each peer, as a folder's node sees it. A stopped node knows of none."""
     try:
         async with Client(home.settings.listen, home.credentials("auditor")) as client:
             status: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), _STATUS_S)
     except (CallFailed, ConfigurationError):
-        return {}
-    absent = {peer.public_key for peer in status.peers if not peer.connected}
-    return {key: peer.name for peer in home.settings.peers if peer.is_among(absent) for key in peer.consensus_keys}
+        return []
+    return [*status.peers]

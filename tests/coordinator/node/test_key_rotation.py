@@ -9,7 +9,7 @@ from signal import SIGTERM
 import pytest
 
 from benchmarks.cluster import Cluster
-from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.keys import extend_ring, load_ring
 from coordinator.node.setup.home import Home
@@ -182,3 +182,16 @@ def test_a_chain_without_the_rule_keeps_the_key(pair, monkeypatch):
     monkeypatch.setattr(Rule.KEY_SUCCESSION, "since", 99)
     assert "chain hub: --validator needs protocol version 99" in rotate(pair).err
     assert len(keys_in(pair.home("beta"))) == 1
+
+
+def test_a_peer_counts_for_the_quorum_before_its_new_key_is_noted(tmp_path, monkeypatch):
+    monkeypatch.setattr("coordinator.node.node.note_rotations", lambda *_: None)
+    with simulated(), Cluster(tmp_path, pace={"delay_ms": 250}) as cluster:
+        asyncio.run(cluster.ready())
+        rotate_with_certificate(cluster)
+        delta = cluster.home("delta")
+        old_key, new_key = keys_in(cluster.home("beta"))
+        wait_for_seat(delta, new_key, PENDING)
+        time.sleep(5)
+        assert noted_keys_of_beta(delta) == (old_key,)
+        succeed("tls", "revoke", cluster.folder, cluster.folder / "authority/issued/delta.pem")
