@@ -9,7 +9,7 @@ import socket
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager, redirect_stdout, suppress
+from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager, nullcontext, redirect_stdout, suppress
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
@@ -196,6 +196,9 @@ def forking_beside_grpc() -> Iterator[None]:
     Ray forks, and gRPC restarts its polling thread in the child. That thread aborts the child if Python closes its file
     before `exec` (github.com/grpc/grpc/issues/43055). The files of Python and gRPC close at `exec` anyway.
     """
+    if os.name == "nt":  # Windows does not fork, and Ray's class there needs its own name.
+        yield
+        return
     name = "ray._private.services.ConsolePopen"
     with _replaced(name, partial(_private(name), close_fds=False)):
         yield
@@ -235,7 +238,7 @@ def _start(address: str, **options: Any) -> None:
     except Exception as error:  # Ray reports a timeout or another version of itself with no class of its own.
         cause = " ".join(str(error).split())[:300]
         if address == OWN_CLUSTER:
-            remedy = "try again when the machine is less busy, or use `run --in-process`"
+            remedy = "try again when the machine is less busy, or use `--workers 1` or `run --in-process`"
             raise ServiceError(f"Ray did not start ({cause}); {remedy}") from error
         remedy = "use the cluster's versions of Python and Ray, and its token"
         raise ServiceError(f"cannot join the Ray cluster at {address} ({cause}); {remedy}") from error
@@ -278,8 +281,24 @@ def connected(address: str | None, own_cpus: int | None = None) -> Iterator[None
 
 def disconnect() -> None:
     """Leave the cluster. Ray then prints the repeated messages that it has held back, and stdout is for the result."""
-    with redirect_stdout(sys.stderr):
+    with redirect_stdout(sys.stderr), _stopping_without_console():
         ray.shutdown()
+
+
+def _stopping_without_console() -> AbstractContextManager[Any]:
+    """On Windows, Ray stops its processes with Ctrl+Break. Kill them if there is no console that could send it."""
+    if os.name != "nt":
+        return nullcontext()
+    name = "ray._private.services.ConsolePopen.terminate"
+    interrupt = _private(name)
+
+    def terminate(process: Any) -> None:
+        try:
+            interrupt(process)
+        except OSError:
+            process.kill()
+
+    return _replaced(name, terminate)
 
 
 def alive_nodes() -> list[dict[str, Any]]:

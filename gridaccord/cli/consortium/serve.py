@@ -27,7 +27,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction, Transactio
 from coordinator.ledger.machine.approvals import APPROVERS, control_of
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.files import replace_file
+from coordinator.ledger.storage.files import replace_file, require_posix
 from coordinator.ledger.storage.keys import load_key, load_ring
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -81,6 +81,7 @@ def serve(
     ] = Level.INFO,
 ) -> None:
     """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
+    require_posix()
     from coordinator.node.node import serve_folder
 
     log = Log().from_level(log_level)
