@@ -6,7 +6,7 @@ shown, and the lists share the remaining rows. The last line says what `--detail
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import IntEnum
 from functools import cache
 from typing import Annotated, NamedTuple
@@ -91,12 +91,22 @@ def _priority(remark: Diagnostic) -> Priority:
     return Priority.LOW if remark.is_note or remark.code in _IN_SECURITY_VERDICT else Priority.HIGH
 
 
-def show_screen(sections: Sequence[Section], *, details: bool, folded: str = "", command: str = "--details") -> None:
-    """Print as much as fits, or all `details`. `folded` says what is left to the `command` that shows everything."""
+def show_screen(
+    sections: Sequence[Section],
+    *,
+    details: bool,
+    folded: str = "",
+    command: str = "--details",
+    named: Callable[[str], str] = str,
+) -> None:
+    """Print as much as fits, or all `details`. `folded` says what is left to the `command` that shows everything.
+
+    `named` replaces the ids in a text that mean nothing to a reader.
+    """
 
     @cache  # On a full screen, every turn tries the same counts.
     def fits(counts: tuple[int, ...]) -> bool:
-        return rows_of(_text(sections, counts, folded, command)) <= ROWS
+        return rows_of(named(_text(sections, counts, folded, command))) <= ROWS
 
     sections = [*map(_with_reasons_first, sections)]
     counts = [len(section.entries) if details else min(section.least, len(section.entries)) for section in sections]
@@ -106,7 +116,7 @@ def show_screen(sections: Sequence[Section], *, details: bool, folded: str = "",
                 counts[index] += 1
                 if not fits(tuple(counts)):
                     counts[index] -= 1
-    echo(_text(sections, counts, folded, command))
+    echo(named(_text(sections, counts, folded, command)))
 
 
 def _with_reasons_first(section: Section) -> Section:

@@ -26,8 +26,8 @@ _IGNORED_FILES = {
 }
 _POWER = re.compile(r"(^|[\W_])([mk]w|p|x|in_service|status)($|[\W_])", re.IGNORECASE)
 _SHOWN = 5
-_BESIDE_MODEL = ("autoTap*", "COD", "MODSW", "automatic control", "EV??", "cq?_*")
-"""Voltages are true without these parts: control that stays at its saved position, emergency limits, and costs."""
+_BESIDE_MODEL = ("autoTap*", "COD", "MODSW", "automatic control", "cq?_*")
+"""Voltages are true without these parts: control that stays at its saved position, and costs."""
 
 
 class Use(StrEnum):

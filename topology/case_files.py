@@ -24,6 +24,7 @@ from topology.imports.cgmes import cgmes_files, read_cgmes
 from topology.imports.pandapower import read_pandapower
 from topology.imports.pandapower_series import has_controlled_series
 from topology.imports.pglib_uc import is_pglib_uc, read_pglib_uc
+from topology.imports.powsybl_files import SUFFIXES, is_powsybl_file, read_powsybl_file
 from topology.imports.psse import read_psse
 from topology.imports.psse.early import read_raw_as_before
 from topology.imports.rts_gmlc import read_rts_gmlc, real_time_files, rts_gmlc_files, source_folder
@@ -37,8 +38,11 @@ from topology.tables.text import LARGEST_BYTES, LARGEST_TEXT_BYTES
 BY_AREA = "area"
 _TEXT_FORMATS = (".m", ".raw", ".json")
 _FORMATS = (
-    "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower or PGLib-UC (.json), CGMES (.zip) or a folder of CSV files"
+    "MATPOWER (.m) or its .mat, PyPSA (.nc), PSS/E (.raw, .rawx), pandapower or PGLib-UC (.json), CGMES (.zip), "
+    "UCTE (.uct), IIDM (.xiidm, .jiidm, .biidm), PowerFactory (.dgs), IEEE CDF (.txt) or a folder of CSV files"
 )
+READ_ONLY_SUFFIXES = (*_TEXT_FORMATS, ".mat", ".zip", ".xml", *SUFFIXES)
+"""The formats that GridAccord reads, but does not write."""
 
 
 def read_case(
@@ -116,6 +120,7 @@ def _read_case(
 
     readers: dict[str, Callable[[Path], Case]] = {
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
+        ".mat": read_matpower,
         ".raw": read_raw_as_before if as_before else partial(read_psse, is_before_0_6=is_before_0_6 or is_before_0_5),
         ".json": partial(
             read_pandapower,
@@ -128,6 +133,8 @@ def _read_case(
     }
     if is_pglib_uc(path):
         return with_actual(read_pglib_uc(path), path.parent)
+    if is_powsybl_file(path):
+        return completed(read_powsybl_file(path), path.parent)
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
         return completed(read(path), path.parent)
     if is_pypsa(path):

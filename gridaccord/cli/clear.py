@@ -57,9 +57,18 @@ from gridaccord_base.text import count_of
 from gridaccord_base.verdicts import StrictError, Strictness
 from topology.ac.demand_parts import with_parts_apart
 from topology.budgets import with_lost_budgets, without_budgets
-from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
+from topology.case_files import (
+    BY_AREA,
+    READ_ONLY_SUFFIXES,
+    actual_files,
+    commitment_files,
+    input_files,
+    read_case,
+    scenario_folders,
+)
 from topology.codes import UNUSED_KEY
 from topology.csv_folder import write_csv_folder
+from topology.errors import GridError
 from topology.grid import Case, branch_list, outage_list
 from topology.labels import Labels
 from topology.plausibility import convention_warnings, copy_warnings
@@ -94,7 +103,7 @@ def _finite(value: float | None) -> float | None:
 CasePath = Annotated[
     Path,
     typer.Argument(
-        metavar="CASE", help="A folder of CSV files, or a case of MATPOWER, PyPSA, PSS/E, CGMES or pandapower."
+        metavar="CASE", help="A folder of CSV files, or a case of MATPOWER, PyPSA, PSS/E, CGMES, UCTE or another tool."
     ),
 ]
 CaseOrScenario = Annotated[
@@ -328,7 +337,10 @@ def clear(
     dispatch: Annotated[
         bool, typer.Option("--dispatch", help="Show the dispatch of every unit; --json always has it.")
     ] = False,
-    flows: Annotated[bool, typer.Option("--flows", help="Show the flow on every line; --json always has it.")] = False,
+    flows: Annotated[
+        bool,
+        typer.Option("--flows", help="Show all flows, and with --ac all voltages; --json always has them."),
+    ] = False,
     as_json: AsJson = False,
     quiet: Quiet = False,
     plan: Planning = None,
@@ -382,6 +394,7 @@ def clear(
         with_prices=prices,
         saved=study.saved(result),
         labels=Labels(study.case.grid),
+        ac_rows=study.ac_rows,
         tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
         plan=None
         if study.day_ahead is None
@@ -537,7 +550,10 @@ def _run_scenario(
         if written is not None:
             written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs, diagnostics)
     if not as_json:
-        display.show_summary(case.grid.name, summary, asset, diagnostics, study.settings, _checks_json(study), details)
+        checks = _checks_json(study)
+        display.show_summary(
+            case.grid.name, summary, asset, diagnostics, study.settings, checks, details, Labels(case.grid)
+        )
     document = scenario_json(str(folder), case.grid.name, diagnostics, summary, documents)
     return document | {"convention": study.settings.convention} | _checks_json(study), diagnostics
 
@@ -557,6 +573,9 @@ def convert(
     accept: Accept = None,
 ) -> None:
     """Write a case as a folder of CSV files, or as a PyPSA network."""
+    if target.suffix.lower() in (*READ_ONLY_SUFFIXES, ".csv", ".xlsx", ".h5") and not target.is_dir():
+        remedy = f"give the name of a new folder, or a file that ends in {NETCDF}"
+        raise GridError(str(target), "", f"convert cannot write a {target.suffix} file", remedy)
     say = progress_printer(quiet)
     content, keys = _case_with_series(case, allow_unread, say)
     strictness = strictness_of(strict, accept, keys)

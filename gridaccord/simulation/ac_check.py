@@ -74,7 +74,9 @@ class SimulatedAcCheck:
         np.add.at(injection_w, network.link_to[real], cleared.link_w[real])
         sites = map(network.site_ids.__getitem__, self._site.tolist())
         powers = zip(self._identities, sites, cleared.power_w.tolist(), strict=True)
-        dispatch = ac_dispatch(self._case, self._identities, network, injection_w, powers, cleared.voltages)
+        dispatch = ac_dispatch(
+            self._case, self._identities, network, injection_w, powers, cleared.voltages, cleared.link_w
+        )
         return dispatch._replace(shift_deg=cleared.shift_deg)
 
 
@@ -85,6 +87,7 @@ def ac_dispatch(
     injection_w: FloatArray | IntArray,
     powers: Iterable[tuple[str, str, float]],
     voltages: Voltages | None,
+    link_w: FloatArray | IntArray | None = None,
 ) -> power_flow.Dispatch:
     """Return a market's outcome as the power flow takes it. `powers` has the name, site and W of each resource."""
     # The schedule of a load includes the shunt conductance of its bus.
@@ -104,6 +107,7 @@ def ac_dispatch(
         {unit: power_mw.get(name, 0.0) for unit, name in names.items()},
         {unit: var / W_PER_MW for unit, var in voltages.reactive_var.items()} if voltages else {},
         voltages.tap_positions if voltages else {},
+        link_mw={} if link_w is None else dict(zip(network.link_ids, (link_w / W_PER_MW).tolist(), strict=False)),
     )
 
 

@@ -243,11 +243,12 @@ class Zonal:
         for sender, receiver in borders:
             for name in (one for one in (sender, receiver) if one not in zone_of_bus):
                 raise self._refusal(f"borders: there is no zone {name}{suggestion(name, dict.fromkeys(zone_of_bus))}")
-            if sender == receiver or {sender, receiver} not in neighbours:
+            # A full table has a 0 wherever there is no border.
+            if borders[sender, receiver] and (sender == receiver or {sender, receiver} not in neighbours):
                 raise self._refusal(
                     f"borders: no electric line or link joins {sender} and {receiver}; remove this border"
                 )
-        return borders
+        return {pair: most_mw for pair, most_mw in borders.items() if pair[0] != pair[1] and {*pair} in neighbours}
 
     def _refusal(self, problem: str) -> ConfigurationError:
         return ConfigurationError(f"pricing {self.name}: {problem}")

@@ -20,13 +20,15 @@ from topology.ac.newton import NoSolutionError
 from topology.ac.outages import AcOutage, with_emergency_ratings
 from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
 from topology.dc import monitored_branches
-from topology.grid import Case, Grid, ReactiveData
+from topology.grid import Case, Grid, ReactiveData, VoltageBand
 from topology.labels import Labels
 from topology.units import W_PER_MW
 from topology.varying import Values, is_off, varied_grid, varied_reactive
 
 _TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
 """A voltage and a loading may exceed their limits by this much, per unit."""
+_WIDEST_BAND_PU = 0.85, 1.15
+"""No grid code allows a lasting voltage beyond this band. Within it, a guessed limit cannot fail a check."""
 _INTERVALS = "[interval|intervals]"
 _NO_VERDICT = "no verdict, because data is missing"
 _GUESSES = (codes.REACTIVE_DATA_GUESSED.name, codes.VOLTAGE_DATA_UNMODELLED.name)
@@ -69,7 +71,7 @@ _OUTAGES_SHOWN = 5
 _ELEMENTS_SHOWN = 3
 _TOTALS = ("loss_mw", "lowest_voltage_pu", "highest_voltage_pu", "highest_loading")
 COLUMNS = {
-    "ac_intervals": ("converged", "problem", *_TOTALS, "violated_buses", "violated_branches"),
+    "ac_intervals": ("converged", "problem", *_TOTALS, "violated_buses", "violated_branches", "doubtful_buses"),
     "ac_buses": _BusRow._fields,
     "ac_branches": _BranchRow._fields,
     "ac_outages": _OutageRow._fields,
@@ -116,7 +118,7 @@ class AcCheck:
         try:
             flow = ac_flow(switched, data, dispatch, self._note_guess)
         except NoSolutionError as error:
-            return {table: [] for table in COLUMNS} | {"ac_intervals": [(False, str(error), *[None] * 6)]}
+            return {table: [] for table in COLUMNS} | {"ac_intervals": [(False, str(error), *[None] * 7)]}
         self.tap_positions = {
             branch: position
             for branch, position in {**self.tap_positions, **flow.tap_positions}.items()
@@ -126,7 +128,7 @@ class AcCheck:
         branches = list(_branch_rows(grid, flow))
         settled = dispatch._replace(tap_positions=flow.tap_positions)
         return {
-            "ac_intervals": [(True, None, *_totals(buses, branches))],
+            "ac_intervals": [(True, None, *_totals(buses, branches), sum(_is_doubtful(data, row) for row in buses))],
             "ac_buses": buses,
             "ac_branches": branches,
             "ac_outages": [*self._outage_rows(switched, data, settled, outages)] if outages else [],
@@ -135,7 +137,7 @@ class AcCheck:
     def _outage_rows(
         self, grid: Grid, data: ReactiveData, dispatch: Dispatch, outages: Sequence[AcOutage]
     ) -> Iterator[_OutageRow]:
-        """Solve the steady state after each outage. Emergency ratings apply, and the usual limits of voltages."""
+        """Solve the steady state after each outage. Emergency ratings and emergency limits of voltages apply."""
         rated = with_emergency_ratings(grid)
         for number, outage in enumerate(outages, start=1):
             self._outage_flows += 1
@@ -152,12 +154,13 @@ class AcCheck:
             except NoSolutionError as error:
                 yield _OutageRow(name, True, f"{when}, the power flow has no solution ({error})")
                 continue
-            buses = list(_bus_rows(data, flow))
+            buses = list(_bus_rows(data, flow, data.emergency_bands))
             branches = list(_branch_rows(rated, flow))
-            broken = " and ".join(self._worst_violations(buses, branches))
-            yield _OutageRow(
-                name, bool(broken), f"{when}, {broken or 'all limits hold'}", *_totals(buses, branches)[1:4]
-            )
+            doubtful = {row.bus: row for row in buses if _is_doubtful(data, row)}
+            broken = " and ".join(self._worst_violations([row for row in buses if row.bus not in doubtful], branches))
+            doubts = [f"{text}, beyond a guessed limit" for text in self._worst_violations([*doubtful.values()], [])]
+            finding = broken or "".join(doubts) or "all limits hold"
+            yield _OutageRow(name, bool(broken), f"{when}, {finding}", *_totals(buses, branches)[1:4])
 
     def _worst_violations(self, buses: Sequence[_BusRow], branches: Sequence[_BranchRow]) -> Iterator[str]:
         if overloaded := [row for row in branches if row.violated]:
@@ -217,6 +220,7 @@ def summary(
     high = max(known["highest_voltage_pu"], default=None)
     loading = max(known["highest_loading"], default=None)
     outside, overloaded = (sum(row[name] > 0 for row in solved) for name in ("violated_buses", "violated_branches"))
+    broken = sum(map(_breaks_stated_voltage, solved))
     findings = [f"the power flow converged in {len(solved):,} of {count_of(len(hours), _INTERVALS)}"]
     if failed:
         problem = (
@@ -230,7 +234,8 @@ def summary(
     violations = violations or Violations()
     if low is not None:
         where = f"{outside:,} of {count_of(len(solved), _INTERVALS)}{violations.named('bus')}"
-        finding = f"voltages are {low:.3f} to {high:.3f} pu, and outside their limits in {where}"
+        limits = "guessed" if outside and not broken else "their"
+        finding = f"voltages are {low:.3f} to {high:.3f} pu, and outside {limits} limits in {where}"
         findings.append(Reason(finding) if outside else finding)
     if loading is not None:
         where = f"{overloaded:,} of {count_of(len(solved), _INTERVALS)}{violations.named('branch')}"
@@ -248,7 +253,7 @@ def summary(
         ranked = [*harmful.values()]
         findings += [*map(Reason, ranked[:1]), *ranked[1:_OUTAGES_SHOWN]]
     guesses = [str(line) for line, is_guess in assumptions.items() if is_guess]
-    is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded and not harmful
+    is_clean = 0 < len(solved) == len(hours) and not broken and not overloaded and not harmful
     diagnostics = [_with_code(line, is_guess) for line, is_guess in assumptions.items()]
     passed = _passed(diagnostics) + ", and after each critical outage" * bool(outages)
     verdict = _NO_VERDICT if is_clean and guesses else passed if is_clean else "NOT passed"
@@ -274,7 +279,12 @@ def summary(
 
 def intact_fails(rows: Iterable[Mapping[str, Any]]) -> bool:
     """Return whether any row of `ac_intervals` has no solution, or a broken limit."""
-    return any(not row["converged"] or row["violated_buses"] or row["violated_branches"] for row in rows)
+    return any(not row["converged"] or _breaks_stated_voltage(row) or row["violated_branches"] for row in rows)
+
+
+def _breaks_stated_voltage(row: Mapping[str, Any]) -> bool:
+    """The tables of earlier releases have no doubtful buses."""
+    return bool(row["violated_buses"] > (row.get("doubtful_buses") or 0))
 
 
 def failed_outages(rows: Sequence[Mapping[str, Any]]) -> dict[str, str]:
@@ -317,9 +327,23 @@ def _assumptions(case: Case, data: ReactiveData) -> dict[Diagnostic, bool]:
     return {assumption: assumption.code in _GUESSES for assumption in assumptions}
 
 
-def _bus_rows(data: ReactiveData, flow: AcFlow) -> Iterator[_BusRow]:
+def _is_doubtful(data: ReactiveData, row: _BusRow) -> bool:
+    """Return whether a bus breaks only a guessed limit. For example, 400 kV are normal in a grid of 380 kV."""
+    if not row.violated or not _WIDEST_BAND_PU[0] <= row.voltage_pu <= _WIDEST_BAND_PU[1]:
+        return False
+    has_minimum, has_maximum = data.states_limits(row.bus)
+    is_stated = has_minimum if row.voltage_pu < row.min_voltage_pu else has_maximum
+    return not is_stated and (row.min_voltage_pu, row.max_voltage_pu) == data.bus(row.bus)[2:]
+
+
+def _bus_rows(
+    data: ReactiveData, flow: AcFlow, emergency_bands: Mapping[str, VoltageBand] | None = None
+) -> Iterator[_BusRow]:
     for bus, phasor in flow.voltage_pu.items():
         low, high = data.bus(bus).min_voltage_pu, data.bus(bus).max_voltage_pu
+        if emergency_bands and (band := emergency_bands.get(bus)):
+            low = min(low, band.min_voltage_pu)
+            high = max(high, band.max_voltage_pu)
         is_within = low - _TOLERANCE <= abs(phasor) <= high + _TOLERANCE
         yield _BusRow(bus, abs(phasor), low, high, flow.supplied_mvar[bus], not is_within)
 

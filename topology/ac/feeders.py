@@ -121,6 +121,10 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
         codes.FEEDER_HEAD_LIMITS_IGNORED.counted(
             "feeder [head|heads] may exceed [its|their] reactive limits, which only the AC check tests", weak
         ),
+        codes.VOLTAGE_DATA_UNMODELLED.counted(
+            "DC [station lies|stations lie] in a feeder, and only the AC check has [its|their] reactive power",
+            [name for name, station in data.stations.items() if station.bus in inside],
+        ),
         codes.CONTROLLER_NOT_USED.counted(
             "[tap changer or inverter acts|tap changers or inverters act] in no feeder",
             sorted({*data.taps, *data.ranges, *data.curves} - acting),

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from topology.ac.power_flow import Dispatch
+from topology.composites import BACK
 from topology.dc import monitored_branches
 from topology.grid import Branch, Grid, NamedOutage, Ratings
 
@@ -25,6 +26,7 @@ class AcOutage(NamedTuple):
         return replace(
             grid,
             branches=tuple(line for line in lines if line.from_bus not in self.cut_off),
+            links=tuple(link for link in grid.links if link.id.removesuffix(BACK) not in self.elements.links),
             resources=tuple(unit for unit in grid.resources if unit.id not in self.elements.units),
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -14,6 +14,7 @@ from topology import codes
 from topology.ac.circuit import Circuit
 from topology.ac.controllers import settle_curves, settle_taps
 from topology.ac.newton import NoSolutionError, Solution, solve
+from topology.composites import BACK
 from topology.grid import ELECTRICITY, POWER_FACTOR, Branch, Bus, Grid, ReactiveCurve, ReactiveData, Resource, UnitData
 
 _MVAR_PER_MW = math.tan(math.acos(POWER_FACTOR))
@@ -37,6 +38,8 @@ class Dispatch(NamedTuple):
     tap_positions: Mapping[str, float] = {}
     shift_deg: Mapping[str, float] = {}
     """The angle that the market has chosen for each phase shifter, by the id of its branch."""
+    link_mw: Mapping[str, float] = {}
+    """The flow of each link at its sending end."""
 
 
 class Node(NamedTuple):
@@ -69,6 +72,7 @@ def ac_flow(
     """
     whole = AcFlow({}, {}, {})
     data = _at_dispatch(data if grid.voltage is None else with_netted_loads(grid.buses, data), dispatch)
+    stations = [*_stations(grid, data, dispatch)]
     for island in grid.islands:
         buses = [bus for bus in grid.buses if bus.id in island and bus.carrier == ELECTRICITY]
         branches = [one for one in grid.branches if one.in_service and one.from_bus in island]
@@ -76,13 +80,28 @@ def ac_flow(
         branches = [replace(line, shift_deg=shifts[line.id]) if line.id in shifts else line for line in branches]
         if branches and any(dispatch.injection_mw.get(bus.id) or dispatch.demand_mw.get(bus.id) for bus in buses):
             units = [unit for unit in grid.resources if unit.bus in island and _runs(unit, dispatch)]
-            nodes = _nodes(buses, units, data, dispatch, on_guess)
+            nodes = _nodes(buses, units, stations, data, dispatch, on_guess)
             flow = solve_island(nodes, branches, grid.base_mva, data, dispatch.tap_positions)
             whole.voltage_pu.update(flow.voltage_pu)
             whole.supplied_mvar.update(flow.supplied_mvar)
             whole.entering_mva.update(flow.entering_mva)
             whole = whole._replace(tap_positions={**whole.tap_positions, **flow.tap_positions})
     return whole
+
+
+def _stations(grid: Grid, data: ReactiveData, dispatch: Dispatch) -> Iterator[tuple[str, UnitData]]:
+    """Yield the bus and the reactive power of each converter station whose link is in service."""
+    links = {link.id: link for link in grid.links if link.in_service}
+    converters = {converter.from_bus: converter for converter in grid.converters}
+    for station in data.stations.values():
+        directions = [links[name] for name in (station.link, station.link + BACK) if name in links]
+        power_mw = 0.0
+        for link in directions:
+            is_behind_losses = grid.link_ends.get(link.to_bus) == station.bus
+            efficiency = converters[link.to_bus].outputs[0].efficiency if is_behind_losses else 1.0
+            power_mw += efficiency * dispatch.link_mw.get(link.id, 0.0)
+        if directions:
+            yield station.bus, station.control(power_mw)
 
 
 def _at_dispatch(data: ReactiveData, dispatch: Dispatch) -> ReactiveData:
@@ -180,6 +199,7 @@ def _is_power_station(unit: Resource, bus: Bus) -> bool:
 def _nodes(
     buses: Sequence[Bus],
     units: Sequence[Resource],
+    stations: Sequence[tuple[str, UnitData]],
     data: ReactiveData,
     dispatch: Dispatch,
     on_guess: Callable[[Diagnostic], object],
@@ -191,9 +211,11 @@ def _nodes(
     guessed = [unit for unit in unknown if power_mw[unit.id] > 0 and _is_power_station(unit, bus_of[unit.bus])]
     known |= dict.fromkeys(guessed, UnitData())
     stores = ((bus, data.units[store]) for store, bus in data.store_buses.items())
-    held = _joined([*((unit.bus, one) for unit, one in known.items()), *stores])
+    held = _joined([*((unit.bus, one) for unit, one in known.items()), *stores, *stations])
     if holding := [unit for unit, one in known.items() if one.regulates]:
         supply_mw = _shares_of_losses(holding, [unit for unit in units if unit.slack], power_mw)
+    elif holding_buses := [bus for bus, station in stations if station.regulates and bus in bus_of]:
+        supply_mw = dict.fromkeys([unit.bus for unit in units if unit.slack] or holding_buses, 1.0)
     else:
         source = _stand_in(buses, unknown or units, dispatch)
         problem = f"no unit is known to hold the voltage around bus {source}, so that bus holds 1 pu"

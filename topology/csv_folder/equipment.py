@@ -1,13 +1,14 @@
-"""The files in the subfolder `ac` for tap changers, inverters, loads, parts of demand, and what the model lacks."""
+"""The files in the subfolder `ac` for tap changers, inverters, loads, DC stations, and other special data."""
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
+from math import inf, isinf
 
 from gridaccord_base.grouping import grouped
 from topology import codes
-from topology.composites import power_factor_curve
+from topology.composites import BACK, power_factor_curve
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
 from topology.csv_folder.rows import Folder, Row
 from topology.csv_folder.series import series_of
@@ -18,9 +19,11 @@ from topology.grid import (
     ReactiveCurve,
     ReactiveData,
     ReactiveRange,
+    Station,
     StoreRow,
     TapChanger,
     UnitData,
+    VoltageBand,
 )
 from topology.varying import REACTIVE_DEMAND
 
@@ -31,6 +34,8 @@ EQUIPMENT_LAYOUTS = {
     "ranges.csv": Layout(("id", *ReactiveRange._fields), frozenset({"id"})),
     "curves.csv": Layout(("id", "voltage_pu", "power_mw", "power_mvar", "power_factor"), frozenset({"id"})),
     "load_models.csv": Layout(("id", *LoadModel._fields), frozenset({"id"})),
+    "stations.csv": Layout(("id", *Station._fields), frozenset({"id", "link", "bus"})),
+    "emergency_voltages.csv": Layout(("id", *VoltageBand._fields), frozenset({"id", *VoltageBand._fields})),
     "parts.csv": Layout(("id", *DemandPart._fields), frozenset({"id"})),
     _PART_SERIES: LAYOUTS[SERIES],
     "unmodelled.csv": Layout(("id", "name", "changes_voltages"), frozenset({"name"})),
@@ -64,6 +69,11 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
     taps = {name: _tap_changer(row, grid, to_bus[name]) for name, row in by_id(rows["taps.csv"], to_bus)}
     parts = {name: _part(row, grid, max_mw) for name, row in by_id(rows["parts.csv"], None)}
     loads = {name: _load_model(row) for name, row in by_id(rows["load_models.csv"], grid.bus_position)}
+    stations = {name: _station(row, grid) for name, row in by_id(rows["stations.csv"], None)}
+    bands = {
+        name: row.checked(VoltageBand._make(map(row.number, VoltageBand._fields)))
+        for name, row in by_id(rows["emergency_voltages.csv"], grid.bus_position)
+    }
     if large := dict.fromkeys(_implausible([*rows["ranges.csv"], *rows["curves.csv"]], max_mw)):
         problem = "[unit has|units have] a range or curve far beyond [its|their] power, perhaps in kvar or kW"
         folder.warnings.append(codes.REACTIVE_RANGE_TOO_LARGE.counted(problem, [*large]))
@@ -74,6 +84,8 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
         _with_inverters(data, rows["ranges.csv"], rows["curves.csv"], max_mw),
         taps=data.taps | taps,
         loads=data.loads | loads,
+        stations=data.stations | stations,
+        emergency_bands=data.emergency_bands | bands,
         parts=parts or data.parts,
         part_series=series.completed(str(folder.path), _PART_SERIES) if parts or series else data.part_series,
         unmodelled=(*data.unmodelled, *(row.text("name") for row in rows["unmodelled.csv"] if _changes_voltages(row))),
@@ -157,6 +169,17 @@ def _load_model(row: Row) -> LoadModel:
     return row.checked(LoadModel._make(row.number(column, 0.0) for column in LoadModel._fields))
 
 
+def _station(row: Row, grid: Grid) -> Station:
+    """A station with a set point has unlimited reactive power by default, like a unit. Any other has none."""
+    link = row.known("link", {link.id.removesuffix(BACK) for link in grid.links})
+    ends = {bus for part in grid.links if part.id in (link, link + BACK) for bus in (part.from_bus, part.to_bus)}
+    if (bus := row.known("bus", grid.bus_position)) not in {grid.link_ends.get(end, end) for end in ends}:
+        raise row.error(f"link {link} does not end at bus {bus}", "give one of its two buses")
+    most_mvar = 0.0 if row.optional("voltage_pu") is None else inf
+    limits_mvar = row.number("min_mvar", -most_mvar), row.number("max_mvar", most_mvar)
+    return row.checked(Station(link, bus, row.number("mvar_per_mw", 0.0), row.number("voltage_pu", 1.0), *limits_mvar))
+
+
 def _part(row: Row, grid: Grid, taken: Container[str]) -> DemandPart:
     if row.text("id") in taken:
         raise row.error(f"a unit or a store has the id {row.text('id')!r}", "give the part its own id")
@@ -175,6 +198,11 @@ def equipment_rows(data: ReactiveData) -> dict[str, Sequence[Cells]]:
             for value, power_mvar in curve.points
         ],
         "load_models.csv": [(name, *model) for name, model in data.loads.items()],
+        "stations.csv": [
+            (name, *station[:4], *(None if isinf(mvar) else mvar for mvar in (station.min_mvar, station.max_mvar)))
+            for name, station in data.stations.items()
+        ],
+        "emergency_voltages.csv": [(name, *band) for name, band in data.emergency_bands.items()],
         "parts.csv": [(name, *part) for name, part in data.parts.items()],
         _PART_SERIES: data.part_series,
         "unmodelled.csv": [

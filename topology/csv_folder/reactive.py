@@ -23,6 +23,10 @@ _COLUMNS = {
     "units.csv": UnitData._fields,
     "branches.csv": ("charging_pu", "conductance_pu", "ratio"),
 }
+REACTIVE_LAYOUTS = {
+    **{file: Layout(("id", *columns), frozenset({"id"}), ("ratio",)) for file, columns in _COLUMNS.items()},
+    **EQUIPMENT_LAYOUTS,
+}
 _LIMITS = frozenset({"min_voltage_pu", "max_voltage_pu"})
 
 
@@ -56,6 +60,8 @@ def with_usable_reactive(case: Case) -> Case:
     for name in [name for name, one in units.items() if one.problem()]:
         account.add(Use.AC_ONLY, "impossible set point or limits of reactive power", "", [name])
         del units[name]
+    stations = {name: station for name, station in data.stations.items() if not station.problem()}
+    account.add(Use.AC_ONLY, "impossible data of converter stations", "", sorted(data.stations.keys() - stations))
     charging_pu, conductance_pu = (
         {one.id: given[one.id] for one in case.grid.branches if one.id in given}
         for given in (data.charging_pu, data.conductance_pu)
@@ -68,6 +74,7 @@ def with_usable_reactive(case: Case) -> Case:
         units=units,
         charging_pu=charging_pu,
         conductance_pu=conductance_pu,
+        stations=stations,
         taps={branch.id: data.taps[branch.id] for branch in case.grid.branches if branch.id in data.taps},
         stores={name: store for name, store in stores.items() if name in units},
         unmodelled=tuple(dict.fromkeys([*data.unmodelled, *unmodelled([*case.account, *account.entries])])),
@@ -79,16 +86,18 @@ def with_usable_reactive(case: Case) -> Case:
 def overlaid(given: ReactiveData, grid: Grid, path: Path, stores: Sequence[StoreRow] = ()) -> ReactiveData:
     """Return the data with the rows in the subfolder of `path`. Each replaces that of its element. Raises GridError."""
     folder = Folder(path / FOLDER, Notation())
-    files = [*_COLUMNS, *EQUIPMENT_LAYOUTS]
+    files = [*REACTIVE_LAYOUTS]
     if unknown := folder.files.keys() - files:
         raise GridError(str(folder.files[min(unknown)]), "", "this file is unknown", f"use {', '.join(files)}")
     buses, units, without_limits = dict(given.buses), dict(given.units), set(given.without_limits)
     with_minimum = set(given.with_minimum)
+    with_maximum = set(given.with_maximum)
     charging_pu, conductance_pu = dict(given.charging_pu), dict(given.conductance_pu)
     for name, row in _rows(folder, "buses.csv", grid.bus_position):
         buses[name] = row.checked(BusData(**(numbers := _numbers(row))))
         (without_limits.discard if numbers.keys() >= _LIMITS else without_limits.add)(name)
         (with_minimum.add if "min_voltage_pu" in numbers else with_minimum.discard)(name)
+        (with_maximum.add if "max_voltage_pu" in numbers else with_maximum.discard)(name)
     ratios = dict(given.ratios)
     ranges = dict(given.ranges)
     curves = dict(given.curves)
@@ -113,6 +122,7 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path, stores: Sequence[Store
         conductance_pu={name: pu for name, pu in conductance_pu.items() if pu},
         without_limits=without_limits,
         with_minimum=with_minimum,
+        with_maximum=with_maximum,
         ratios=ratios,
         ranges=ranges,
         curves=curves,
@@ -132,7 +142,7 @@ def _misplaced(path: Path, files: Iterable[str]) -> Iterator[Diagnostic]:
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:
-    return by_id(folder.optional_rows(file, Layout(("id", *_COLUMNS[file]), frozenset({"id"}), ("ratio",))), known)
+    return by_id(folder.optional_rows(file, REACTIVE_LAYOUTS[file]), known)
 
 
 def _numbers(row: Row) -> dict[str, float]:
@@ -141,13 +151,11 @@ def _numbers(row: Row) -> dict[str, float]:
 
 def reactive_tables(data: ReactiveData) -> Mapping[str, tuple[Sequence[str], Iterable[Sequence[str | float | None]]]]:
     """Return the columns and rows of each file."""
-    usual = BusData()
 
     def of_bus(name: str, one: BusData) -> Sequence[float | None]:
         """Leave the limits blank that the file lacks."""
-        pairs = zip(one[2:], usual[2:], strict=True)
-        low_pu, high_pu = (None if name in data.without_limits and pu == default else pu for pu, default in pairs)
-        return *one[:2], one.min_voltage_pu if name in data.with_minimum else low_pu, high_pu
+        limits = zip(one[2:], data.states_limits(name), strict=True)
+        return *one[:2], *(limit_pu if is_stated else None for limit_pu, is_stated in limits)
 
     rows: dict[str, Sequence[Cells]] = {
         "buses.csv": [(name, *of_bus(name, one)) for name, one in data.buses.items()],

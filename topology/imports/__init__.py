@@ -2,6 +2,7 @@
 
 draft                    collects the elements of a case and checks them
 powsybl                  networks that the library pypowsybl has loaded
+powsybl_files            UCTE, IIDM, DGS, RAWX and IEEE CDF
 cim_objects              the objects in CGMES files, also those that pypowsybl passes over
 cgmes                    CGMES models
 pandapower_tables        the tables in pandapower's JSON files

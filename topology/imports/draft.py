@@ -103,6 +103,8 @@ class Draft:
         self.reactive.buses[bus] = self.reactive.buses[bus]._replace(**limits)
         if "min_voltage_pu" in limits:
             self.reactive.with_minimum.add(bus)
+        if "max_voltage_pu" in limits:
+            self.reactive.with_maximum.add(bus)
         if limits.keys() == given.keys():
             self.reactive.without_limits.discard(bus)
 

@@ -17,7 +17,7 @@ from gridaccord_base.grouping import grouped
 from topology import codes
 from topology.account import Known, Use
 from topology.errors import GridError
-from topology.grid import VOLTAGE_RANGE_PU, Branch, Bus, Case, ControllableLink, Ratings, Resource, UnitData
+from topology.grid import VOLTAGE_RANGE_PU, Branch, Bus, Case, ControllableLink, Ratings, Resource, Station, UnitData
 from topology.imports.draft import BASE_MVA, LEFT_OUT, Draft
 
 _SIDES = {1: "ONE", 2: "TWO", 3: "THREE"}
@@ -173,12 +173,12 @@ class _Conversion:
                 shares |= {row["id"]: size / sum(sizes) for row, size in zip(own, sizes, strict=True)}
         return shares
 
-    def _control(self, row: _Row, bus: Bus) -> UnitData:
+    def _control(self, row: _Row, bus: Bus, kind: str = "generator") -> UnitData:
         if not row.get("voltage_regulator_on"):
             return UnitData.fixed(_or_zero(row["target_q"]))
         held = self._buses.get(row["regulated_bus_id"], bus)
         if held is not bus:
-            self._draft.account.add(Use.AC_ONLY, "generator", "control of another bus", [_name(row)])
+            self._draft.account.add(Use.AC_ONLY, kind, "control of another bus", [_name(row)])
         low, high = row["min_q_at_target_p"], row["max_q_at_target_p"]
         limits_mvar = low if low > -_NO_RATING else -math.inf, high if high < _NO_RATING else math.inf
         return UnitData(row["target_v"] / held.base_kv, *limits_mvar)
@@ -267,12 +267,26 @@ class _Conversion:
             if not tail or not head:
                 self._draft.note(LEFT_OUT, _name(row), codes.OUT_OF_SERVICE)
                 continue
-            line_loss = row["r"] * row["target_p"] / row["nominal_v"] ** 2
+            is_forward = row["converters_mode"].startswith("SIDE_1_RECTIFIER")
+            # The line carries the set point less the losses of the rectifier, and loses r * (P / U) ** 2.
+            rectified = 1 if self._draft.is_before_0_6 else 1 - ends[0 if is_forward else 1]["loss_factor"] / 100
+            line_loss = row["r"] * row["target_p"] * rectified / row["nominal_v"] ** 2
             efficiency = (1 - line_loss) * math.prod(1 - end["loss_factor"] / 100 for end in ends)
-            saved_mw = row["target_p"] * (1 if row["converters_mode"].startswith("SIDE_1_RECTIFIER") else -1)
+            saved_mw = row["target_p"] * (1 if is_forward else -1)
             link = ControllableLink(_name(row), tail.id, head.id, -row["max_p"], row["max_p"], saved_mw=saved_mw)
             is_guessed = math.isclose(link.max_mw, _DC_MARGIN * row["target_p"])
             self._draft.add_dc_line(link, efficiency, link.max_mw if is_guessed else None)
+            for end, bus in zip(ends, (tail, head), strict=True):
+                self._draft.reactive.stations[_name(end)] = self._station(end, link.id, bus)
+
+    def _station(self, row: _Row, link: str, bus: Bus) -> Station:
+        if "power_factor" not in row:
+            return Station(link, bus.id, 0.0, *self._control(row, bus, "DC converter"))
+        # A line-commutated converter takes Q = |P| tan(phi), as a rectifier and as an inverter.
+        if not 0 < (factor := abs(row["power_factor"])) <= 1:
+            self._draft.account.add(Use.AC_ONLY, "DC converter without a power factor", "", [_name(row)])
+            return Station(link, bus.id)
+        return Station(link, bus.id, math.tan(math.acos(factor)))
 
 
 def _limits(network: Any, *, of_all_sets: bool) -> dict[tuple[str, str], list[_Row]]:

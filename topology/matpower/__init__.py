@@ -3,6 +3,7 @@
 expressions  evaluates arithmetic on numbers and matrices
 tables       the tables of the case format, and their columns
 statements   follows the assignments of a file, and refuses all other code
+binary       the fields of a MAT-file
 costs        the costs of generators and DC lines
 dc_lines     DC lines, with their losses and costs
 interfaces   limits on sums of flows

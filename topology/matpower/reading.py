@@ -18,6 +18,7 @@ from topology import codes
 from topology.csv_folder.reactive import with_usable_reactive, without_reactive
 from topology.errors import GridError
 from topology.grid import Branch, Bus, Case, Commitment, Grid, Ratings, Resource
+from topology.matpower import binary
 from topology.matpower.costs import read_costs
 from topology.matpower.dc_lines import lossless_links, with_losses_and_costs
 from topology.matpower.extras import account_of, reactive_of, rules_of
@@ -43,8 +44,10 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     Buses keep their ids. The ids of other elements come from their rows: in row 7, the branch gets the id `7`, the unit
     `gen7`, and the DC line `dc7`. Files of PGLib-OPF get the convention `pglib`, and all others `matpower`.
     """
-    source, text = str(path), _text(path)
-    fields = _in_format_2(source, read_fields(source, text))
+    source = str(path)
+    is_binary = path.suffix.lower() == binary.SUFFIX
+    text = "" if is_binary else _text(path)
+    fields = _in_format_2(source, binary.read_saved_fields(path) if is_binary else read_fields(source, text))
     tables = [table_of(source, name, fields.numbers.get(name)) for name in WIDTH]
     bus, gen, branch, gencost, dcline, dclinecost, members, limits = tables
 

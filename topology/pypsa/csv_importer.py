@@ -34,6 +34,8 @@ _LEVELS = ("period", "timestep", "snapshot")
 _WEIGHTS = dict.fromkeys(("objective", "stores", "generators", "weightings", "years"), "float")
 _NOT_FINITE = frozenset(("", "nan", "inf", "+inf", "-inf", "infinity", "-infinity"))
 _UNIT = re.compile(r" *[(\[].*[)\]]$")
+_SHARE = re.compile(r".*_pu(_set)?|efficiency.*|standing_loss|ramp_limit.*")
+"""The attributes that a spreadsheet may show as percentages."""
 _OWN_UNITS = ("mw", "mwh", "mva", "mvar", "kv", "pu", "km", "ohm")
 _MAIN_COLUMNS = frozenset(("bus", "bus0", "bus1", "p_nom", "s_nom", "e_nom", "v_nom", "x", "p_set", "marginal_cost"))
 
@@ -85,6 +87,9 @@ class _Importer:
         self._snapshot_labels = self._labels(table, 0)
         levels = {name: self._labels(table, table.position(name)) for name in _LEVELS if name in table.names}
         frame = _frame(table, _WEIGHTS)
+        for name in frame.columns.intersection(["objective", "stores", "weightings"]):
+            for row in np.flatnonzero(~np.isfinite(frame[name])).tolist():
+                raise table.error(row, f"the weight {name} is blank or not finite", "give the hours of the snapshot")
         weights = {name: frame.get(name, frame.get("weightings", 1.0)) for name in self._network.snapshot_weightings}
         return frame.assign(**levels, **weights).set_index(self._snapshot_labels)
 
@@ -127,7 +132,7 @@ class _Importer:
             # The account reports a series that PyPSA does not know. It need not have numbers.
             values = np.nan
             with suppress(*[] if attribute in components.defaults.index else [GridError]):
-                values = _numbers(table, columns, columns)
+                values = _numbers(table, columns, columns, attribute)
             labels = self._labels(table, others[0]) if others else snapshots
             frame = pd.DataFrame(values, labels, [table.names[column] for column in columns])
             # PyPSA goes by the order of the rows, which a spreadsheet may have sorted.
@@ -205,7 +210,7 @@ def _frame(table: Table, types: dict[str, str]) -> pd.DataFrame:
             if types.get(name) == "boolean" or (not types.get(name) and "false" in map(str.lower, cells.texts)):
                 values = np.array(table.converted(cells, _flag))[cells.codes]
             elif column in numeric:
-                values = _numbers(table, [column], numeric)
+                values = _numbers(table, [column], numeric, name)
                 values = (
                     values.astype(np.int64) if not types.get(name) and all(map(str.isdecimal, cells.texts)) else values
                 )
@@ -213,12 +218,18 @@ def _frame(table: Table, types: dict[str, str]) -> pd.DataFrame:
     return pd.DataFrame(columns)
 
 
-def _numbers(table: Table, columns: Sequence[int], numeric: Sequence[int]) -> Any:
+def _numbers(table: Table, columns: Sequence[int], numeric: Sequence[int], attribute: str = "") -> Any:
     """Return some columns, with NaN for blanks. All `numeric` columns together show the decimal mark."""
     read = table.number_reader(table.cells(*numeric))
+    is_share = _SHARE.fullmatch(attribute)
+
+    def number(cell: str) -> float:
+        if is_share and cell.endswith("%"):
+            return read(cell[:-1].rstrip()) / 100
+        return float(cell or "nan") if cell.lower() in _NOT_FINITE else read(cell)
+
     cells = table.cells(*columns)
-    values = table.converted(cells, lambda cell: float(cell or "nan") if cell.lower() in _NOT_FINITE else read(cell))
-    return np.array(values, dtype=np.float64)[cells.codes]
+    return np.array(table.converted(cells, number), dtype=np.float64)[cells.codes]
 
 
 def _flag(cell: str) -> bool | None:

@@ -93,6 +93,7 @@ class IntervalOutcome:
     """The signed shadow prices of the public sums of flows: of each region alone, and under None of the coupling."""
     voltage_price: FloatArray | None = None
     """The part of each price that the limits of voltages cause."""
+    link_w: IntArray | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,6 +274,7 @@ class GridStudy:
             derived_price=derived,
             energy=energy,
             injection_w=injection,
+            link_w=link_w,
             flow_w=flow_w,
             shadow_price=np.abs(shadow),
             alone=alone,

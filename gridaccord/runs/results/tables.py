@@ -636,6 +636,7 @@ AC_TABLES = (
             Column("highest_loading", _REAL, "per unit", "highest loading of all branches with a rating"),
             Column("violated_buses", _WHOLE, "", "number of buses with a voltage outside their limits"),
             Column("violated_branches", _WHOLE, "", "number of branches above their rating"),
+            Column("doubtful_buses", _WHOLE, "", "number of the violated buses that break only a guessed limit"),
         ),
     ),
     Table(

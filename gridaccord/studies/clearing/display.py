@@ -37,6 +37,7 @@ from gridaccord.studies.clearing.documents import (
     ClearReport,
     Json,
     Record,
+    ac_records,
     by_shadow_price,
     overload_records,
     region_records,
@@ -62,6 +63,8 @@ _LONGEST_UNFOLDED = 24
 _MOST_ROWS = 20
 _MOST_NAMES = 2
 _FOLDED = "conventions, rounds, bytes"
+_AC_HEADINGS = {"ac_branches": "AC power flow; the table above has the market's DC flows", "ac_buses": "AC voltages"}
+_UNITS = {"mw": "MW", "mvar": "Mvar", "mva": "MVA"}
 Controls = Mapping[str, Mapping[str, float]]
 Checks = Mapping[str, Any]
 """The summaries `security` and `ac`, as far as these checks were made."""
@@ -120,11 +123,14 @@ def show_clear(
         table_section(_congested_lines(result, asset), of_prices),
         *_remark_sections(diagnostics),
     ]
-    show_screen(sections, details=details, folded=_FOLDED)
+    show_screen(sections, details=details, folded=_FOLDED, named=report.labels.in_text)
     if report.with_prices:
         _show_prices(_console(), result, asset, with_voltage=settings.voltage)
     for name in report.tables:
         echo("\n".join(["", *_record_lines(records(result, name))]))
+        if name == "flows" and report.ac_rows:
+            for table, heading in _AC_HEADINGS.items():
+                echo("\n".join(["", heading, *_record_lines(ac_records(report, table))]))
 
 
 def _main_figures(report: ClearReport, case: str, asset: str, details: bool) -> dict[str, str]:
@@ -280,7 +286,10 @@ def _saved_sections(saved: SavedReport, *, is_secure: bool) -> Iterator[Section]
         yield Section([counted("[outage|outages] would split the grid", saved.left_out)], Priority.LOW)
     if after_outage and not is_secure:
         yield whole(["the redispatch ignores outages; add --security n-1 to remove their overloads too"])
-    yield _listed("[unit is|units are] redispatched", [unit._asdict() for unit in saved.redispatch])
+    yield _listed(
+        "[unit is|units are] redispatched",
+        [unit._asdict() | {"unit": labels.in_text(unit.unit)} for unit in saved.redispatch],
+    )
     yield _listed("[region has|regions have] redispatch", region_records(saved), Priority.LOW)
 
 
@@ -334,15 +343,19 @@ def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_v
 def _record_lines(rows: Sequence[Record]) -> list[str]:
     if not rows:
         return []
-    table = _table(*(column.replace("_mw", " MW").replace("_", " ") for column in rows[0]))
+    table = _table(*(" ".join(_UNITS.get(word, word) for word in column.split("_")) for column in rows[0]))
     for column, name in zip(table.columns, rows[0], strict=True):
         # Long ids, such as those of CGMES, must leave room for the numbers.
         column.no_wrap = not any(len(str(row[name])) > _LONGEST_UNFOLDED for row in rows)
         column.overflow = "fold"
     for row in rows:
         cells = row.values()
-        table.add_row(*(f"{cell + 0.0:.3f}" if isinstance(cell, float) else str(cell or "") for cell in cells))
+        table.add_row(*(f"{cell + 0.0:.3f}" if isinstance(cell, float) else _word(cell) for cell in cells))
     return _lines(table)
+
+
+def _word(cell: object) -> str:
+    return "yes" if cell is True else str(cell or "")
 
 
 def interval_heading(regions: Sequence[str], asset: str) -> str:
@@ -371,6 +384,7 @@ def show_summary(
     settings: Settings | None = None,
     checks: Checks | None = None,
     details: bool = False,
+    labels: Labels | None = None,
 ) -> None:
     """Print the summary of a scenario."""
     diagnostics = [*map(restored, warnings)]
@@ -410,7 +424,7 @@ def show_summary(
         Section(labelled(method), Priority.DETAIL),
         *_remark_sections(diagnostics),
     ]
-    show_screen(sections, details=details, folded=_FOLDED)
+    show_screen(sections, details=details, folded=_FOLDED, named=(labels or Labels(None)).in_text)
 
 
 def _further_totals(summary: RunSummary, asset: str, details: bool) -> dict[str, str]:

@@ -21,6 +21,7 @@ from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored
 from gridaccord_base.release import release
+from topology.ac import check
 from topology.grid import INSIDE, Case, Grid
 from topology.labels import Labels
 
@@ -45,6 +46,7 @@ class ClearReport:
     plan: Sequence[PlanRow] | None = None
     saved: SavedReport | None = None
     labels: Labels = field(default=Labels(None), compare=False, repr=False)
+    ac_rows: check.Rows = field(default_factory=dict, compare=False, repr=False)
 
     @property
     def relative_difference(self) -> float | None:
@@ -86,9 +88,16 @@ def clear_json(report: ClearReport, case: str) -> Json:
             "security": saved.security,
             "ac": saved.ac,
         }
+    if report.ac_rows:
+        document |= {table: ac_records(report, table) for table in ("ac_buses", "ac_branches")}
     if report.with_prices:
         document["prices"] = [asdict(price) for price in result.prices]
     return document
+
+
+def ac_records(report: ClearReport, table: str) -> list[Json]:
+    """Return the rows of a table of the AC check as dictionaries by column."""
+    return [dict(zip(check.COLUMNS[table], row, strict=True)) for row in report.ac_rows[table]]
 
 
 def interval_json(result: IntervalResult) -> Json:

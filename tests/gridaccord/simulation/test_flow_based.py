@@ -198,6 +198,17 @@ def test_a_border_has_a_capacity_in_each_direction(commitment):
         assert result.margins.empty
 
 
+def test_a_full_table_has_zeros_where_there_is_no_border():
+    tables = tables_of(
+        {"a": "A", "b": "B", "c": "C"},
+        [("a", "b", 0.1, 90), ("b", "c", 0.1, 90)],
+        {"hydro": ("a", 100, 10), "gas": ("c", 100, 50)},
+        {"c": [80]},
+    )
+    full = {(near, far): 30 * ((near == "B") != (far == "B")) for near in "ABC" for far in "ABC"}
+    same(ga.Study(tables).simulate(pricing=ga.Zonal(borders=full)).net_positions, [[30, 0, -30]])
+
+
 def test_a_line_and_a_link_share_the_capacity_of_their_border():
     link = pd.DataFrame({"from_bus": "c", "to_bus": "a", "min_mw": -70, "max_mw": 5}, ["dc"])
     tables = frames() | {"links": link, "buses": frames()["buses"].assign(demand_mw=[0, 0, 80])}

@@ -123,3 +123,16 @@ def test_an_unknown_line_type_is_refused_by_name(tmp_path):
     lines = "name,bus0,bus1,x,s_nom,type\nl,north,south,10,2000,overhead"
     with pytest.raises(GridError, match="lines l: the type 'overhead' is not in line_types"):
         read_case(folder(tmp_path, CLEAN | {"lines": lines}))
+
+
+def test_a_share_may_be_a_percentage_but_a_power_may_not(tmp_path):
+    case = read_case(folder(tmp_path, CLEAN | {"generators-p_max_pu": ";hydro\n0;25%\n1;12,5 %\n2;1"}))
+    assert case.table.of_element("available")["hydro"].tolist() == [450.125, 225.0625, 1800.5]
+    with pytest.raises(GridError, match=r"loads-p_set.csv.*line 2.*'25%'"):
+        read_case(folder(tmp_path, {"loads-p_set": ",town\n0,25%\n1,1\n2,1"}))
+
+
+def test_a_blank_weight_is_named_in_its_file(tmp_path):
+    snapshots = SAVED["one weighting"]["snapshots"].replace("11:00,1", "11:00,")
+    with pytest.raises(GridError, match=r"snapshots.csv.*line 3.*objective is blank"):
+        read_case(folder(tmp_path, CLEAN | {"snapshots": snapshots}))

@@ -31,7 +31,7 @@ SECTIONS = {
     "bus": Section(
         "^BUS",
         "I NAME BASKV IDE=1 AREA=1 ZONE OWNER VM=1 VA NVHI=1.1 NVLO=0.9 EVHI EVLO",
-        Known("I NAME BASKV IDE AREA VM NVHI NVLO", "ZONE OWNER VA", "EVHI EVLO"),
+        Known("I NAME BASKV IDE AREA VM NVHI NVLO EVHI EVLO", "ZONE OWNER VA"),
     ),
     "load": Section(
         "^LOAD(?! TYPE)",

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from topology import codes
 from topology.account import Use
-from topology.grid import Bus, Ratings
+from topology.grid import Bus, Ratings, VoltageBand
 from topology.imports.draft import BASE_MVA, LEFT_OUT, Draft
 from topology.imports.psse.records import RawFile, Record
 
@@ -29,6 +29,12 @@ class Network:
             base_kv, area = record.number("BASKV") or 1.0, str(record.whole("AREA"))
             draft.add_bus(Bus(name, area=area, base_kv=base_kv, name=record.text("NAME")))
             draft.limit_voltage(name, record.number("NVLO"), record.number("NVHI"))
+            normal = VoltageBand(record.number("NVLO"), record.number("NVHI"))
+            band = VoltageBand(record.number("EVLO") or normal[0], record.number("EVHI") or normal[1])
+            if band != normal and band.problem():
+                draft.account.add(Use.AC_ONLY, "impossible emergency limits of voltage", "", [name])
+            elif band != normal:
+                draft.reactive.emergency_bands[name] = band
 
     def new_id(self, name: str) -> str:
         """Return an id that no other element has."""

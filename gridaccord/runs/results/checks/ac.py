@@ -110,4 +110,5 @@ def _dispatch(record: RunRecord, case: Case, outcome: IntervalOutcome) -> Dispat
     )
     resources = {name: resource for region in record.regions for name, resource in region.resources.items()}
     identities = registered_identities(resources, case.grid.bus_position)
-    return ac_dispatch(case, identities, network, outcome.injection_w, powers, stated_voltages(network, schedules))
+    voltages = stated_voltages(network, schedules)
+    return ac_dispatch(case, identities, network, outcome.injection_w, powers, voltages, outcome.link_w)
