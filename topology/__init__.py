@@ -30,6 +30,7 @@ pypsa/        cases as PyPSA networks
 imports/      cases from PSS/E, CGMES, pandapower and RTS-GMLC
 screening/    finds the outages that overload lines
 ac/           the AC power flow of a dispatch
+graphs        a grid as a networkx graph, and the edits of such a graph
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
 bidding_feeders  splits off the regions that hang on one bus, and bid there as one resource
 case_archive  saves a case as it is in memory, for a run that must not read its files again

@@ -5,7 +5,7 @@ files      reads cases, scenarios and the tables of runs
 running    runs a scenario to a verified report
 sweep_runs  makes the runs of a sweep with chains
 sweeping   runs a sweep
-sources    cases from PyPSA networks and data frames
+sources    cases from PyPSA networks, graphs and data frames
 invoicing  turns a folder of meter files into invoices
 sending    writes the e-mails for invoices, and the files for the bank
 studies    simulates a market in memory, or runs it with the same objects

@@ -1,18 +1,20 @@
-"""Turns the source of a study into a case: a PyPSA network, or data frames with the columns of a case's CSV files."""
+"""Turns the source of a study into a case: a PyPSA network, a graph, or data frames like a case's CSV files."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import asdict, replace
 from os import PathLike
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 import pandas as pd
 
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.case_files import accepted, read_case
+from topology.csv_folder import reactive
 from topology.csv_folder.commitment import COMMITMENT_LAYOUTS, FOLDER
 from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
 from topology.errors import GridError
@@ -21,12 +23,42 @@ from topology.pypsa.plan import Following
 from topology.pypsa.reading import case_of_network
 
 _FRAMES = "data frames"
-_LAYOUTS = {**LAYOUTS, ACTUAL: LAYOUTS[SERIES], **{f"{FOLDER}/{name}": one for name, one in COMMITMENT_LAYOUTS.items()}}
+_SUBFOLDERS = {FOLDER: COMMITMENT_LAYOUTS, reactive.FOLDER: reactive.REACTIVE_LAYOUTS}
+_LAYOUTS = {
+    **LAYOUTS,
+    ACTUAL: LAYOUTS[SERIES],
+    **{f"{folder}/{name}": layout for folder, layouts in _SUBFOLDERS.items() for name, layout in layouts.items()},
+}
 _TABLES = tuple(name.removesuffix(".csv") for name in _LAYOUTS)
 _WITH_DEFAULT = {
     "system": f"key,value\nbase_mva,100\nname,{_FRAMES}\n",
     "branches": ",".join(sorted(LAYOUTS["branches.csv"].required)) + "\n",
 }
+
+
+def graph_source(source: Any) -> object:
+    """Return the scenario of a graph that a result has given, or the case of any other graph. Other sources pass.
+
+    Raises ConfigurationError, GridError.
+    """
+    if not any(kind.__module__.startswith("networkx.") for kind in type(source).__mro__):
+        return source
+    from gridaccord.simulation.graph import ORIGIN
+    from topology.graphs import GRAPH, tables_of
+
+    frames = {name: table for name, table in source.graph.items() if name in _TABLES or isinstance(table, pd.DataFrame)}
+    if origin := source.graph.get(ORIGIN):
+        for name in frames:
+            raise ConfigurationError(f"{GRAPH}: the graph of a result takes no table {name}; use the key `changes`")
+        return origin.edited(source)
+    for name, rows in asdict(tables_of(source)).items():
+        if name in frames:
+            raise ConfigurationError(f"{GRAPH}: nodes and edges give the table {name}; remove it from `graph.graph`")
+        if rows:
+            frames[name] = pd.DataFrame([*rows.values()], dtype=object)
+    if "units" not in frames:
+        raise ConfigurationError(f"{GRAPH}: it has no units; give a data frame as `graph.graph['units']`")
+    return _case_of_frames(frames)
 
 
 def case_of(source: object, *, plan: Following = False, allow_unread: bool = False) -> Case:
@@ -40,16 +72,17 @@ def case_of(source: object, *, plan: Following = False, allow_unread: bool = Fal
     if any(kind.__module__.startswith("pypsa.") for kind in type(source).__mro__):
         name = str(getattr(source, "name", "") or "PyPSA network")
         return accepted(case_of_network(source, name, plan=plan), name, allow_unread=allow_unread)
-    remedy = "give a path, a Scenario, a Case, a PyPSA network, or a dictionary of data frames"
+    remedy = "give a path, a Scenario, a Case, a PyPSA network, a networkx graph, or a dictionary of data frames"
     raise ConfigurationError(f"a study cannot begin with a {type(source).__name__}; {remedy}")
 
 
 def _case_of_frames(frames: Mapping[str, object]) -> Case:
     """Pass the frames through the reader of CSV files, so that they get the same checks and messages."""
     with TemporaryDirectory() as folder:
-        (Path(folder) / FOLDER).mkdir()
         for name, text in (_WITH_DEFAULT | {name: _as_csv(name, frame) for name, frame in frames.items()}).items():
-            (Path(folder) / f"{name}.csv").write_text(text, encoding="utf-8")
+            file = Path(folder, f"{name}.csv")
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(text, encoding="utf-8", newline="")
         try:
             case = read_case(Path(folder))
             _ = case.actual and case.actual.series  # Reads them while the folder exists.

@@ -20,7 +20,7 @@ from coordinator.market.tree.layout import Tree
 from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.running import RunListener, RunResult, run
-from gridaccord.api.sources import case_of
+from gridaccord.api.sources import case_of, graph_source
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS, stores_of
 from gridaccord.scenario.market_checks import store_aliases
@@ -28,7 +28,7 @@ from gridaccord.scenario.packing import plain
 from gridaccord.scenario.scenario import STORE_KEYS, HeldCase, Scenario, resolved_paths
 from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
-from gridaccord.simulation.result import StudyResult, finished
+from gridaccord.simulation.result import StudyInput, StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Owner, Simulation, named_strategies, units_of
 from gridaccord.studies import codes
@@ -68,13 +68,14 @@ class Study:
     def __init__(
         self, source: object, *, hours: float | None = None, stores: Sequence[Store] = (), **keys: Any
     ) -> None:
-        """`source` is the path of a scenario or a case, a `Scenario`, a `Case`, a PyPSA network, or data frames.
+        """`source` is a path of a scenario or case, a `Scenario`, a `Case`, a PyPSA network, data frames, or a graph.
 
         The study covers the first `hours`. It adds `stores` to the devices. Any key of a scenario, such as `seed=2`,
         replaces the source's value. Raises GridAccordError.
         """
         if isinstance(source, str | PathLike) and Path(source).suffix.lower() in (".yaml", ".yml"):
             source = read_scenario(source)
+        source = graph_source(source)
         if "case" in keys:
             raise ConfigurationError("case: give the case as the first argument of Study")
         reading: dict[str, Any] = {
@@ -158,6 +159,7 @@ class Study:
             except GridAccordError as error:
                 self._warn(error.result.diagnostics if error.result else ())
                 raise
+        result = replace(result, _input=StudyInput(self.scenario, self.case))
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
         self._latest = given

@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
+from datetime import datetime
 from functools import cached_property, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 import pandas as pd
@@ -33,13 +34,18 @@ from gridaccord.simulation.tally import shadow_prices_of_links
 from gridaccord.simulation.terminal_names import with_terminals
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.diagnostics import Diagnostic, note_texts, warning_texts
-from gridaccord_base.errors import GridAccordError
+from gridaccord_base.errors import ConfigurationError, GridAccordError
 from topology.ac.check import COLUMNS, Rows
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.grid import INSIDE, Grid
+from topology.grid import INSIDE, Case, Grid
 from topology.series import DISCOUNT
 from topology.terminals import shown_own_lmp, without_terminals
 from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    import networkx as nx
+
+    from gridaccord.scenario.scenario import Scenario
 
 _INTERVALS_WITH_PROGRESS = 1000
 _KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "payment")
@@ -53,6 +59,27 @@ _SOLD = {
     "reserve_payments": "reserve_payment",
     "real_time_payments": "real_time_payment",
 }
+
+
+class Studied(Protocol):
+    """A study, as far as a graph needs it."""
+
+    @property
+    def scenario(self) -> Scenario: ...
+
+    @property
+    def case(self) -> Case: ...
+
+
+@dataclass(frozen=True, eq=False)
+class StudyInput:
+    """The scenario and the case of a result. A pickled result lacks them, because they may hold any function."""
+
+    scenario: Scenario
+    case: Case
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(None), ()
 
 
 @dataclass(frozen=True, eq=False)
@@ -172,6 +199,7 @@ class StudyResult:
     """The `verdict` on all outages, secured or not, and their `violations`. This needs the key `security`."""
     cost_errors: Mapping[str, Any] = field(repr=False, default_factory=dict)
     """How much less one optimum of all intervals can cost at most, by the source of the error, such as `horizon`."""
+    _input: Studied | None = field(repr=False, default=None, kw_only=True)
 
     def __post_init__(self) -> None:
         if self.own_lmp.columns.empty:
@@ -190,6 +218,25 @@ class StudyResult:
     def price_parts(self) -> pd.DataFrame:
         """The parts `energy`, `loss`, `congestion` and `voltage` of each LMP, such as `price_parts["voltage"]`."""
         return self._parts()
+
+    def graph(self, interval: int | str | datetime = 0, *, study: Studied | None = None) -> nx.MultiGraph[str]:
+        """Return the grid of an interval with its ratings, flows and prices. Raises GridAccordError.
+
+        Give the number of the interval, or its start. A result that was read from a folder needs its `study`.
+        """
+        from gridaccord.simulation.graph import interval_graph
+
+        if (study := study or self._input) is None:
+            raise ConfigurationError("a stored result has no grid; give `graph` its study, as `study=Study(...)`")
+        starts = self.lmp.index
+        try:
+            start = starts[interval] if isinstance(interval, int | np.integer) else pd.to_datetime(interval, utc=True)
+            frames = {"price": self.prices, "lmp": self.lmp, "flow_mw": self.flows, "shadow_price": self.shadow_prices}
+            rows = {name: frame.iloc[starts.get_loc(start)] for name, frame in frames.items()}
+        except (LookupError, ValueError, TypeError):
+            remedy = f"give a number below {len(starts)}, or a start such as '{starts[0]}'"
+            raise ConfigurationError(f"the result has no interval {interval!r}; {remedy}") from None
+        return interval_graph(study.scenario, study.case, start, rows, line_columns(study.case.grid)[1])
 
 
 class _Causes:

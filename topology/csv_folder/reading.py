@@ -94,7 +94,7 @@ def read_csv_folder(path: Path, *, verbatim: bool = False, ignored: Container[st
     measures = _measures(carrier_rows)
     tables = {name: folder.rows(name, measures) for name in LAYOUTS if name not in _READ_APART}
     branch_rows, pipe_rows = tables["branches.csv"] + tables["tie_lines.csv"], tables["pipes.csv"]
-    buses = _with_heat_losses(map(_bus, tables["buses.csv"]), pipe_rows)
+    buses = _with_heat_losses(map(bus_of_row, tables["buses.csv"]), pipe_rows)
     bus_of = {bus.id: bus for bus in buses}
     for row in carrier_rows:
         row.known("carrier", {bus.carrier for bus in buses})
@@ -107,7 +107,7 @@ def read_csv_folder(path: Path, *, verbatim: bool = False, ignored: Container[st
         name=system["name"].text("name") if "name" in system else path.resolve().name,
         base_mva=system["base_mva"].number("base_mva") if "base_mva" in system else _USUAL_BASE_MVA,
         buses=(*buses, *(bus for _, mixed in mixes for bus in mixed.inside)),
-        branches=(*map(_branch, branch_rows), *(_pipe(row, bus_of) for row in pipe_rows)),
+        branches=(*map(branch_of_row, branch_rows), *(_pipe(row, bus_of) for row in pipe_rows)),
         resources=(*units, *(unit for _, mixed in mixes for unit in mixed.units)),
         links=tuple(link for _, mixed in links for link in mixed.links),
         converters=tuple(converter for _, mixed in mixes for converter in mixed.converters),
@@ -317,13 +317,13 @@ def _pipe(row: Row, bus_of: Mapping[str, Bus]) -> Branch:
 
 def _link_parts(row: Row, bus_of: Mapping[str, Bus]) -> Iterable[Mix]:
     """Return the grid elements that model a link. A link with invalid limits is kept whole; validation reports it."""
-    link, efficiency = _link(row), row.number("efficiency", 1.0)
+    link, efficiency = link_of_row(row), row.number("efficiency", 1.0)
     if efficiency == 1 or link.min_mw > link.max_mw:
         return [Mix((), (), links=(link,))]
     return lossy_link(link, efficiency, *(bus_of[row.known(end, bus_of)] for end in ("from_bus", "to_bus")))
 
 
-def _bus(row: Row) -> Bus:
+def bus_of_row(row: Row) -> Bus:
     return Bus(
         id=row.text("id"),
         demand_mw=row.number("demand_mw", 0.0),
@@ -337,7 +337,7 @@ def _bus(row: Row) -> Bus:
     )
 
 
-def _branch(row: Row) -> Branch:
+def branch_of_row(row: Row) -> Branch:
     reverse_columns = [f"reverse_rating_{letter}_mw" for letter in "abc"]
     reversed_too = any(row.cells.get(column) for column in reverse_columns)
     return Branch(
@@ -363,7 +363,7 @@ def _branch(row: Row) -> Branch:
     )
 
 
-def _link(row: Row) -> ControllableLink:
+def link_of_row(row: Row) -> ControllableLink:
     return ControllableLink(
         id=row.text("id"),
         from_bus=row.text("from_bus"),

@@ -28,8 +28,10 @@ from topology.errors import GridError
 from topology.grid import (
     INSIDE,
     Branch,
+    Bus,
     Case,
     Commitment,
+    ControllableLink,
     Grid,
     ReactiveData,
     Resource,
@@ -73,9 +75,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
         "pipes.csv": [],
         "carriers.csv": [(one.carrier, one.unit, one.wh_per_unit / WH_PER_KWH) for one in grid.measures],
-        "links.csv": [
-            (*_LINK_CELLS(link), None, link.saved_mw, link.outage_rate, link.repair_h) for link in grid.links
-        ],
+        "links.csv": [*map(_link_cells, grid.links)],
         "units.csv": _cells("units.csv", [unit for unit in grid.resources if unit.id not in at_converter]),
         "converters.csv": _converter_rows(grid, at_converter),
         "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],
@@ -158,6 +158,19 @@ def _converter_rows(grid: Grid, unit_at: Mapping[str, Resource]) -> Iterator[Seq
             unit.co2_t_per_mwh,
             unit.has_withdrawal_cost,
         )
+
+
+def cells_of(element: Bus | Branch | ControllableLink) -> dict[str, _Cell]:
+    """Return the row of an element by column."""
+    if isinstance(element, Bus):
+        return dict(zip(LAYOUTS["buses.csv"].columns, _BUS_CELLS(element), strict=True))
+    if isinstance(element, Branch):
+        return dict(zip(LAYOUTS["branches.csv"].columns, _branch_cells(element), strict=True))
+    return dict(zip(LAYOUTS["links.csv"].columns, _link_cells(element), strict=True))
+
+
+def _link_cells(link: ControllableLink) -> Sequence[_Cell]:
+    return *_LINK_CELLS(link), None, link.saved_mw, link.outage_rate, link.repair_h
 
 
 def _branch_cells(branch: Branch) -> Sequence[_Cell]:

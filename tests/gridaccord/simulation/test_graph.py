@@ -1,0 +1,123 @@
+"""A result gives its grid as a networkx graph, and a study takes such a graph."""
+
+import pickle
+
+import networkx as nx
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from tests.support.diagnostics import raised
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.StudyWarning")]
+HOURS = pd.date_range("2030-01-01", periods=2, freq="h", tz="UTC")
+
+
+def two_towns(kind=nx.MultiGraph, **tables):
+    """Two equal lines bring power at 10 to a town whose own unit costs 50. The weaker line limits both."""
+    graph = kind(
+        units=pd.DataFrame({"bus": [1, 2], "min_mw": 0, "max_mw": 200}, index=["hydro", "gas"]),
+        cost_polynomials=pd.DataFrame({"c0": 0, "c1": [10, 50]}, index=["hydro", "gas"]),
+        **tables,
+    )
+    graph.add_node(2, demand_mw=100)
+    graph.add_edge(1, 2, from_bus=1, reactance_pu=0.1, rating_a_mw=30)
+    graph.add_edge(1, 2, from_bus=1, reactance_pu=0.1, rating_a_mw=40)
+    return graph
+
+
+def flows_mw(graph):
+    return {key: flow_mw for *_, key, flow_mw in graph.edges(keys=True, data="flow_mw")}
+
+
+@pytest.mark.parametrize("kind", [nx.MultiGraph, nx.MultiDiGraph])
+def test_parallel_lines_have_their_own_ratings_flows_and_prices(kind):
+    graph = ga.Study(two_towns(kind)).simulate().graph()
+    assert dict(graph.nodes(data="price")) == pytest.approx({"1": 10, "2": 50})
+    figures = {
+        key: [edge[name] for name in ("flow_mw", "limit_mw", "loading", "shadow_price")]
+        for key, edge in graph["1"]["2"].items()
+    }
+    assert figures == {"1-2": pytest.approx([30, 30, 1, 80]), "1-2:2": pytest.approx([30, 40, 0.75, 0])}
+
+
+def test_edits_of_a_graph_reach_the_study():
+    graph = ga.Study(two_towns()).simulate().graph()
+    graph.remove_edge("1", "2", "1-2")
+    graph.edges["1", "2", "1-2:2"]["rating_a_mw"] = 45
+    graph.add_node("mill", demand_mw=5, colour="red")
+    graph.add_edge("2", "mill", "spur", reactance_pu=0.1)
+    graph.add_edge("1", "2", "cable", kind="link", from_bus="1", min_mw=0, max_mw=20)
+    result = ga.Study(graph).simulate()
+    assert flows_mw(result.graph()) == pytest.approx({"1-2:2": 45, "cable": 20, "spur": 5})
+    assert result.totals["production_cost"] == pytest.approx(65 * 10 + 40 * 50)
+    assert raised("unused-column", result.diagnostics).subjects == ("colour",)
+
+
+def test_an_interval_has_its_own_ratings_and_lines_in_service(tmp_path):
+    series = pd.DataFrame({"rating:1-2": [30, 20], "branch_in_service:1-2:2": [1, 0]}, HOURS)
+    study = ga.Study(two_towns(series=series))
+    result = study.simulate(output=tmp_path, workers=1)
+    late = result.graph("2030-01-01 01:00")
+    assert (flows_mw(late), late.edges["1", "2", "1-2"]["limit_mw"]) == (pytest.approx({"1-2": 20}), 20)
+    pd.testing.assert_frame_equal(ga.Study(late).simulate().flows, result.flows, check_freq=False)
+    for stored in (ga.read_study(tmp_path), pickle.loads(pickle.dumps(result))):
+        assert flows_mw(stored.graph(-1, study=study)) == flows_mw(late)
+        with pytest.raises(ga.GridAccordError, match="give `graph` its study"):
+            stored.graph()
+    with pytest.raises(ga.GridAccordError, match="no interval 2; give a number below 2"):
+        result.graph(2)
+    with pytest.raises(ga.GridAccordError, match="of another study"):
+        result.graph(study=ga.example("five_buses"))
+    late.edges["1", "2", "1-2"]["rating_a_mw"] = 99
+    with pytest.raises(ga.GridAccordError, match=r"edge 1-2.*a series replaces its rating_a_mw"):
+        ga.Study(late)
+
+
+@pytest.mark.parametrize(
+    ("name", "keys"),
+    [
+        ("five_buses", {"security": "n-1"}),
+        ("tie_line", {"hours": 3}),
+        ("carriers", {"hours": 2}),
+        ("rts", {"hours": 1}),
+    ],
+)
+def test_a_round_trip_gives_the_same_result(name, keys):
+    result = ga.example(name, **keys).simulate()
+    again = ga.Study(result.graph().copy()).simulate()
+    for frame in ("prices", "flows", "dispatch", "payments"):
+        pd.testing.assert_frame_equal(getattr(again, frame), getattr(result, frame))
+    assert again.warnings == result.warnings
+
+
+def test_a_link_with_losses_ends_at_its_real_bus():
+    graph = two_towns()
+    graph.add_edge(1, 2, "cable", kind="link", from_bus=1, min_mw=0, max_mw=20, efficiency=0.9)
+    result = ga.Study(graph).simulate()
+    graph = result.graph()
+    assert ({*graph}, graph.edges["1", "2", "cable"]["flow_mw"]) == ({"1", "2"}, pytest.approx(20))
+    assert ga.Study(graph).simulate().totals["production_cost"] == pytest.approx(80 * 10 + 22 * 50)
+    graph.edges["1", "2", "cable"]["max_mw"] = 90
+    with pytest.raises(ga.GridAccordError, match="a link with losses cannot be edited"):
+        ga.Study(graph)
+
+
+@pytest.mark.parametrize(
+    ("edit", "message"),
+    [
+        (lambda graph: graph.remove_node("2"), "node 2.*cannot be removed"),
+        (lambda graph: graph.add_edge("1", "2", "new"), "edge new.*reactance_pu is blank"),
+        (lambda graph: graph.add_edge("1", "2", "new", kind="pipe"), "edge new.*kind 'pipe' is unknown"),
+        (lambda graph: graph.add_edge("1", "3", "1-2", reactance_pu=1), "two edges have the id '1-2'"),
+        (lambda graph: graph.edges["1", "2", "1-2"].update(to_bus="3"), "are not its nodes"),
+        (lambda graph: graph.nodes["2"].update(demand_mw="much"), "node 2.*demand_mw 'much'"),
+        (lambda graph: graph.graph.update(units=pd.DataFrame()), "takes no table units"),
+        (lambda graph: graph.graph.clear(), "has no units"),
+    ],
+)
+def test_a_wrong_edit_is_named(edit, message):
+    graph = ga.Study(two_towns()).simulate().graph()
+    edit(graph)
+    with pytest.raises(ga.GridAccordError, match=message):
+        ga.Study(graph)
