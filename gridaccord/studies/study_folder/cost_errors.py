@@ -132,9 +132,11 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
     if source == "rounding":
         return ""
     if source == "horizon":
+        # The bound lets units begin each part in any state, and no look-ahead takes that freedom back.
+        of_seams = "; seams widen this bound, so also raise `part_days`" if settings.get("part_days") else ""
         if settings.get("look_ahead_h") == WEEK_H:
-            return "leave out `commitment`"
-        return f"raise `look_ahead_h` (up to {WEEK_H}), or leave out `commitment`"
+            return f"leave out `commitment`{of_seams}"
+        return f"raise `look_ahead_h` (up to {WEEK_H}), or leave out `commitment`{of_seams}"
     if settings.get("part_days") and (source == "seams" or settings.get("commitment")):
         return "raise `part_days`, or leave it out"
     if settings.get("commitment"):

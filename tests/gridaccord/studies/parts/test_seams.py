@@ -12,6 +12,7 @@ from gridaccord.scenario.look_ahead import outlook
 from gridaccord.studies.parts import worker
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, in_parts, towns
+from tests.support.diagnostics import raised
 from topology.grid import StoreRow, UnitRules
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
@@ -132,6 +133,19 @@ def test_a_unit_rests_and_ramps_across_seams(keys):
     assert result.dispatch["coal"].tolist() == pytest.approx([0] * 10 + [20, 24, 28, 32, 36, 40, 40, 40], abs=0.01)
     assert result.totals.switching_cost == 500
     assert not result.warnings
+
+
+@pytest.mark.slow
+def test_a_bound_that_a_seam_widens_names_the_length_of_the_parts():
+    """The plan is optimal. But the bound lets coal begin the third day at 40 MW, and each MWh of it saves 30."""
+    coal = UnitRules("coal", min_down_h=40, ramp_up_mw_per_h=1, start_costs=((0, 500),))
+    case = towns([0] * 3 + [120] * 15, coal, times=TIMES[:18])
+    divided = in_parts(case, commitment=True)
+    whole = in_parts(case, commitment=True, part_days=3)
+    assert divided.totals.total_cost == pytest.approx(whole.totals.total_cost)
+    assert divided.cost_errors["horizon"] == pytest.approx((12 + 8 + 4) * STEP_H * 30, abs=1)
+    assert "raise `part_days`" in raised("cheaper-optimum", divided.diagnostics)
+    assert whole.cost_errors["horizon"] == pytest.approx(0, abs=1)
 
 
 @pytest.mark.heavy
