@@ -1,13 +1,14 @@
 """Compare a study of a year of seasonal stores with PyPSA's optimum over all hours.
 
     python -m benchmarks.seasonal [--seeds 1 2 3 4 5] [--step 3] [--days 364] [--buses 6] [--scale 1] [--part-days 7]
-    python -m benchmarks.seasonal NETWORK.nc ...
+    python -m benchmarks.seasonal NETWORK.nc ... [--fixed --step 3]
 
 The networks have reservoirs, batteries and hydrogen caverns of a country's size.
-Both programs read the same file in this process, with one thread, and their CPU time includes reading.
+With `--fixed`, an hourly file keeps its existing capacities, and gets the means of `--step` hours.
+Both programs read the same file, with one thread, and their CPU time includes reading. Each runs in a fork of this
+process, which has all imports. They take turns, and the shortest time of each counts.
 The growth compares the study with that of a file that has only the first tenth of the hours.
 With `--part-days`, the parts run one after the other. They and the undivided study both store their results.
-The two take turns, and the shortest time of each counts.
 """
 
 from __future__ import annotations
@@ -15,9 +16,13 @@ from __future__ import annotations
 import argparse
 import gc
 import logging
+import resource
 import sys
 import time
 import warnings
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
@@ -31,9 +36,10 @@ from benchmarks.stages import is_met
 from gridaccord import Study
 from topology.arrays import FloatArray
 
-MOST_DIFFERENCE = 0.02
+MOST_DIFFERENCE = 1e-7
+MOST_PRICE_DIFFERENCE = 1e-3
 MOST_GROWTH = 12
-MOST_OF_PYPSA = 1.3
+MOST_OF_PYPSA = 0.7
 MOST_OF_UNDIVIDED = 1.4
 _PLANTS = {"nuclear": (0.22, 12), "combined cycle": (0.33, 65), "gas turbine": (0.3, 130), "diesel": (0.6, 280)}
 """The capacity of each kind of plant as a share of the mean demand of its bus, and its typical cost per MWh."""
@@ -42,9 +48,13 @@ _TURNS = 2
 
 
 class Solved(NamedTuple):
+    """`prices` has a column for each bus. Those of PyPSA have only electricity, because other prices are often open."""
+
     cost: float
     shed_mwh: float
     cpu_s: float
+    prices: pd.DataFrame
+    peak_mb: int
 
 
 class _Year:
@@ -130,32 +140,68 @@ def seasonal_network(seed: int, *, days: int = 364, step_h: int = 3, buses: int 
 def ours(file: Path, part_days: int | None = None, *, is_stored: bool = False) -> Solved:
     gc.collect()
     started_s = time.process_time()
-    totals = Study(file, part_days=part_days).simulate(workers=1 if part_days or is_stored else None).totals
-    return Solved(float(totals["production_cost"]), float(totals["shed_mwh"]), time.process_time() - started_s)
+    result = Study(file, part_days=part_days).simulate(workers=1 if part_days or is_stored else None)
+    cpu_s = time.process_time() - started_s
+    return Solved(
+        float(result.totals["production_cost"]), float(result.totals["shed_mwh"]), cpu_s, result.prices, _peak_mb()
+    )
 
 
 def with_pypsa(file: Path) -> Solved:
     """Solve all hours as one program. Raises RuntimeError if PyPSA finds no optimum."""
     pypsa.options.general.allow_network_requests = False
+    gc.collect()
     started_s = time.process_time()
     network: Any = pypsa.Network(file)
     options = {"threads": 1, "output_flag": False}
     status, condition = network.optimize(solver_options=options, io_api="direct", include_objective_constant=False)
     if status != "ok":
         raise RuntimeError(f"{file}: PyPSA ended with {condition}; give a network that it can solve")
-    return Solved(float(network.objective), 0.0, time.process_time() - started_s)
+    cpu_s = time.process_time() - started_s
+    prices = network.buses_t.marginal_price.loc[:, network.buses["carrier"] == "AC"]
+    return Solved(float(network.objective), 0.0, cpu_s, prices, _peak_mb())
+
+
+def _peak_mb() -> int:
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
+
+
+def _in_fork(solve: Callable[..., Solved], *arguments: object) -> Solved:
+    with ProcessPoolExecutor(1, get_context("fork")) as fork:
+        return fork.submit(solve, *arguments).result()
+
+
+def _write_fixed(file: Path, step_h: int, target: Path) -> None:
+    network: Any = pypsa.Network(file)
+    series = [(kind.dynamic, name, frame) for kind in network.components for name, frame in kind.dynamic.items()]
+    network.set_snapshots(network.snapshots[::step_h])
+    network.snapshot_weightings.loc[:, :] = step_h
+    for frames, name, hourly in series:
+        if hourly.size:
+            frames[name] = hourly.resample(f"{step_h}h").mean()
+    for kind in network.components:
+        for column in kind.static.filter(like="_extendable"):
+            kind.static[column] = False
+    network.export_to_netcdf(target)
 
 
 def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
     """Print the figures of a network, and return whether they meet all criteria."""
-    study = ours(file, part_days)
-    peer = with_pypsa(file)
-    print(f"{file.stem:14}{'cost':>16} {'shed MWh':>9} {'CPU s':>7}")
+    turns = [(_in_fork(ours, file, part_days), _in_fork(with_pypsa, file)) for _ in range(_TURNS)]
+    study, peer = (min(runs, key=lambda solved: solved.cpu_s) for runs in zip(*turns, strict=True))
+    print(f"{file.stem:14}{'cost':>16} {'shed MWh':>9} {'CPU s':>7} {'MB':>6}")
     for name, solved in (("GridAccord", study), ("PyPSA", peer)):
-        print(f"  {name:12}{solved.cost:16,.0f} {solved.shed_mwh:9,.1f} {solved.cpu_s:7.1f}", flush=True)
+        print(
+            f"  {name:12}{solved.cost:16,.0f} {solved.shed_mwh:9,.1f} {solved.cpu_s:7.1f} {solved.peak_mb:6,}",
+            flush=True,
+        )
     difference = study.cost / peer.cost - 1
+    price_difference = np.abs(study.prices[peer.prices.columns].to_numpy() - peer.prices.to_numpy()).max()
     met = [
-        is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE),
+        is_met(f"the cost differs by {difference:+.0e}", abs(difference) <= MOST_DIFFERENCE),
+        is_met(
+            f"prices of electricity differ by up to {price_difference:.0e}", price_difference <= MOST_PRICE_DIFFERENCE
+        ),
         is_met("nothing is shed", not study.shed_mwh),
     ]
     if part_days:
@@ -167,9 +213,10 @@ def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
     network: Any = pypsa.Network(file)
     network.set_snapshots(network.snapshots[: max(len(network.snapshots) // 10, 1)])
     network.export_to_netcdf(folder / "tenth.nc")
-    growth = study.cpu_s / ours(folder / "tenth.nc").cpu_s
+    growth = study.cpu_s / _in_fork(ours, folder / "tenth.nc").cpu_s
     met += [
         is_met(f"{study.cpu_s / peer.cpu_s:.2f} times PyPSA's CPU time", study.cpu_s <= MOST_OF_PYPSA * peer.cpu_s),
+        is_met(f"{study.peak_mb / peer.peak_mb:.2f} times PyPSA's memory", study.peak_mb < peer.peak_mb),
         is_met(f"ten times the hours take {growth:.1f} times as long", growth <= MOST_GROWTH),
     ]
     return all(met)
@@ -178,6 +225,7 @@ def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("files", nargs="*", type=Path, metavar="NETWORK.nc", help="use these, and draw no networks")
+    parser.add_argument("--fixed", action="store_true", help="average the files, and fix their capacities")
     parser.add_argument("--seeds", nargs="+", type=int, default=[1])
     parser.add_argument("--step", type=int, default=3, help="hours of an interval")
     parser.add_argument("--days", type=int, default=364)
@@ -193,7 +241,9 @@ def main() -> None:
         seasonal_network(0, days=2, buses=2).export_to_netcdf(folder / "first.nc")
         with_pypsa(folder / "first.nc")
         ours(folder / "first.nc", is_stored=bool(arguments.part_days))
-        files = list(arguments.files)
+        files = [folder / file.name if arguments.fixed else file for file in arguments.files]
+        for file in arguments.files if arguments.fixed else ():
+            _write_fixed(file, arguments.step, folder / file.name)
         for seed in () if files else arguments.seeds:
             files.append(folder / f"seed-{seed}.nc")
             shape = {"days": arguments.days, "step_h": arguments.step, "buses": arguments.buses}

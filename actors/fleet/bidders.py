@@ -20,9 +20,19 @@ from random import Random
 
 from actors.fleet import storage
 from actors.fleet.minimums import narrowed, widened
-from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Settled, Target
+from actors.fleet.plan import (
+    PER_MILLE,
+    Course,
+    FleetPlan,
+    Planned,
+    PlannedStore,
+    PlannedStrategy,
+    Position,
+    Settled,
+    Target,
+)
 from actors.fleet.previews import Previews
-from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
+from actors.fleet.store_offers import HELD_MICRO_PER_MWH, ROUNDING_W, USUAL_RULES, needed_power_w, offer_from_target
 from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w, in_micro_units, scheduled_margin
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output
@@ -139,6 +149,16 @@ class Store(Bidder):
             return storage.offer(self._store, number, self._values[number], self.level, self._duration_s)
         target = self._target_in(number)
         return offer_from_target(self._store, number, target, self.level, self._duration_s, self._rules)
+
+    def planned_power_w(self, number: int) -> int | None:
+        """Return the power of the store's target, or None if that power would not lead to the planned level."""
+        target = self._target_in(number)
+        level = storage.stored_and_spilled(self._store, number, self.level, target.power_w, self._duration_s, target)[0]
+        return target.power_w if abs(level - target.level) <= ROUNDING_W * self._duration_s * PER_MILLE else None
+
+    def take_planned_level(self, number: int) -> None:
+        """Undo the rounding of the planned power to whole watts, after the interval has been operated."""
+        self.level = max(self._target_in(number).level, 0)
 
     def incurred_cost(self, number: int, power_w: int) -> Curve:
         """Return the cost of this power. The prices of a planned offer hold the store to its plan, and are no costs."""

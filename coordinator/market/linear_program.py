@@ -247,7 +247,6 @@ class LinearProgram:
                 continue
             bounds = row_lower[rows] - fixed[rows], row_upper[rows] - fixed[rows], lower[columns], upper[columns]
             part = LinearProgram(cost[columns], entries[rows], *bounds, presolve=False)
-            part.expect_long_chains()
             run_solver(part._highs)
             status, basic = part._highs.getBasicVariables()
             if status == highspy.HighsStatus.kOk:
@@ -276,6 +275,10 @@ class LinearProgram:
     def expect_long_chains(self) -> None:
         """Estimate the edge weights. Exact ones take long if rows link thousands of periods."""
         self._set("simplex_dual_edge_weight_strategy", _DEVEX)
+
+    def perturb_costs(self, is_perturbed: bool) -> None:
+        """Perturbed costs speed up a long way to the optimum. Near it, they lead far off to an equally good one."""
+        self._set("dual_simplex_cost_perturbation_multiplier", float(is_perturbed))
 
     def expect_new_costs(self) -> None:
         """Continue with the primal simplex while the basis stays feasible. Perturbed costs would blur small ones."""

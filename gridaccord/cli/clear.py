@@ -49,6 +49,7 @@ from gridaccord.studies.clearing.output import (
 )
 from gridaccord.studies.clearing.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.studies.clearing.summary import summarize
+from gridaccord.studies.study_folder.cost_errors import window_warnings
 from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json
@@ -537,6 +538,7 @@ def _run_scenario(
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
         totals = study.totals
         diagnostics = [*study.diagnostics, *stored_value_warnings(totals)]
+        diagnostics += window_warnings(study.store_excess_cost, totals["total_cost"], {})
         summary = replace(summary, missing_mwh=totals["missing_mwh"], spilled_mwh=totals["spilled_mwh"], totals=totals)
         inputs = {path.name: path for path in input_files(folder, settings.regions)}
         if (day_ahead := study.day_ahead) is not None:

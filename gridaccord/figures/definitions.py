@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH, Tables
+from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH, Tables
 from topology.arrays import FloatArray
 
 MONEY = "money"
@@ -287,7 +287,7 @@ def overload_mwh(tables: Tables) -> FloatArray:
 @figure("time with congestion", "h")
 def congested_hours(tables: Tables) -> FloatArray:
     """Return the time in which the limit of a line, link, outage, interface or voltage has a shadow price."""
-    return np.asarray((tables.highest_shadow_price >= LEAST_SHADOW_PRICE_PER_MWH) * tables.hours).ravel()
+    return np.asarray((tables.highest_shadow_price >= LEAST_CONGESTION_PER_MWH) * tables.hours).ravel()
 
 
 @figure("price", PRICE, weight="demand_mwh")

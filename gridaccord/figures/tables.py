@@ -16,6 +16,8 @@ from topology.grid import follows_weather
 _TOLERANCE_W = MarketRules().tolerance_w
 LEAST_SHADOW_PRICE_PER_MWH = 1e-6
 """A limit binds if its shadow price is at least one micro-unit per MWh."""
+LEAST_CONGESTION_PER_MWH = 1e-4
+"""A lower shadow price is no congestion. It comes from the tiny costs that choose among equal plans of stores."""
 
 
 class Resources:

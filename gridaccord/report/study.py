@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
+from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.figures import Json
 from gridaccord.report.links import both_ways
@@ -163,9 +163,9 @@ def _flow(steps: Steps, line: Mapping[str, Any], flow_mw: pd.Series[float], stud
 
     In a study of a release before 0.7.0, a limit that varies is known only while it binds in the intact grid.
     """
-    is_at_rating = study.shadow_prices[line["branch"]] >= LEAST_SHADOW_PRICE_PER_MWH
+    is_at_rating = study.shadow_prices[line["branch"]] >= LEAST_CONGESTION_PER_MWH
     shadow_price = study.line_shadow_prices[line["branch"]]
-    binds = shadow_price >= LEAST_SHADOW_PRICE_PER_MWH
+    binds = shadow_price >= LEAST_CONGESTION_PER_MWH
     forward_mw, reverse_mw = (np.nan if limit_mw is None else limit_mw for limit_mw in line["limits_mw"])
     limit_mw = pd.Series(np.where(flow_mw >= 0, forward_mw, reverse_mw), flow_mw.index)
     if line["branch"] in study.varying_limits_mw:
@@ -213,7 +213,7 @@ def _duration_curve(values: pd.Series[float], hours: pd.Series[float]) -> list[f
 def _limits(study: StoredStudy, steps: Steps) -> list[dict[str, object]]:
     """Return the limits at which one more MW would have saved most."""
     hours = study.intervals["hours"]
-    binds = study.shadow_prices >= LEAST_SHADOW_PRICE_PER_MWH
+    binds = study.shadow_prices >= LEAST_CONGESTION_PER_MWH
     saving_per_mw = study.shadow_prices.where(binds, 0.0).mul(study.cost_hours, axis=0).sum()
     return [
         {

@@ -48,6 +48,7 @@ from gridaccord.scenario.horizon import (
     check_store_series,
     networks_of,
 )
+from gridaccord.scenario.look_ahead.outlook import Optimum
 from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.scenario import (
     Fault,
@@ -77,8 +78,6 @@ class Planning(NamedTuple):
     is_priced: bool = False
     warm_up_until_s: int | None = None
     """In a part of a study: the time at which its results begin."""
-    is_exact: bool = False
-    """Whether one program plans the stores even in a long study, so that each price is optimal."""
     left: tuple[UnitStates, ...] = ()
     """The true states as the warm-up ends: in this market's plan, and then in that of any zonal market before it."""
     is_honest: bool = False
@@ -153,6 +152,8 @@ class ScenarioMarket:
     """A grid with its network, which this market and its copies need not build again."""
     bidding_feeders: tuple[BiddingFeeder, ...] = field(default=(), kw_only=True)
     """The regions that bid in their parents, children first. They are among the `regions`."""
+    optimum: Optimum | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """The plan of all intervals, if it was found together with the cycles or the `allotment`."""
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
     _upper: list[UpperMarket] = field(default_factory=list, init=False, compare=False, repr=False)
@@ -188,6 +189,11 @@ class ScenarioMarket:
         is_estimated = grid.losses or grid.voltage or has_quadratic_costs(self.case)
         has_price_takers = any(site.store.is_price_taker for site in self.parameters.stores)
         return not (is_estimated or has_price_takers or self.planning.is_committed or self.planning.is_priced)
+
+    @property
+    def has_exact_plan(self) -> bool:
+        """True if one program plans the stores even in a long study, so that each price is optimal."""
+        return (self.is_as_planned and not self.planning.is_before_0_9) or any(self.budget_prices)
 
     @property
     def repetitions(self) -> float:
@@ -353,7 +359,7 @@ class ScenarioMarket:
                 levels_wh=self.levels_wh,
                 seam_values=self.seam_values,
                 excerpts=self.excerpts,
-                is_exact=self.planning.is_exact or any(self.budget_prices),
+                is_exact=self.has_exact_plan,
                 moves_any_store=not self.planning.is_before_0_8,
                 is_certain=self.planning.is_honest and self.is_as_planned and not self.case.grid.terminals,
                 previews=previews,
@@ -362,6 +368,7 @@ class ScenarioMarket:
                 spreads_of=partial(spreads_in, self) if spreads_in else None,
                 feeder_sites=self.upper.feeder_sites,
                 opened_at=partial(opened_at, self) if opened_at and not self.allotment else None,
+                optimum=self.optimum,
             )
             self._outlook.append(outlook)
         return self._outlook[0]

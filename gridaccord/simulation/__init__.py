@@ -15,6 +15,7 @@ budget_meter     counts how much of each budget a simulation has used
 kept_rules   finds the ignored ramps and rules of commitment that hold anyway
 briefing     what strategies know in advance: a forecast of prices, and the costs of their firm
 clearing     the optimal dispatch and its LMPs
+optimal_dispatch  takes both from the optimum of the whole period instead
 feeder_clearing  the same for a grid whose feeders bid in their parents
 flow_based   the margins of lines, and how the exports of zones use them
 zones        the market of price zones, within capacities or margins

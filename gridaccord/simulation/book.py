@@ -58,7 +58,9 @@ class Book:
     @property
     def _stated_rows(self) -> IntArray:
         """The numbers of the steps that have a width, or are anchors."""
-        return np.union1d(np.flatnonzero(self.width_w), self.anchors)
+        is_stated = self.width_w != 0
+        is_stated[self.anchors] = True
+        return np.flatnonzero(is_stated)
 
     def by_resource(self, of_steps: FloatArray | IntArray) -> FloatArray:
         """Return the sum over each resource's steps."""

@@ -29,7 +29,7 @@ from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.stores import recorded_worth
 from gridaccord.scenario.horizon import gaps
 from gridaccord.scenario.look_ahead.coarse import columns_of
-from gridaccord.scenario.look_ahead.outlook import EXACT_COLUMNS
+from gridaccord.scenario.look_ahead.outlook import EXACT_COLUMNS, Optimum
 from gridaccord.scenario.market_model import ScenarioMarket
 from gridaccord.scenario.store_sites import first_energies_wh, store_limits
 from gridaccord.simulation.offers import OfferTables
@@ -91,6 +91,13 @@ class BudgetHorizon:
         return BudgetProgram(
             self._periods, self._rows, self.sites, limits, first_wh, self._is_cyclic, rules, self._units
         )
+
+    def optimum(self, program: BudgetProgram, plan: BudgetPlan) -> Optimum | None:
+        """Return the plan that a program has just found, if the stores of the market can follow it as it is."""
+        market = self._market
+        if not (self.sites and self.is_exact and market.is_as_planned) or gaps(market.intervals):
+            return None
+        return Optimum([site.store.name for site in self.sites], plan.stores, program.clearings())
 
     @property
     def highest_per_mwh(self) -> FloatArray:

@@ -7,7 +7,7 @@ budgets. The prices of that dispatch steer a bisection. In the end, every day fo
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -23,6 +23,7 @@ from gridaccord.scenario.codes import PLAN_GAP
 from gridaccord.scenario.day_ahead.bound import excess_cost
 from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.look_ahead.outlook import Optimum
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
@@ -46,9 +47,8 @@ def planned_period(
     case: Case,
     intervals: Sequence[MarketInterval] = (),
     reshapes: tuple[Reshape, ...] = (),
-    is_exact: Callable[[ScenarioMarket], bool] = lambda _: False,
-) -> tuple[Cycles, Allotment | None]:
-    """Return the `cheapest_cycles` within the budgets, and the allotment of these if the market needs one.
+) -> tuple[Cycles, Optimum | None, Allotment | None]:
+    """Return the `cheapest_cycles` within the budgets with their plan, and an allotment if the market needs one.
 
     Only a market that covers the whole case gets an allotment. With two stages, the allotment is for the forecast.
     Raises the errors of `Setting`.
@@ -59,7 +59,7 @@ def planned_period(
         return (whole.ahead or whole).reshaped(reshapes)
 
     if not case.budgets or not _needs_allotment(market := market_with(case)):
-        return cheapest_cycles(scenario, case, intervals, is_exact), None
+        return *cheapest_cycles(scenario, case, intervals, reshapes), None
     market = market.focused()
     cyclic = {row.resource for row in case.stores if row.cyclic}
     if searched := searched_program(market, cyclic):
@@ -67,20 +67,21 @@ def planned_period(
         plan = program.within_budgets()
     else:
         horizon = BudgetHorizon(market, cyclic)
-        plan = horizon.program().within_budgets()
+        program = horizon.program()
+        plan = program.within_budgets()
         bound = plan.cost
     if not (horizon.is_exact or plan.prices.any()):
-        return cheapest_cycles(scenario, case, intervals, is_exact), None
+        return *cheapest_cycles(scenario, case, intervals, reshapes), None
     cycles = cycles_of(market, plan.stores.initial_wh, plan.closing_values_per_mwh)
     if not (scenario.commitment and committed_units(market.case)):
-        return cycles, horizon.allotment(plan)
+        return cycles, horizon.optimum(program, plan), horizon.allotment(plan)
     market = market_with(with_cycles(case, cycles)).focused()
     if searched:
         # The days may start further units, for reserve or for outages.
         best = _Round.of(market, horizon.committed_allotment(plan))
     else:
         best, bound = _cheapest_round(market, horizon, plan)
-    return cycles, _final_allotment(market, best, bound)
+    return cycles, None, _final_allotment(market, best, bound)
 
 
 def _gap_warnings(gap: float, wanted: float | None) -> tuple[Diagnostic, ...]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from math import floor
 from typing import NamedTuple
@@ -15,12 +15,12 @@ from coordinator.commitment.programs.look_ahead import LookAhead
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.horizon import gaps
 from gridaccord.scenario.look_ahead.coarse import coarse_program, columns_of
-from gridaccord.scenario.look_ahead.outlook import most_columns
+from gridaccord.scenario.look_ahead.outlook import Optimum, most_columns
 from gridaccord.scenario.market import market_of
-from gridaccord.scenario.market_model import ScenarioMarket
+from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.store_sites import first_energies_wh, followers, store_limits
-from gridaccord.simulation.budget_horizon import searched_program
+from gridaccord.simulation.budget_horizon import BudgetHorizon, searched_program
 from gridaccord.simulation.offers import OfferTables
 from topology.arrays import FloatArray
 from topology.grid import Case
@@ -44,47 +44,49 @@ def with_closed_cycles(scenario: Scenario, case: Case, *, for_chains: bool = Fal
 
     The cycle is the studied period. Raises the errors of `market_of`, and SolverError.
     """
-    return with_cycles(case, cheapest_cycles(scenario, case, for_chains=for_chains))
+    return with_cycles(case, cheapest_cycles(scenario, case, for_chains=for_chains)[0])
 
 
 def cheapest_cycles(
     scenario: Scenario,
     case: Case,
     intervals: Sequence[MarketInterval] = (),
-    is_exact: Callable[[ScenarioMarket], bool] = lambda _: False,
+    reshapes: tuple[Reshape, ...] = (),
     *,
     for_chains: bool = False,
-) -> Cycles:
-    """Return the best cycles. `is_exact` says whether a market gets an exact plan. Raises as `with_closed_cycles`."""
+) -> tuple[Cycles, Optimum | None]:
+    """Return the best cycles, and their plan if it is final. Raises as `with_closed_cycles`."""
     cyclic = {row.resource for row in case.stores if row.cyclic}
     if not cyclic:
-        return NO_CYCLES
+        return NO_CYCLES, None
     market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals, for_chains=for_chains)
-    market = market.ahead or market
-    names = [site.store.name for site in followers(market.parameters.stores)]
-    is_cyclic = np.array([name in cyclic for name in names])
+    market = (market.ahead or market).reshaped(reshapes)
+    market = replace(market, case=replace(market.case, budgets=()))
+    sites = followers(market.parameters.stores)
+    is_cyclic = np.array([site.store.name in cyclic for site in sites])
     if not is_cyclic.any():
-        return NO_CYCLES
+        return NO_CYCLES, None
     # A store that begins full enough may save a start.
-    if searched := searched_program(replace(market, case=replace(market.case, budgets=())), cyclic):
-        return cycles_of(market, *searched[1].cycle(is_cyclic, leaves_room=True))
-    program, needs_room = _linear_program(market, is_exact=is_exact(market))
-    return cycles_of(market, *program.cycle(is_cyclic, leaves_room=needs_room))
-
-
-def _linear_program(market: ScenarioMarket, *, is_exact: bool) -> tuple[LookAhead, bool]:
-    """Return the look-ahead of all intervals, and whether its cycle must leave room to a plan with more detail."""
+    if searched := searched_program(market, cyclic):
+        return cycles_of(market, *searched[1].cycle(is_cyclic)), None
     outlook = OfferTables(market, ()).outlook
-    sites = outlook.followers
     numbers = range(len(market.intervals))
+    columns = len(numbers) * columns_of(outlook.period(0), sites)
     terminal = [Worth(site.store.limits_in(numbers[-1]).least_wh) for site in sites]
-    if len(numbers) * columns_of(outlook.period(0), sites) > most_columns(sites, is_exact=is_exact):
-        return coarse_program(numbers, outlook.period, sites, terminal, outlook.rules)[0], True
-    periods = [*map(outlook.period, numbers)]
-    limits = store_limits([site.store for site in sites], numbers)
-    # In a long cycle, room takes as long to find as the optimum. A market that clears as planned needs none.
-    needs_room = not (is_exact or (market.is_as_planned and len(numbers) > _SHORT_CYCLE))
-    return LookAhead(periods, sites, limits, first_energies_wh(sites), terminal, outlook.rules), needs_room
+    is_long = len(numbers) > _SHORT_CYCLE or columns > most_columns(sites, is_exact=False)
+    if columns > most_columns(sites, is_exact=market.has_exact_plan):
+        program = coarse_program(numbers, outlook.period, sites, terminal, outlook.rules)[0]
+    elif is_long and market.is_as_planned:
+        # In a long cycle, room takes as long to find as the optimum. A market that clears as planned needs none.
+        horizon = BudgetHorizon(market, cyclic)
+        whole = horizon.program()
+        plan = whole.within_budgets()
+        return cycles_of(market, plan.stores.initial_wh, plan.closing_values_per_mwh), horizon.optimum(whole, plan)
+    else:
+        limits = store_limits([site.store for site in sites], numbers)
+        periods = [*map(outlook.period, numbers)]
+        program = LookAhead(periods, sites, limits, first_energies_wh(sites), terminal, outlook.rules)
+    return cycles_of(market, *program.cycle(is_cyclic)), None
 
 
 def cycles_of(market: ScenarioMarket, levels_wh: FloatArray, values_per_mwh: FloatArray) -> Cycles:

@@ -110,10 +110,10 @@ class Setting(SharedByCopies):
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         reshapes = tuple(reshapes)
         if market is None:
-            cycles, allotment = planned_period(scenario, case, intervals, reshapes)
+            cycles, optimum, allotment = planned_period(scenario, case, intervals, reshapes)
             case = with_cycles(case, cycles)
             market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
-            market = market.with_allotment(allotment)
+            market = replace(market.with_allotment(allotment), optimum=None if cut else optimum)
         budgeted_intervals = market.intervals if market.case.budgets else ()
         market = cut(market) if cut else market
         self.before_h = sum(timed.hours for timed in budgeted_intervals if timed.start_s < market.intervals[0].start_s)

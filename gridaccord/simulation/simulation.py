@@ -60,6 +60,7 @@ from gridaccord.simulation.kept_rules import KeptRules
 from gridaccord.simulation.loss_refunds import LossRefunds
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders, Strategies
+from gridaccord.simulation.optimal_dispatch import OptimalDispatch
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pickup_clearing import PickupClearing
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, settled
@@ -136,6 +137,7 @@ class _Network:
         self.refiner = Refiner(network, market.parameters.rules)
         outages = lost_infeeds(grid, network)
         self.pickup = PickupClearing(setting, network, outages, market_on) if outages else None
+        self.optimum = OptimalDispatch(setting.tables, network, market.parameters.rules)
         self.coupled: CoupledClearing | None = None
         self._sites = setting.tables.sites
         self.feeders: FeederClearing | None = None
@@ -451,7 +453,8 @@ class Simulation:
             self.days.switch(self._bidders.strategic, clearings)
             plan = {**plan, **self.days.starts.running()}
             zonal_plan = self.days.starts.running(is_zonal=True)
-        book, honest, cleared = self._dispatch(network, plan)
+        optimal = self._optimal_dispatch(network)
+        book, honest, cleared = optimal or self._dispatch(network, plan)
         if network.venue.network.shifters and cleared.losses is not None:
             book, honest, cleared = self._dispatch(self._with_needed_shifts(network, cleared), plan)
         zonal_book = self._books(self._zonal_refiner(), zonal_plan)[0] if is_zonal else None
@@ -470,6 +473,8 @@ class Simulation:
         if self._redispatched and zonal_book:
             counted_w = self._redispatched.operate(self.number, book, power_w, zonal_book, redispatch_mw)
         self._bidders.operate(self.number, counted_w, price_paid * (MICRO << PRICE_BITS))
+        for store in self._bidders.stores.values() if optimal else ():
+            store.take_planned_level(self.number)
         self.number += 1
         if self._redispatched:
             # A store keeps the margin of its zonal schedule, and not that of its offer, whose prices are no costs.
@@ -547,6 +552,14 @@ class Simulation:
             self.loss_doubt_cost += cleared.loss_doubt_per_h(self.monitor.roster.rules) * hours
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
+
+    def _optimal_dispatch(self, network: _Network) -> tuple[Book, Book, Dispatch] | None:
+        """Return the same as `_dispatch` if the plan of the stores has cleared this market already."""
+        is_planned_market = self._rule is nodal and not (self._is_coupled or self._bidders.strategic or network.feeders)
+        if not (is_planned_market and (optimum := network.optimum.of(self.number, self._bidders.stores))):
+            return None
+        store_offers, dispatch = optimum
+        return *self._bidders.books(self.number, store_offers), dispatch
 
     def _dispatch(self, network: _Network, plan: Mapping[str, Offer]) -> tuple[Book, Book, Dispatch]:
         """Return the offers, the true costs and the dispatch on the real grid."""

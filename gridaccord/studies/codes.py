@@ -201,6 +201,12 @@ BENEFIT_ASSUMPTION = Code(
     "vary what the note names",
     is_note=True,
 )
+STORES_IN_WINDOWS = Code(
+    "stores-in-windows",
+    Kind.EVENT,
+    "no single program has planned the stores, so prices can be off; the message bounds the excess cost",
+    "study fewer or longer intervals",
+)
 CHEAPER_OPTIMUM = Code(
     "cheaper-optimum",
     Kind.EVENT,

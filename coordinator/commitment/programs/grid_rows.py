@@ -27,7 +27,10 @@ _LINES_AT_ONCE = 50
 
 
 class Rows(NamedTuple):
-    """The constraints `low_w <= factors @ injection <= high_w` in a period. Rows for losses subtract these."""
+    """The constraints `low_w <= factors @ injection <= high_w` in a period. Rows for losses subtract these.
+
+    Limits have their `places` among the rows of their `kind`, or else among the lines.
+    """
 
     period: int
     factors: FloatArray
@@ -35,6 +38,8 @@ class Rows(NamedTuple):
     high_w: FloatArray
     are_losses: bool = False
     names: Sequence[str] = ()
+    kind: type[Limits] | None = None
+    places: Sequence[int] = ()
 
 
 class NetworkModel:
@@ -57,7 +62,7 @@ class NetworkModel:
         bounds_w = (limits_w(bound_w[lines]) for bound_w in (self.network.flow_min_w, self.network.flow_max_w))
         low_w, high_w = (bound_w - self.idle_flow_w[lines] for bound_w in bounds_w)
         names = [public_name(self.network, None, line) for line in lines.tolist()]
-        return Rows(period, self._factors(lines), low_w, high_w, names=names)
+        return Rows(period, self._factors(lines), low_w, high_w, names=names, places=lines.tolist())
 
     def rows_of_kind(self, period: int, limits: Limits, first: int = 0) -> Rows:
         weights = limits.matrix(self.network.branch_count)[first:]
@@ -65,8 +70,9 @@ class NetworkModel:
         idle_w = weights @ self.idle_flow_w
         low_w, high_w = (limits_w(bound_w[first:]) - idle_w for bound_w in limits.bounds_w(self.network))
         factors = np.asarray(weights[:, lines] @ self._factors(lines))
-        names = [public_name(self.network, limits, row) for row in range(first, len(limits))]
-        return Rows(period, factors, low_w, high_w, limits.withdrawal is not None, names)
+        places = range(first, len(limits))
+        names = [public_name(self.network, limits, row) for row in places]
+        return Rows(period, factors, low_w, high_w, limits.withdrawal is not None, names, type(limits), places)
 
     def _factors(self, lines: IntArray) -> FloatArray:
         if unknown := [line for line in lines.tolist() if line not in self._factors_of]:

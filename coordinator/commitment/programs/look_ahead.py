@@ -18,6 +18,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.commitment.model import Worth
+from coordinator.commitment.programs.clearings import LimitPrices, PeriodOptimum, PlannedClearing, planned_clearing
 from coordinator.commitment.programs.formulation import Entries, Formulation, widened
 from coordinator.commitment.programs.grid_rows import GridRows, Rows
 from coordinator.commitment.programs.periods import Period, PlacedStore, Spreads, StoreLimits
@@ -52,6 +53,8 @@ _FILLED_EARLY_UP_TO = 500
 _MANY_PERIODS = 500
 _BLOCK_PERIODS = 56
 """Each step of the solver takes longer in a longer program. So one with many periods begins with optimal blocks."""
+_LEAST_PRICED_WEIGHT = 0.01
+"""The solver's tolerance blurs the prices of a period that counts less than this share of the mean."""
 _SPAN = 1000
 """The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
 
@@ -138,6 +141,7 @@ class LookAhead:
         self._soft_rows: list[SoftRows] = []
         self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
+        self._is_long = len(periods) > _MANY_PERIODS
         self._flows: list[IntArray] = []
         self._is_loaded = False
 
@@ -187,6 +191,36 @@ class LookAhead:
         self._solution = replace(solution, duals=self._chosen_duals(solution)) if prices_last_mw else solution
         return self._plan_of(self._solution)
 
+    def clearings(self) -> list[PlannedClearing | None]:
+        """Return the clearing of each period in the last `plan`, which must have `prices_last_mw`."""
+        solution = self._solution
+        values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
+        injection_w = self._injection_w(values_w)
+        lmp = self._lmp(solution)
+        prices: list[list[LimitPrices]] = [[] for _ in self._periods]
+        for first, rows in self._limit_rows:
+            per_mwh = solution.duals[first : first + len(rows.places)] / self._weight.item(rows.period)
+            prices[rows.period].append(LimitPrices(rows.kind, rows.places, per_mwh))
+        clearings = []
+        for number, period in enumerate(self._periods):
+            optimum = PeriodOptimum(
+                values_w[self._steps[number]],
+                lmp[number],
+                self._grid.models[number].flow_w(injection_w[number]),
+                values_w[self._links[number]],
+                self._grid.kinds[number],
+                prices[number],
+            )
+            is_priced = self._weight.item(number) >= _LEAST_PRICED_WEIGHT
+            clearings.append(planned_clearing(period, optimum, self._rules) if is_priced else None)
+        return clearings
+
+    def _lmp(self, solution: Solution) -> FloatArray:
+        return np.asarray((sp.vstack(self._factors).T @ solution.duals).reshape(-1, self._buses) / self._weight)
+
+    def _injection_w(self, values_w: FloatArray) -> FloatArray:
+        return np.asarray(self._feeds @ values_w + self._fixed_mw * W_PER_MW).reshape(-1, self._buses)
+
     def _count_scarce(self, solution: Solution) -> int:
         return int(np.count_nonzero(self._water_values(solution) > self._rules.price_cap_micro_per_mwh / MICRO / 4))
 
@@ -225,7 +259,6 @@ class LookAhead:
         stores = self._stores
         values = solution.columns * self._unit_mw
         values_w = values * W_PER_MW
-        price = (sp.vstack(self._factors).T @ solution.duals).reshape(len(self._periods), self._buses)
         period = np.full(self._program.column_count, -1)
         period[: len(self._offer_period)] = self._offer_period
         money = values * np.concatenate([self._program.variables.cost, *self._later_costs])
@@ -234,7 +267,7 @@ class LookAhead:
         return Plan(
             np.sum([values_w[columns] * sign for columns, sign in stores.power_terms], axis=0),
             values_w[stores.level] + self._initial_wh,
-            price[:, self._store_bus] / self._weight,
+            self._lmp(solution)[:, self._store_bus],
             self._water_values(solution),
             [values_w[columns] for columns in self._steps],
             values_w[stores.initial] + self._initial_wh,
@@ -247,15 +280,15 @@ class LookAhead:
         self.trade_initial_energy(initial_wh, initial_wh, np.zeros_like(initial_wh))
         return np.asarray(self._water_values(self._solve(is_estimate=True))[0] * self._limits.kept[0])
 
-    def cycle(self, is_cyclic: BoolArray, *, leaves_room: bool) -> tuple[FloatArray, FloatArray]:
+    def cycle(self, is_cyclic: BoolArray) -> tuple[FloatArray, FloatArray]:
         """Return the best first levels in Wh and the last water values, if the marked stores end as they begin.
 
-        Often a range of levels is equally good. Its middle `leaves_room` to a plan with more detail, but takes
-        longer to find. Call this instead of `plan`. Raises SolverError.
+        Often a range of levels is equally good. Its middle leaves room to a plan with more detail.
+        Call this instead of `plan`. Raises SolverError.
         """
         least_wh, most_wh = self._close_cycles(is_cyclic)
         solutions = []
-        for price_per_mwh in (0.0, _NUDGE_PER_MWH, -_NUDGE_PER_MWH) if leaves_room else (0.0,):
+        for price_per_mwh in (0.0, _NUDGE_PER_MWH, -_NUDGE_PER_MWH):
             self.trade_initial_energy(least_wh, most_wh, np.full(len(most_wh), price_per_mwh))
             solutions.append(self._solve(is_estimate=True))
         middle = np.mean([solution.columns[self._stores.initial] for solution in solutions[-2:]], axis=0)
@@ -397,8 +430,12 @@ class LookAhead:
         """
         if not self._is_loaded:
             self._load()
+        self._model.perturb_costs(True)
         for _ in range(MAXIMUM_ROUNDS):
             solution = self._model.solve()
+            if self._is_long:
+                self._model.expect_long_chains()
+                self._model.perturb_costs(False)
             if self._add_missing_rows(solution, refines_losses=not is_estimate):
                 continue
             if (
@@ -413,14 +450,14 @@ class LookAhead:
     def _add_missing_rows(self, solution: Solution, *, refines_losses: bool) -> bool:
         """Add the limits of the grid that a solution exceeds, and return whether there are any."""
         values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
-        injection_w = (self._feeds @ values_w + self._fixed_mw * W_PER_MW).reshape(-1, self._buses)
+        injection_w = self._injection_w(values_w)
         loss_w = (self._loss_shares @ values_w[self._program.column_count :]).reshape(-1, self._buses)
         accepted_w = [values_w[columns] for columns in self._steps]
         added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=refines_losses)
         if added is None:
             self._load()
         elif added:
-            self._add(*self._grid_rows(added))
+            self._add_limits(added)
         return added != []
 
     def _update(self, columns: IntArray) -> None:
@@ -446,6 +483,7 @@ class LookAhead:
         self._factors = [self._no_factors(own.shape[0]), factors]
         self._is_limit = [low < high]
         self._row_names: dict[int, str] = {}
+        self._limit_rows: list[tuple[int, Rows]] = []
         self._later_costs = [np.zeros(len(range_mw))]
         self._later_periods = [np.full(len(range_mw), -1)]
         arrays = ProgramArrays(
@@ -457,14 +495,21 @@ class LookAhead:
             np.append(variables.high, range_mw) / self._unit_mw,
         )
         self._model = LinearProgram(*arrays, presolve=False)
-        if len(self._periods) > _MANY_PERIODS:
-            self._model.expect_long_chains()
+        if self._is_long:
             self._start_in_blocks(arrays)
         self._is_loaded = True
         for rows in self._soft_rows:
             self._add(self._no_factors(len(rows.period)), rows)
         if limits := self._grid.limits():
-            self._add(*self._grid_rows(limits))
+            self._add_limits(limits)
+
+    def _add_limits(self, blocks: Sequence[Rows]) -> None:
+        first = sum(map(len, self._is_limit))
+        for rows in blocks:
+            # The factors would take much memory.
+            self._limit_rows.append((first, rows._replace(factors=np.zeros(0))))
+            first += len(rows.places)
+        self._add(*self._grid_rows(blocks))
 
     def _start_in_blocks(self, arrays: ProgramArrays) -> None:
         """Begin with the optima of short blocks, between which all stores are half full."""

@@ -19,6 +19,7 @@ from actors.fleet.storage import UNITS_PER_WH, expected_powers_w, stored_after
 from actors.fleet.store_offers import ROUNDING_W, offer_from_target
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import Store, Worth
+from coordinator.commitment.programs.clearings import PlannedClearing
 from coordinator.commitment.programs.look_ahead import OUTAGE_DOUBT, LookAhead
 from coordinator.commitment.programs.periods import Period
 from coordinator.interval.statements.schedules import Curve
@@ -29,7 +30,7 @@ from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.scenario.day_ahead.stores import ending_at, energy_per_recorded, is_plain, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import gaps
-from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, Outlook, SpreadsOf
+from gridaccord.scenario.look_ahead.outlook import Excerpt, Guide, Optimum, Outlook, SpreadsOf
 from gridaccord.scenario.store_sites import StoreSite, followers, store_limits
 from gridaccord_base.copies import SharedByCopies
 from topology.dc import DcNetwork
@@ -117,6 +118,7 @@ class StoreOutlook(SharedByCopies):
     spreads_of: SpreadsOf | None = None
     feeder_sites: frozenset[str] = frozenset()
     opened_at: Callable[[Collection[str]], StoreOutlook] | None = None
+    optimum: Optimum | None = None
     _steered_paths: dict[str, list[_Steered]] = field(default_factory=dict, init=False)
     _last_network: list[tuple[Values, DcNetwork]] = field(default_factory=list, init=False)
 
@@ -131,6 +133,10 @@ class StoreOutlook(SharedByCopies):
         if self.revision and number < self.revision.first:
             return self.revision.targets[name][number]
         return self._outlook_at(number).target(self._columns[name], number)
+
+    def clearing(self, number: int) -> PlannedClearing | None:
+        """Return the clearing of an interval, if the plan of the stores has found it. Raises SolverError."""
+        return self._outlook_at(number).clearing(number) if self.is_certain and self.followers else None
 
     def expected_power_w(self, name: str, number: int) -> int:
         """Return the power that a commitment takes as given for a store. Raises SolverError."""
@@ -478,6 +484,7 @@ class StoreOutlook(SharedByCopies):
             excerpt=self.excerpts.get(self.intervals[numbers.start].start_s),
             is_exact=self.is_exact,
             is_certain=self.is_certain,
+            optimum=self.optimum,
         )
 
     def _outlook_at(self, number: int) -> Outlook:

@@ -1,7 +1,8 @@
 """Plans the stores over a horizon of any length, in windows that overlap. A window is solved when it is first needed.
 
 Each window ends with the water values of the coarse pass, so the work grows only in proportion to the horizon.
-A store that lasts for days needs more than such values, so a horizon that is not too large is then one window.
+Windows keep the cost near the optimum, but not each price. So a horizon that is not too large is one window, if a store
+lasts for days or if the plan is to be exact.
 """
 
 from __future__ import annotations
@@ -19,8 +20,9 @@ from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
 from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
+from coordinator.commitment.programs.clearings import PlannedClearing
 from coordinator.commitment.programs.look_ahead import LookAhead, Plan
-from coordinator.commitment.programs.periods import Period, Spreads
+from coordinator.commitment.programs.periods import Period, Spreads, StoreLimits
 from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.scenario.look_ahead.bound import buy_first_energy, selling_at, stage_cost
 from gridaccord.scenario.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
@@ -33,9 +35,9 @@ from topology.units import W_PER_MW
 _COLUMNS = 16_000
 """A window has about this many columns, but covers two days at least."""
 _WHOLE_COLUMNS = 150_000
-"""Up to this size, a horizon with a large store is one window. The time of a program grows faster than its size."""
+"""Up to this size, a horizon can be one window. The time of a program grows faster than its size."""
 EXACT_COLUMNS = 1_000_000
-"""The same for a plan that is to be exact. It then takes minutes, and over a gigabyte."""
+"""The same for an exact plan with a large store. It then takes up to a minute, and a gigabyte."""
 _SECONDS_PER_DAY = 86_400
 _PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
@@ -61,11 +63,33 @@ class SeamState(NamedTuple):
 
 
 class Excerpt(NamedTuple):
-    """Some intervals of a longer plan: the targets of each store, and the cost of each interval."""
+    """Some intervals of a longer plan: the targets of each store, and the cost and any clearing of each interval."""
 
     targets: Sequence[Sequence[Target]]
     costs: Sequence[float]
     is_optimal: bool
+    clearings: Sequence[PlannedClearing | None] = ()
+
+
+class Optimum(NamedTuple):
+    """The plan of a whole horizon that has chosen its cycles or kept its budgets. `stores` names its columns."""
+
+    stores: Sequence[str]
+    plan: Plan
+    clearings: Sequence[PlannedClearing | None]
+
+    def plan_of(self, stores: Sequence[str]) -> Plan:
+        """Return the plan with its columns in this order."""
+        plan = self.plan
+        order = [*map(self.stores.index, stores)]
+        return plan._replace(
+            power_w=plan.power_w[:, order],
+            level_wh=plan.level_wh[:, order],
+            price_per_mwh=plan.price_per_mwh[:, order],
+            value_per_mwh=plan.value_per_mwh[:, order],
+            initial_wh=plan.initial_wh[order],
+            spilled_wh=plan.spilled_wh[:, order],
+        )
 
 
 def most_columns(sites: Sequence[StoreSite], *, is_exact: bool) -> int:
@@ -82,9 +106,9 @@ class Outlook:
     With `spreads_of`, stores plan for the prices of a pricing rule.
     At a seam of a longer horizon, `first_values` and `final_values` have its water values per MWh.
     The ends of a horizon that `is_undivided` are such a seam for cyclic stores, with the values of their cycles.
-    With an `excerpt` of that horizon's plan, nothing is planned again.
-    Windows keep the cost near the optimum, but not each price. So a plan that `is_exact` avoids them for longer.
-    If the market `is_certain` to clear as planned, stores need not reserve energy against surprises.
+    With an `excerpt` of that horizon's plan, nothing is planned again. A plan that `is_exact` avoids windows.
+    If the market `is_certain` to clear as planned, stores need not reserve energy against surprises. The plan of a
+    single window then also has the clearings, and a known `optimum` is that plan.
     """
 
     def __init__(
@@ -105,7 +129,10 @@ class Outlook:
         excerpt: Excerpt | None = None,
         is_exact: bool = False,
         is_certain: bool = False,
+        optimum: Optimum | None = None,
     ) -> None:
+        self._optimum = optimum if is_certain else None
+        self._clearings = excerpt.clearings if excerpt else ()
         self._is_certain = is_certain
         self._earlier = earlier
         self._spreads_of = spreads_of
@@ -130,7 +157,6 @@ class Outlook:
             for worth, value in zip(self._final, self._final_values.tolist(), strict=True)
         ]
         self._has_seam = bool(first_values or final_values)
-        self._has_exact_cycle = is_undivided and is_exact
         self._excerpt = excerpt
         self._is_exact = is_exact
         self._costs = list(excerpt.costs) if excerpt else []
@@ -143,6 +169,11 @@ class Outlook:
         while number - self.numbers.start >= len(self._targets[column]):
             self._plan_window()
         return self._targets[column][number - self.numbers.start]
+
+    def clearing(self, number: int) -> PlannedClearing | None:
+        """Return the clearing of an interval, if the plan has it. Raises SolverError."""
+        self.target(0, number)
+        return self._clearings[number - self.numbers.start] if self._clearings else None
 
     def terminal_values(self, stop: int) -> list[Worth]:
         """Return what the energy in each store is worth to a shorter plan that ends before the interval `stop`."""
@@ -187,7 +218,8 @@ class Outlook:
             return None
         self.target(0, numbers[-1])
         rows = slice(numbers.start - self.numbers.start, numbers.stop - self.numbers.start)
-        return Excerpt([targets[rows] for targets in self._targets], self._costs[rows], self._is_optimal)
+        targets = [of_store[rows] for of_store in self._targets]
+        return Excerpt(targets, self._costs[rows], self._is_optimal, self._clearings[rows])
 
     def states_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, SeamState]:
         """Return the states before, between and after each pair of days, by the number of the next interval.
@@ -304,7 +336,7 @@ class Outlook:
 
     @property
     def _plans_all_days(self) -> bool:
-        return bool(self._is_large.any() or self._all_columns <= _WHOLE_COLUMNS)
+        return bool(self._optimum or self._is_large.any() or self._all_columns <= _WHOLE_COLUMNS)
 
     @property
     def _window_length(self) -> int:
@@ -318,7 +350,8 @@ class Outlook:
     @property
     def _is_one_window(self) -> bool:
         is_short = len(self.numbers) <= self._window_length + self._overlap
-        return is_short or (not self._earlier and self._fits_one_program and bool(self._is_large.any()))
+        needs_one = self._is_exact or bool(self._is_large.any())
+        return is_short or bool(self._optimum) or (not self._earlier and self._fits_one_program and needs_one)
 
     @cached_property
     def _fits_one_program(self) -> bool:
@@ -328,8 +361,7 @@ class Outlook:
     def _is_optimal(self) -> bool:
         if self._excerpt:
             return self._excerpt.is_optimal
-        has_best_ends = not self._has_seam or (self._has_exact_cycle and self._fits_one_program)
-        return self._is_one_window and not self._guide_from and has_best_ends
+        return bool(self._optimum) or (self._is_one_window and not (self._guide_from or self._has_seam))
 
     @cached_property
     def _lowest(self) -> list[list[int]]:
@@ -353,25 +385,21 @@ class Outlook:
         ]
         guide = self._guide_from(rest.start) if self._guide_from else None
         window, binding, terminal = self._guided_window(rest, levels, guide) if guide else self._free_window(rest)
-        initial_wh = np.array([level / UNITS_PER_WH for level in levels])
         limits = store_limits(self._stores, window)
-        periods = [*map(self._period_of, window)]
-        spreads = self._spreads_of(window, None) if self._spreads_of else None
-        for passes in range(1, _MOST_PASSES + 1):
-            program = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules)
-            if guide:
-                program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
-            elif not done:
-                program.trade_initial_energy(initial_wh - self._step_wh, initial_wh + self._step_wh, self._first_values)
-            if spreads:
-                program.settle_with(spreads)
-            plan = program.plan(prices_last_mw=True)
-            if not spreads or passes == _MOST_PASSES or not (worse := self._worse_spreads(window, plan, spreads)):
-                break
-            spreads = worse
+        reserved_wh = limits.least_wh
+        if self._optimum:
+            plan = self._optimum.plan_of([store.name for store in self._stores])
+            spreads = None
+            self._clearings = self._optimum.clearings
+        else:
+            initial_wh = np.array([level / UNITS_PER_WH for level in levels])
+            program, plan, spreads = self._solved(window, limits, initial_wh, terminal, guide)
+            if not self._is_certain:
+                reserved_wh = program.reserved_wh(plan)
+            elif window == self.numbers:
+                self._clearings = program.clearings()
         self._costs += plan.cost[:binding].tolist()
         self._spreads += [np.array(spreads)[:, :binding]] if spreads else []
-        reserved_wh = limits.least_wh if self._is_certain else program.reserved_wh(plan)
         whole_w = in_whole_watts(plan.power_w, self._rules)
         for column, store in enumerate(self._stores):
             trajectory = Trajectory.of(plan, reserved_wh, column)._replace(whole_w=whole_w[:, column].tolist())
@@ -382,6 +410,26 @@ class Outlook:
             lowest = self._lowest[column][done : done + len(window)]
             targets = targets_of(store, window.start, levels[column], trajectory, lowest, self._duration_s)
             self._targets[column] += targets[:binding]
+
+    def _solved(
+        self, window: range, limits: StoreLimits, initial_wh: FloatArray, terminal: Sequence[Worth], guide: Guide | None
+    ) -> tuple[LookAhead, Plan, Spreads | None]:
+        """Return the program of a window, its plan, and the spreads that this plan assumes."""
+        periods = [*map(self._period_of, window)]
+        spreads = self._spreads_of(window, None) if self._spreads_of else None
+        for passes in range(1, _MOST_PASSES + 1):
+            program = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules)
+            if guide:
+                program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
+            elif window.start == self.numbers.start:
+                program.trade_initial_energy(initial_wh - self._step_wh, initial_wh + self._step_wh, self._first_values)
+            if spreads:
+                program.settle_with(spreads)
+            plan = program.plan(prices_last_mw=True)
+            if not spreads or passes == _MOST_PASSES or not (worse := self._worse_spreads(window, plan, spreads)):
+                break
+            spreads = worse
+        return program, plan, spreads
 
     def _worse_spreads(self, window: range, plan: Plan, assumed: Spreads) -> Spreads | None:
         """Return the spreads with which to plan again if the plan's own trades get worse prices than it assumes."""

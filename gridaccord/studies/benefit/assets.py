@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
+from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
 from gridaccord.inputs.variants.keys import Change
 from gridaccord.inputs.variants.links import directions_of, whole_link
 from gridaccord.simulation.result import line_columns
@@ -71,7 +71,7 @@ def use_of(change: Change, case: Case, study: StoredStudy) -> Use:
         earnings = ((flow_mw * pd.DataFrame(differences)).sum(axis=1) * study.cost_hours).sum()
         power_mw = flow_mw.abs().sum(axis=1)
         full_mw = _capacity_mw(change, case, flow_mw)
-        is_full = (study.line_shadow_prices[columns] >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)
+        is_full = (study.line_shadow_prices[columns] >= LEAST_CONGESTION_PER_MWH).any(axis=1)
     else:
         dispatch = study.table("dispatch")
         column, size_mw, charge_mw = _resource(change, case, dispatch.columns)

@@ -237,7 +237,9 @@ def _year(pair: Pair) -> _Year:
 def _warnings_of(study: StoredStudy) -> list[Diagnostic]:
     """Return the warnings of one study. An estimate that both studies share cancels, so only its change is judged."""
     # The error of the saving covers the distance from the optimum.
-    diagnostics = without(study.folder.diagnostics(), STORED_VALUE_ESTIMATE, codes.CHEAPER_OPTIMUM)
+    diagnostics = without(
+        study.folder.diagnostics(), STORED_VALUE_ESTIMATE, codes.CHEAPER_OPTIMUM, codes.STORES_IN_WINDOWS
+    )
     return [warning for warning in diagnostics if not warning.is_note]
 
 

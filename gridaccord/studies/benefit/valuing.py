@@ -50,7 +50,7 @@ def value_changes(
 
 def _job(pair: Pair, variant: Variant, *, resume: bool) -> Job:
     scenario = variant.scenario
-    inputs = Inputs(SentScenario(scenario), wants_exact_prices=True)
+    inputs = Inputs(SentScenario(scenario))
     name = f"{scenario.name}, weather year {pair.year}" if pair.year else scenario.name
     case = sent_case(scenario, variant.case)
     made_from = inputs.identity(scenario) | ({"refilled_stores": sorted(case.refilled)} if case.refilled else {})

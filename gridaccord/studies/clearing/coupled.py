@@ -11,7 +11,7 @@ from math import nan
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
-from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
+from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
 from gridaccord.scenario.cases import MarketInterval
 from topology.grid import ELECTRICITY, Measure
 
@@ -295,7 +295,7 @@ class IntervalResult:
     @property
     def congested(self) -> tuple[BranchFlow, ...]:
         """The branches whose limit binds."""
-        return tuple(branch for branch in self.flows if branch.shadow_price >= LEAST_SHADOW_PRICE_PER_MWH)
+        return tuple(branch for branch in self.flows if branch.shadow_price >= LEAST_CONGESTION_PER_MWH)
 
     @property
     def congested_ties(self) -> tuple[BranchFlow, ...]:

@@ -158,6 +158,14 @@ class Study:
         return self._simulation.totals
 
     @property
+    def store_excess_cost(self) -> float:
+        """What one program for the stores could save at most, after all intervals of a study without planned days."""
+        simulation = self._simulation
+        if simulation.days or not simulation.is_over:
+            return 0.0
+        return simulation.setting.tables.outlook.excess_cost(self.intervals[0].start_s, self.intervals[-1].end_s)
+
+    @property
     def day_ahead(self) -> DayAhead | None:
         """The plans so far, if the study has a day-ahead stage."""
         days = self._simulation.days

@@ -14,12 +14,11 @@ from gridaccord.simulation.result import StudyResult
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.codes import CHEAPER_OPTIMUM
 from gridaccord.studies.parts.spans import Span
-from gridaccord.studies.study_folder.cost_errors import CostErrors, distance_warnings
+from gridaccord.studies.study_folder.cost_errors import ROUNDING_SHARE, CostErrors, distance_warnings
 from gridaccord_base.diagnostics import Diagnostic
 from topology.budgets import Usage
 from topology.grid import Budget
 
-_ROUNDING_SHARE = 1e-6
 _GROSS_COSTS = ("production_cost", "flexed_cost", "shed_cost", "withdrawal_value")
 
 
@@ -78,7 +77,7 @@ def cost_errors(parts: Sequence[Accuracy], totals: Mapping[str, float]) -> CostE
         horizon=sum(part["horizon"] for part in parts),
         stores=sum(part["stores"] for part in parts),
         seams=0.0,
-        rounding=_ROUNDING_SHARE * sum(abs(totals[name]) for name in _GROSS_COSTS),
+        rounding=ROUNDING_SHARE * sum(abs(totals[name]) for name in _GROSS_COSTS),
     )
     if gaps := [part["pickup"] for part in parts if "pickup" in part]:
         errors["pickup"] = sum(gaps)

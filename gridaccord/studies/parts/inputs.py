@@ -60,7 +60,6 @@ class Inputs:
     reshapes: tuple[Reshape, ...] = ()
     coupled: bool = False
     ac: bool = False
-    wants_exact_prices: bool = False
 
     def identity(self, scenario: Scenario) -> dict[str, Any]:
         """Return all that determines the results, except the `reshapes`. Files appear as their hashes."""

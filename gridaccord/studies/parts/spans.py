@@ -7,7 +7,6 @@ import pickle
 import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from itertools import pairwise
 from typing import TypeVar
 from uuid import uuid4
@@ -53,7 +52,6 @@ class Span:
     seam_values: WaterValues = field(default_factory=dict)
     cycles: Cycles = NO_CYCLES
     """The state in which the cyclic stores begin and end the whole study."""
-    is_exact: bool = False
     packed_excerpts: bytes = field(default=b"", repr=False)
     """The undivided plan of the stores, if the part follows it. It is packed, because a sweep holds all of them."""
     study_id: str = field(default="", repr=False, compare=False)
@@ -95,9 +93,8 @@ class Span:
         return self._cut_stage(market.with_allotment(self.allotment))
 
     def _cut_stage(self, market: ScenarioMarket) -> ScenarioMarket:
-        market = replace(market, planning=market.planning._replace(is_exact=self.is_exact))
         if self.is_whole:
-            return market
+            return replace(market, excerpts=_unpacked(self.packed_excerpts))
         numbers = _numbers(market, self.warm_up_s, self.horizon_s)
         parameters = market.parameters
         stores = tuple(replace(site, store=_cut_store(site.store, numbers)) for site in parameters.stores)
@@ -122,13 +119,13 @@ class Span:
 def divide(inputs: Inputs, case: Case) -> list[Span]:
     """Return the parts of a study. Without `part_days`, there is one. Raises the errors of `Setting`, SolverError."""
     with inputs.scenario.opened() as scenario:
-        cycles, allotment = planned_period(scenario, case, (), inputs.reshapes, partial(_is_exact, inputs))
+        cycles, optimum, allotment = planned_period(scenario, case, (), inputs.reshapes)
         case = with_cycles(case, cycles)
         market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
     scenario.strictness.check(without_budgets(without(market.notes, COMMITMENT_IGNORED), market.case))
     market = (market.ahead or market).with_allotment(allotment)
-    is_exact = _is_exact(inputs, market)
-    market = replace(market, planning=market.planning._replace(is_exact=is_exact))
+    planning = market.planning._replace(is_honest=_is_honest_and_nodal(inputs))
+    market = replace(market, planning=planning, optimum=optimum)
     days = market.days
     midnights_s = [*(market.intervals[day.start].start_s for day in days), market.intervals[-1].end_s]
     firsts = range(0, len(days), scenario.part_days or len(days))
@@ -146,6 +143,8 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         levels_wh = _reachable(market, planned_wh, [midnights_s[first] for first in firsts])
         # The study ends as an undivided one does.
         levels_wh = {time_s: levels for time_s, levels in levels_wh.items() if time_s != midnights_s[-1]}
+    elif optimum and _clears_as_planned(inputs, market):
+        followed = _undivided_outlook(inputs, case, market)
     study_id = uuid4().hex
     spans = []
     for first, stop in pairwise([*firsts, len(days)]):
@@ -158,7 +157,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
         own_values = {at: values[at] for at in own_wh if at in values}
         excerpts = followed.excerpts_of(_numbers(market, *ends) for ends in pairwise(times_s)) if followed else {}
-        span = Span(*times_s, stop - first, own_wh, own_values, cycles, is_exact, _packed(excerpts), study_id)
+        span = Span(*times_s, stop - first, own_wh, own_values, cycles, _packed(excerpts), study_id)
         spans.append(replace(span, allotment=allotment and allotment.between(span.warm_up_s, span.horizon_s)))
     return spans
 
@@ -188,10 +187,6 @@ def _clears_as_planned(inputs: Inputs, market: ScenarioMarket) -> bool:
     Otherwise stores drift from their plan, and a part needs its own, which holds them to the levels of its last seam.
     """
     return _is_honest_and_nodal(inputs) and market.is_as_planned
-
-
-def _is_exact(inputs: Inputs, market: ScenarioMarket) -> bool:
-    return inputs.wants_exact_prices and _clears_as_planned(inputs, market)
 
 
 def _packed(excerpts: Excerpts) -> bytes:

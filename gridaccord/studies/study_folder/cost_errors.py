@@ -21,6 +21,7 @@ SOURCES = {
     "samples": "choice of weather years",
 }
 """The label of each source of error."""
+ROUNDING_SHARE = 1e-6
 _NOTABLE_SHARE = 0.01
 _NOTABLE_SHARE_OF_ERROR = 0.1
 _NOTABLE_COST = 0.05
@@ -92,7 +93,19 @@ def distance_text(errors: Mapping[str, Any], total_cost: float, settings: Mappin
 def distance_warnings(errors: CostErrors, total_cost: float, settings: Mapping[str, Any]) -> list[Diagnostic]:
     """Return the `distance_text` as a warning. A bound proves no error, so `strict` does not refuse it."""
     text = distance_text(errors, total_cost, settings)
-    return [codes.CHEAPER_OPTIMUM(f"the optimum {text}")] if text else []
+    warnings = [codes.CHEAPER_OPTIMUM(f"the optimum {text}")] if text else []
+    return warnings + window_warnings(errors["stores"], total_cost, settings)
+
+
+def window_warnings(excess_cost: float, total_cost: float, settings: Mapping[str, Any]) -> list[Diagnostic]:
+    """Return a warning if the plan of the stores may miss the optimum. Even a small excess can move many prices."""
+    is_rounding = excess_cost <= max(ROUNDING_SHARE * abs(total_cost), _NOTABLE_COST)
+    if is_rounding or settings.get("commitment") or settings.get("day_ahead"):
+        return []
+    problem = (
+        f"no single program has planned the stores, so prices can be off, and the cost by {excess_cost:,.2f} at most"
+    )
+    return [codes.STORES_IN_WINDOWS(problem, remedy=remedy_for("stores", settings))]
 
 
 def first_energy_warnings(saving: float, error: float, stored_value: float) -> list[Diagnostic]:

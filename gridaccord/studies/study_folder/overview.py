@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from gridaccord.figures.overview import Overview
-from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
+from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
 from gridaccord.figures.totals import totals_of
 from gridaccord.studies.study_folder.folder import RESUME, StudyFolder, StudyFolderError
 from gridaccord.studies.study_folder.outline import VARYING_LIMITS
@@ -89,7 +89,7 @@ class StoredStudy:
         """Add the totals that this release did not store."""
         values = {name: regions[name].to_numpy() for name in regions.columns.unique("quantity")}
         totals = totals_of(values) | stored
-        is_congested = (self.shadow_prices >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)
+        is_congested = (self.shadow_prices >= LEAST_CONGESTION_PER_MWH).any(axis=1)
         congested_hours = float(self.intervals["hours"][is_congested].sum())
         return totals | {"total_cost": totals["net_cost"] + totals["shed_cost"], "congested_hours": congested_hours}
 

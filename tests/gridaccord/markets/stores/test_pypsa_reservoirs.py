@@ -38,7 +38,7 @@ def test_the_cycle_is_the_studied_period():
 @pytest.mark.parametrize("part_days", [None, 4])
 def test_the_last_days_fill_a_reservoir_for_the_first_ones(part_days, is_coarse, monkeypatch):
     if is_coarse:
-        monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+        monkeypatch.setattr(outlook, "EXACT_COLUMNS", 0)
     network = with_dam(town(80, periods=48, step_h=6), [0] * 32 + [90] * 16, max_hours=200)
     assert cost_and_shed(ga.Study(network, part_days=part_days), workers=1) == (288 * (80 - 30) * 50, 0)
 

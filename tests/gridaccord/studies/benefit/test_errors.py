@@ -42,7 +42,7 @@ def hill_and_plain():
 @pytest.mark.heavy
 @pytest.mark.parametrize("part_days", [None, 14])
 def test_parts_change_neither_the_saving_of_a_link_nor_who_gets_it(part_days, monkeypatch):
-    """A separate linear program gives the saving. An ordinary study of this size would plan in windows."""
+    """A separate linear program gives the saving."""
     monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
     monkeypatch.setattr(outlook, "_COLUMNS", 500)
     link = {"add": "link", "id": "new", "from_bus": "plain", "to_bus": "hill", "max_mw": 20}
@@ -73,7 +73,7 @@ def test_the_error_of_commitment_does_not_hide_that_of_the_stores(plans, stores,
 @pytest.mark.parametrize("part_days", [None, 14])
 def test_the_error_of_windows_covers_their_excess_cost(part_days, monkeypatch, tmp_path):
     """Small limits give this market the windows and the coarse pass of a large one."""
-    monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+    monkeypatch.setattr(outlook, "EXACT_COLUMNS", 0)
     monkeypatch.setattr(outlook, "_COLUMNS", 500)
     kind, system, project = drawn(4)
     result = study_of(kind._replace(part_days=part_days), system, project).simulate(output=tmp_path, workers=1)

@@ -93,7 +93,7 @@ def test_stores_keep_their_energy_and_their_value(keys):
 @pytest.mark.parametrize("has_windows", [False, True])
 def test_parts_follow_the_undivided_plan_and_repeat_no_work(has_windows, monkeypatch):
     if has_windows:
-        monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+        monkeypatch.setattr(outlook, "EXACT_COLUMNS", 0)
         monkeypatch.setattr(outlook, "_COLUMNS", 0)
     plans = Mock(wraps=outlook.LookAhead)
     markets = Mock(wraps=worker.market_of)
