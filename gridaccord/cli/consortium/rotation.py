@@ -81,7 +81,8 @@ async def rotate_validator_key(client: Client, home: Home, token: Token | None =
     The chains get the new key last, when the running node has it and shows it to its peers.
     """
     _check_can_rotate(home)
-    if _has_certificate(home) and await _is_in_force(client, home):
+    # The node may be reopening its chains just now, because it has found its new certificate.
+    if _has_certificate(home) and await _patiently(partial(_is_in_force, client, home)):
         extend_ring(home.validator_key, token or token_of(load_key(home.validator_key)))
     *former, new = load_ring(home.validator_key).signers
     _check_place(new, token)
@@ -146,12 +147,16 @@ async def _check_node_has(client: Client, public_key: bytes) -> None:
 async def _patiently(step: Callable[[], Awaitable[_T]]) -> _T:
     """Repeat a step that fails, for a while. Raises its last CallFailed."""
     deadline_s = runtime().monotonic_s() + _PATIENCE_S
+    shown = ""
     while True:
         try:
             return await step()
-        except CallFailed:
+        except CallFailed as error:
             if runtime().monotonic_s() >= deadline_s:
                 raise
+            if error.is_transient and str(error) != shown:
+                shown = str(error)
+                echo(f"waiting: {shown}", err=True)
         await asyncio.sleep(_AGAIN_S)
 
 

@@ -12,7 +12,9 @@ from benchmarks.cluster import Cluster
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.keys import extend_ring, load_ring
+from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from gridaccord.cli.consortium import rotation
 from gridaccord.ledgers.run_ledgers import read_ledger
 from tests.coordinator.node.test_cluster import pay
 from tests.gridaccord.backup.test_recovery import agree, lose_disk
@@ -195,3 +197,21 @@ def test_a_peer_counts_for_the_quorum_before_its_new_key_is_noted(tmp_path, monk
         time.sleep(5)
         assert noted_keys_of_beta(delta) == (old_key,)
         succeed("tls", "revoke", cluster.folder, cluster.folder / "authority/issued/delta.pem")
+
+
+def test_a_rotation_waits_for_the_node_that_reopens_with_its_new_key(pair, monkeypatch):
+    assert rotate(pair).code == 3
+    certify(pair)
+    failures = [CallFailed("no node answers there", is_transient=True)]
+    known_chains = rotation.known_chains
+
+    async def while_reopening(client):
+        if failures:
+            raise failures.pop()
+        return await known_chains(client)
+
+    monkeypatch.setattr(rotation, "known_chains", while_reopening)
+    finished = rotate(pair)
+    assert finished.code == 0, finished.err
+    assert "waiting: no node answers there" in finished.err
+    wait_for_seat(pair.home("alpha"), keys_in(pair.home("beta"))[1], PENDING)
