@@ -66,6 +66,8 @@ class DayAheadHistory:
     settled: dict[Interval, list[SettledLine]] = field(default_factory=dict)
     """The payments of each interval whose positions were paid."""
     _grid_changes: int = 0
+    incomplete_until_s: int = 0
+    """If the blocks begin after a plan, the end of the last interval that is known to rest on that plan."""
 
     def add(self, transaction: Transaction, receipt: Receipt) -> None:
         """Add the next transaction that was carried out."""
@@ -77,24 +79,38 @@ class DayAheadHistory:
             self._add_plan(DayPlan.decode(transaction.content))
         elif transaction.kind == INSTRUCT:
             instructions = Instructions.decode(transaction.content).instructions
-            day = max(day for day in self.days if day.start_s <= instructions[0].start_s)
-            self.days[day].instructions += instructions
+            if planned := self._day_at(instructions[0].start_s):
+                planned.instructions += instructions
         elif transaction.kind == DERATES:
             derates = Derates.decode(transaction.content).derates
-            day = max(day for day in self.days if day.start_s <= derates[0].start_s)
-            self.days[day].derates_w |= {(derate.start_s, derate.resource): derate.available_w for derate in derates}
+            if planned := self._day_at(derates[0].start_s):
+                planned.derates_w |= {(derate.start_s, derate.resource): derate.available_w for derate in derates}
         for event in receipt.events:
             if event.kind == RULES_EVENT:
                 self.days[max(self.days)].rules = PlanRules.decode(event.payload)
             elif event.kind == RELEASED_EVENT:
                 released = Released.decode(event.payload)
-                self.days[released.day].released[released.resource] = released.first
+                if self._has_plan(released.day):
+                    self.days[released.day].released[released.resource] = released.first
             elif event.kind == PAID_EVENT:
                 paid = SidePayments.decode(event.payload)
-                self.days[paid.day].lines = [*(self.days[paid.day].lines or ()), *paid.lines]
+                if self._has_plan(paid.day):
+                    self.days[paid.day].lines = [*(self.days[paid.day].lines or ()), *paid.lines]
             elif event.kind == SETTLED_EVENT:
                 settled = Settled.decode(event.payload)
-                self.settled.setdefault(settled.interval, []).extend(settled.lines)
+                if self._has_plan(settled.interval):
+                    self.settled.setdefault(settled.interval, []).extend(settled.lines)
+
+    def _day_at(self, start_s: int) -> PlannedDay | None:
+        day = max((day for day in self.days if day.start_s <= start_s), default=None)
+        return None if day is None else self.days[day]
+
+    def _has_plan(self, interval: Interval) -> bool:
+        """Return whether the plan of an interval or day is known. If not, note that the history is incomplete."""
+        if self._day_at(interval.start_s) is None:
+            self.incomplete_until_s = max(self.incomplete_until_s, interval.end_s)
+            return False
+        return True
 
     def _add_plan(self, planned: DayPlan) -> None:
         self.days = {day: one for day, one in self.days.items() if day.start_s < planned.day.start_s}

@@ -63,14 +63,22 @@ class _Format2Block(LedgerBlock):
 def read_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
     """Yield all blocks after genesis, unverified. To verify them, use `coordinator.ledger.verification.audit`."""
     chain.check_whole()
+    yield from kept_blocks(chain)
+
+
+def kept_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
+    """Yield the blocks like `read_blocks`, even if the ledger lacks old ones."""
     with chain.reading() as connection:
         yield from blocks_of(connection)
 
 
-def blocks_of(connection: Connection) -> Iterator[LedgerBlock]:
-    """Yield all blocks after genesis. The caller must have opened a database transaction."""
+def blocks_of(connection: Connection, *, newest_first: bool = False) -> Iterator[LedgerBlock]:
+    """Yield all blocks after genesis. The caller must have opened a database transaction.
+
+    A ledger of format 2 cannot be read with `newest_first`.
+    """
     translator = Translator() if is_format_2(connection) else None
-    for encoded, payload, certificate in connection.execute(_BLOCKS):
+    for encoded, payload, certificate in connection.execute(_BLOCKS + " DESC" * newest_first):
         header = decode_header(encoded)
         rows = connection.execute(_RECEIPTS, (header.height,))
         receipts = tuple(Receipt.decode(row) for (row,) in rows)

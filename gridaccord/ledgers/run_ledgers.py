@@ -25,7 +25,14 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.state_tree import StateTree, tree_of
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.database import is_format_2, missing_history, open_database, snapshot, translate_errors
+from coordinator.ledger.storage.database import (
+    first_height,
+    is_format_2,
+    missing_history,
+    open_database,
+    snapshot,
+    translate_errors,
+)
 from coordinator.ledger.storage.store import read_genesis
 from coordinator.node.between.paying import hub_of
 from coordinator.node.setup.home import GRID, LATER_TERMS, Home
@@ -84,6 +91,14 @@ class ChainFile:
         with self.reading() as connection:
             if missing := missing_history(connection):
                 raise RunError(f"{self.path}: this command needs all blocks, but {missing}")
+
+    def kept_from_ms(self) -> int:
+        """Return the time of the oldest block if the ledger lacks earlier ones, or else 0."""
+        with self.reading() as connection:
+            if (first := first_height(connection)) == 1:
+                return 0
+            (header,) = connection.execute("SELECT header FROM blocks WHERE height = ?", (first,)).fetchone()
+        return decode_header(header).time_ms
 
     def view(self) -> View:
         """Return the state after the last block, without verification."""

@@ -71,7 +71,7 @@ function showMoney() {
   const { commit, abort, open } = DATA.nettings;
   if (used.length) fit("transfers-chart", (width) => divergingBars(rows, (micro) => `${scale.text(micro)} ${scale.unit}`, width));
   put("transfers",
-    used.length ? legend(used.map((reason) => REASONS[reason].slice(0, 2))) : note("There were no payments between areas."),
+    used.length ? legend(used.map((reason) => REASONS[reason].slice(0, 2))) : note(DATA.lacks_flows ? "Without its old blocks, this node knows the settled sums, but not their reasons." : "There were no payments between areas."),
     grid([scale.unit, ...used.map((reason) => REASONS[reason][0]), "settled"], table, `t${"n".repeat(used.length + 1)}`),
     el("dl", { class: "reasons" }, used.flatMap((reason) => [el("dt", {}, REASONS[reason][0]), el("dd", {}, REASONS[reason][2])])),
     note(`${plural(commit, "settlement")} committed, ${number(abort)} aborted, ${number(open)} open. Each settlement moves all of its payments or none.`));
@@ -262,7 +262,7 @@ function showProof() {
     el("span", { class: chain.valid ? "good-text" : "bad-text" }, chain.valid ? `✓ ${plural(chain.certificates, "certificate")}` : `✗ ${chain.finding}`),
     `${chain.agreeing.join(", ")} (the shortest has ${plural(chain.common_height, "block")})`,
   ]);
-  put("chains", grid(["chain", "id", "height", "tip", "audit from genesis", "ledgers that agree"], chains, "ttnttt"));
+  put("chains", grid(["chain", "id", "height", "tip", DATA.lacks_flows ? "audit of the kept blocks" : "audit from genesis", "ledgers that agree"], chains, "ttnttt"));
 }
 
 function showColumns() {

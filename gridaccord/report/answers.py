@@ -121,6 +121,8 @@ def _answers(verification: Verification, tables: Tables) -> dict[str, str]:
     if verification.is_apart:
         has_hub = any(chain.role != "feeder" for chain in verification.chains)
         claims |= _ANSWERS_FOR_OWN_REGIONS if has_hub else _ANSWERS_FOR_FEEDERS
+    if verification.is_apart and not any(check.name == "neutral_accounts" for check in verification.checks):
+        claims["paid"] = "your bills follow from schedule, price and billed energy"
     resorts = [resort for of_check in last_resorts(tables).values() for resort in of_check]
     answers = {}
     for question, names in _QUESTIONS.items():

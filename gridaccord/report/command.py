@@ -223,6 +223,8 @@ def write_report(
     found["apart"] = is_apart
     diagnostics = read_diagnostics(run)
     found |= page_diagnostics(diagnostics)
+    if any(diagnostic.code == codes.REPORT_OF_KEPT_DAYS.name for diagnostic in diagnostics):
+        found["lacks_flows"] = True
     found["security"] = page_security(read_security_summary(run))
     title = str(manifest.get("scenario", run.resolve().name))
     facts = ({"optimum:": optimum} if optimum else {}) | _facts(manifest)

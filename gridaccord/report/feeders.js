@@ -57,9 +57,9 @@ function showFeeders() {
   const { count, drawn, curtailed, offered_mwh, below_floor } = FEEDERS, slider = document.getElementById("feeder-slider");
   slider.max = labels.length - 1;
   slider.addEventListener("input", () => choose(Number(slider.value)));
-  put("feeder-note", count > drawn.length ? `Of ${plural(count, "feeder")}, these ${drawn.length} curtailed most. The table of voltages has all. ` : "",
+  put("feeder-note", !drawn.length ? NO_FLOWS : count > drawn.length ? `Of ${plural(count, "feeder")}, these ${drawn.length} curtailed most. The table of voltages has all. ` : "",
     below_floor ? `At times, ${plural(below_floor, "connection")} got less than the floor of imports or exports, because the floor was not safe.` : "");
-  choices("feeder-choice", drawn.map((feeder) => [feeder.name, () => fit("feeder", (width) => drawFeeder(feeder, width))]));
+  if (drawn.length) choices("feeder-choice", drawn.map((feeder) => [feeder.name, () => fit("feeder", (width) => drawFeeder(feeder, width))]));
   if (!curtailed.length) return put("curtailed", note("Nobody in a feeder was curtailed."));
   const kwh = (mwh) => number(mwh * 1000, mwh < 1 ? 1 : 0), lost = sum(curtailed.map((one) => one.mwh));
   const headings = ["resource", "bus", "curtailed kWh", "of its offer"];

@@ -40,7 +40,9 @@ def feeder_figures(tables: Tables) -> Json | None:
     ends = tables["flows"].group_by(["from_bus", "to_bus"], use_threads=False).aggregate([])
     graph = nx.Graph([(row["from_bus"], row["to_bus"]) for row in ends.to_pylist()])
     drawn = []
-    for name in sorted(buses, key=lambda name: -lost_mwh[name])[:_MOST_DRAWN]:
+    # The lines come from the flows, which a node without old blocks lacks.
+    known = (name for name in buses if buses[name][0]["bus"] in graph)
+    for name in sorted(known, key=lambda name: -lost_mwh[name])[:_MOST_DRAWN]:
         own = graph.subgraph(bus["bus"] for bus in buses[name])
         depth = nx.shortest_path_length(own, buses[name][0]["bus"])
         lists = by_interval(voltages.filter(pc.field("feeder") == name), "bus", place, "voltage_pu", digits=6)

@@ -22,7 +22,7 @@ from coordinator.market.offers import MICRO
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.report.contracts import contract_notices
 from gridaccord.report.payments import RunPayments
-from gridaccord.runs.codes import COMMUNITY_REMAINDER, VALIDATOR_CONVICTED
+from gridaccord.runs.codes import COMMUNITY_REMAINDER, REPORT_OF_KEPT_DAYS, VALIDATOR_CONVICTED
 from gridaccord.runs.results.checks.security import RunSecurity
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
@@ -63,6 +63,7 @@ from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.nameplates import note_nameplates, note_nameplates_after_outages
 from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
+from gridaccord_base.text import utc_text
 from topology.budgets import usage_of_dispatch, without_kept_budgets
 from topology.codes import INJECTION_OUTAGE_NOT_SECURED
 from topology.series import SECONDS_PER_HOUR
@@ -103,11 +104,20 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     _judge_budgets(run)
     others = [*_beside_incidents(record)] if has_diagnostics(run, Origin.INPUT) else []
     others += _convictions(verification)
+    others += [_kept_days(record)] if record.folder.kept_from_ms else []
     store_diagnostics(run, Origin.RESULTS, [*(notice.text for notice in notices), *others, *notes_on_defaults(run)])
     if not notices and not (run / _FILE).exists():
         return {}
     rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
     return complete_manifest(run, write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows}))
+
+
+def _kept_days(record: RunRecord) -> Diagnostic:
+    day = datetime.fromtimestamp(record.folder.kept_from_ms // 1000, UTC).date()
+    starts = [utc_text(ended.interval.start_s) for ended in record.hub.ended[:1]]
+    covered = f"begins at {starts[0]}" if starts else "has no whole interval"
+    lacking = "it lacks the flows, rents and transfers that follow from the hub's agreements"
+    return REPORT_OF_KEPT_DAYS(f"this node's oldest day is {day}, so the report {covered}; {lacking}", starts)
 
 
 def read_diagnostics(run: Path) -> list[Diagnostic]:

@@ -52,7 +52,7 @@ function showTiles() {
     markedIfDoubtful(power(`Demand served${electric}`, "demand_mwh", `peak ${powerText(Math.max(0, ...demand))}`), "dispatch"),
     markedIfDoubtful(power("Curtailed", "curtailed_mwh", "wind, sun and other free energy that was not taken"), "dispatch"),
     markedIfDoubtful(power("Energy not served", "shed_mwh", STUDY?.adequacy ? "without random outages" : "demand that could not be supplied", true), "dispatch"),
-    markedIfDoubtful(tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, congestionCauses()), "flows", "dispatch", "security"));
+    markedIfDoubtful(tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, DATA.lacks_flows ? NO_FLOWS : congestionCauses()), "flows", "dispatch", "security"));
 }
 
 function showSurpluses() {
@@ -224,7 +224,7 @@ function showExchange() {
     });
     return details;
   });
-  put("exchange", rows.length ? [el("h3", {}, "Exchange between areas"), el("div", { class: "list" }, rows)] : note(DATA.regions.length > 1 ? "No tie-line or link joins the areas." : "There is only one area, so there is no exchange."));
+  put("exchange", rows.length ? [el("h3", {}, "Exchange between areas"), el("div", { class: "list" }, rows)] : note(DATA.lacks_flows ? NO_FLOWS : DATA.regions.length > 1 ? "No tie-line or link joins the areas." : "There is only one area, so there is no exchange."));
 }
 
 function showInterval() {
@@ -234,7 +234,7 @@ function showInterval() {
     const made = sum(Object.entries(DATA.mix[region] || {}).filter(([kind]) => kind !== "load").map(([, values]) => values[chosen]));
     const out = sum(PAIRS.filter((pair) => pair.ends.includes(region)).map((pair) => (pair.ends[0] === region ? 1 : -1) * netFlow(pair, chosen)));
     const one = DATA.areas[region];
-    return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(0 - (DATA.mix[region]?.load?.[chosen] ?? 0)), scaled(made), scaled(out)];
+    return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(0 - (DATA.mix[region]?.load?.[chosen] ?? 0)), scaled(made), DATA.lacks_flows ? "–" : scaled(out)];
   });
   const lines = (DATA.congested?.[chosen] ?? []).map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, scaled(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
   const without = interval.excluded?.length ? `${plural(interval.excluded.length, "area was excluded and cleared its own market", "areas were excluded and cleared their own markets")} (${interval.excluded.map(area).join(", ")}).` : "";
@@ -365,6 +365,7 @@ function showOutagesAndLosses() {
 }
 
 function whyNoLoadings() {
+  if (DATA.lacks_flows) return NO_FLOWS;
   if (!DATA.feeders) return "The market has no limit on the flow of any line.";
   const where = DATA.ac ? "The AC check above has" : "`gridaccord report --ac` adds";
   return withCode(`In feeders, the market limits currents instead of active power. ${where} their loadings.`);

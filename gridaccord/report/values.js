@@ -81,6 +81,7 @@ const offsets = [...new Set(starts.map((iso) => `UTC${(/[+-]\d\d:\d\d$/.exec(iso
 
 const REGION_COLORS = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a6bbf", "#7f7f7f"];
 // The map also shows the regions whose ledgers were not there. A live page learns its regions after it has loaded.
+const NO_FLOWS = "Without its old blocks, this node cannot compute the flows.";
 const allRegions = () => [...DATA.regions, ...(DATA.unseen || [])];
 const place = (region) => allRegions().indexOf(region);
 const regionColor = (region) => REGION_COLORS[place(region) % REGION_COLORS.length];

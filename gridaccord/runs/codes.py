@@ -121,6 +121,12 @@ COMMUNITY_REMAINDER = Code(
     "the payments of a community do not cancel, because the prices at its members' buses differ",
     "form a community on each side of the congestion, or settle the remainder apart",
 )
+REPORT_OF_KEPT_DAYS = Code(
+    "report-of-kept-days",
+    Kind.EVENT,
+    "a node has `retain_days` or joined from a snapshot, so its report has only the kept days, and no flows",
+    "for earlier days, restore an older backup",
+)
 
 # Runs of earlier releases.
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
+from sqlite3 import Connection
 from typing import Annotated
 
 import typer
@@ -14,21 +15,26 @@ from rich.table import Table
 from coordinator.economy.contracts.books import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
+from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.metering.energy import suspected_resources
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import first_height, is_format_2
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
+from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.ledgers.errors import RunError
-from gridaccord.ledgers.run_ledgers import open_view, region_ledgers, scores_of
-from gridaccord.terminal import echo, table_console
+from gridaccord.ledgers.run_ledgers import reading, region_ledgers, scores_of, stored_view
+from gridaccord.ledgers.settled_bills import settled_bills
+from gridaccord.terminal import echo, show_diagnostics, table_console
 from gridaccord_base.json_text import json_text
+from gridaccord_base.text import some_of, utc_text
 
 _W_PER_MW = 1_000_000
 _SECONDS_PER_HOUR = 3600
@@ -44,7 +50,7 @@ class Row:
     `paid` is the money that the owner receives, or a negative sum if the owner pays. `metered_mwh` and `paid` are None
     before the first bill. `estimated` is true if an estimate replaces missing or suspect readings.
     `suspected` is true if the region's validators suspect that a meter shows too little. It is None
-    without the region's ledger, because the list of suspects names other owners too.
+    without the region's ledger, because the list of suspects names other owners too, and after `late_limit_s`.
 
     A row of another `kind` than `energy` has only money, and its `resource` describes it in brackets.
     `owed` is the part of `paid` that has not moved yet, because the payer lacks the money. Old bills are served first.
@@ -91,8 +97,12 @@ def bills(
             opened = Home(home)
             owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
             files = [file for file in region_ledgers(opened) if chain in ("", file.parent.name)]
-            views = {file.parent.name: ledgers.enter_context(open_view(file)) for file in files}
-            rows = [row for region, view in views.items() for row in _rows(view, region, owner, last)]
+            connections = {file.parent.name: ledgers.enter_context(reading(file)) for file in files}
+            views = {region: stored_view(connection) for region, connection in connections.items()}
+            rows = []
+            for region, view in views.items():
+                rows += _settled_rows(connections[region], view, region, owner, last)
+                rows += _rows(view, region, owner, last)
             scores = scores_of(opened, owner)
         if not rows:
             problem = f"no region of this node has a schedule for {owner}"
@@ -124,6 +134,39 @@ def _rows(view: View, region: str, owner: str, last: int, *, is_excerpt: bool = 
                 Row(_time(interval), region, f"({name})", 0.0, 0.0, 0.0, False, None, paid, kind, reason=reason)
             )
     return _with_debt(sorted(rows, key=lambda row: row.interval), RegionIntervals.of(view).owed(owner))
+
+
+def _settled_rows(connection: Connection, view: View, region: str, owner: str, last: int) -> list[Row]:
+    """Return the rows of those `last` intervals that have left the state, and say what they lack."""
+    books = RegionIntervals.of(view)
+    recent = books.scheduled()
+    if not 0 < len(recent) < last or is_format_2(connection):
+        return []
+    first = recent[0]
+    count = last - len(recent)
+    # The state still has an interval that is not settled, so the region can have had no schedule before it.
+    if first.start_s <= books.parameters.opens_s or not books.is_settled(_before(first)):
+        return []
+    settled = settled_bills(connection, books, owner, first, count)
+    if settled.positions:
+        lacking = "shared charges, contracts and marks of suspects"
+        if settled.sold:
+            lacking += f", and the bills of {some_of(sorted(settled.sold))} before a sale"
+        problem = f"before {utc_text(first.start_s)}, the rows of {region} lack {lacking}"
+        show_diagnostics([codes.OLD_BILLS_ONLY_ENERGY(problem, [region])])
+    if len(settled.positions) < count and first_height(connection) > 1:
+        oldest = utc_text(min(settled.positions, default=first).start_s)
+        problem = f"the oldest bill of {region} on this node is for {oldest}, so the sum lacks any earlier ones"
+        show_diagnostics([codes.BILLS_ERASED(problem, [region])])
+    return [
+        _energy_row(region, interval, name, position, None, is_suspended=interval in settled.suspended)
+        for interval, positions in reversed(settled.positions.items())
+        for name, position in positions.items()
+    ]
+
+
+def _before(interval: Interval) -> Interval:
+    return Interval(interval.start_s - interval.duration_s, interval.duration_s)
 
 
 def _with_debt(rows: list[Row], owed: int) -> list[Row]:
@@ -162,22 +205,30 @@ def _energy_rows(view: View, region: str, owner: str | None, intervals: Sequence
     books = RegionIntervals.of(view)
     for interval in intervals:
         suspected = None if owner is None else suspected_resources(view, interval)
+        is_suspended = books.is_suspended(interval)
         for name, position in books.positions(interval).items():
             if owner in (None, position.owner, position.payer):
-                is_billed = position.version > 0
-                yield Row(
-                    _time(interval),
-                    region,
-                    name,
-                    position.power_w / _W_PER_MW,
-                    position.price / (MICRO << PRICE_BITS),
-                    position.metered_wh / _W_PER_MW if is_billed else None,
-                    position.substituted,
-                    None if suspected is None else name in suspected,
-                    position.credited / MICRO if is_billed else None,
-                    suspended=books.is_suspended(interval),
-                    supplier=position.supplier,
-                )
+                is_suspected = None if suspected is None else name in suspected
+                yield _energy_row(region, interval, name, position, is_suspected, is_suspended=is_suspended)
+
+
+def _energy_row(
+    region: str, interval: Interval, name: str, position: Position, is_suspected: bool | None, *, is_suspended: bool
+) -> Row:
+    is_billed = position.version > 0
+    return Row(
+        _time(interval),
+        region,
+        name,
+        position.power_w / _W_PER_MW,
+        position.price / (MICRO << PRICE_BITS),
+        position.metered_wh / _W_PER_MW if is_billed else None,
+        position.substituted,
+        is_suspected,
+        position.credited / MICRO if is_billed else None,
+        suspended=is_suspended,
+        supplier=position.supplier,
+    )
 
 
 def _has_small_resource(view: View, region: str, rows: Sequence[Row]) -> bool:

@@ -21,3 +21,15 @@ SALE_WITHOUT_METER = Code(
     "the seller's meters stop counting for a resource, and the buyer has none yet",
     "start the buyer's gateway with an offer and a new metering point",
 )
+OLD_BILLS_ONLY_ENERGY = Code(
+    "old-bills-only-energy",
+    Kind.EVENT,
+    "after `late_limit_s`, a region's ledger has an owner's bills for energy, but not its other payments",
+    "export `bills --json --with-contracts` regularly",
+)
+BILLS_ERASED = Code(
+    "bills-erased",
+    Kind.EVENT,
+    "a node has `retain_days` or joined from a snapshot, so `bills` shows fewer intervals than you asked for",
+    "for earlier days, restore an older backup",
+)

@@ -15,10 +15,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from coordinator.escrow.ledger.registration import is_hub, member_section
-from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.errors import InvalidProof, StoreError
 from coordinator.ledger.machine.genesis import Format2Genesis
-from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.store import Store, read_genesis
 from coordinator.ledger.verification.audit import AuditReport, Finding
@@ -192,17 +190,13 @@ def _other_history(ledger: Path, checkpoint: TrustedCheckpoint) -> Finding | Non
 
 def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
     """Compare a region's bills with its meter readings, and return the first mismatch."""
-    from gridaccord.runs.results.checks.energy import check_energy
+    from gridaccord.runs.results.checks.energy import check_energy, readable_from_s
     from gridaccord.runs.results.checks.verdict import Check
     from gridaccord.runs.results.region_history import read_region_history
 
     chain, check = chain_file(ledger), Check("bills", 0.0, "Wh")
     region = read_region_history(chain)
-    gate = RegionIntervals.of(region.view).gate
-    late_s = reading_rules(region.view).late_limit_s
-    from_s = (
-        gate.start_s - late_s + 2 * gate.duration_s if gate and (report.readings_pruned or report.base_height) else 0
-    )
+    from_s = readable_from_s(region.view) if report.readings_pruned or report.base_height else 0
     wrong = check_energy(check, chain, region, from_s)
     return None if wrong is None else Finding("blocks", wrong.height, "bill", str(check.failures[0]))
 

@@ -14,7 +14,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
-from gridaccord.ledgers.ledger_blocks import read_blocks, validator_names
+from gridaccord.ledgers.ledger_blocks import kept_blocks, validator_names
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.economy_rows import (
     certificate_rows,
@@ -60,7 +60,7 @@ def chain_rows(
 
 def _block_rows(chain: ChainFile) -> Iterator[Row]:
     names = validator_names(chain)
-    for found in read_blocks(chain):
+    for found in kept_blocks(chain):
         header, certificate = found.header, found.certificate
         count = len(decode_payload(found.block.payload))
         rejected = sum(receipt.code != DONE for receipt in found.receipts)

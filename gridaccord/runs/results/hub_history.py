@@ -54,7 +54,7 @@ from coordinator.market.tree.public import PublicTree
 from coordinator.treasury.bank import BANK_PAYMENT
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.joint_optimum import HubReplay, JointOptimum, joint_optimum
-from gridaccord.ledgers.ledger_blocks import LedgerBlock, read_blocks, replay
+from gridaccord.ledgers.ledger_blocks import LedgerBlock, kept_blocks, read_blocks, replay
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.run_grid import RunLedgers
 from topology.arrays import IntArray
@@ -384,6 +384,45 @@ def read_hub_history(run: RunLedgers, parts: Mapping[str, HubPart] | None = None
     return record
 
 
+def read_kept_hubs(run: RunLedgers) -> HubHistory:
+    """Read the blocks that the hubs have kept. Without an earlier state, the intervals have no `agreement`."""
+    if not run.hubs:
+        return read_hub_history(run)
+    parts = {}
+    for chain in run.hubs:
+        books = HubIntervals.of(view := chain.view())
+        part = parts[chain.name] = HubHistory(books.parameters, view=view)
+        sender = chain.name if run.tree and chain.name != run.tree.top else HUB_SENDER
+        reader = _HubReader(part, None, books.parameters.topology, sender, lacks_blocks=True)
+        chain_ids = books.chains()
+        for entry in kept_blocks(chain):
+            reader.add_block(entry, chain_ids, lambda interval: ())
+    if run.tree is None:
+        return parts[run.hub.name]
+    record = _joined(run, run.tree, parts)
+    excluded: dict[Interval, set[int]] = {}
+    for part in parts.values():
+        for ended in part.ended:
+            members = (part.parameters.regions[place] for place in ended.excluded)
+            excluded.setdefault(ended.interval, set()).update(regions_in(run.tree, members))
+    top = parts[run.hub.name]
+    record.ended = [replace(ended, excluded=tuple(sorted(excluded[ended.interval]))) for ended in top.ended]
+    return record
+
+
+def _joined(run: RunLedgers, tree: PublicTree, of_hubs: Mapping[str, HubHistory]) -> HubHistory:
+    """Return the messages and payments of all hubs of a tree, without their intervals."""
+    groups = dict(of_hubs)
+    top = groups.pop(run.hub.name)
+    record = HubHistory(replace(top.parameters, regions=run.public.interconnection.region_names))
+    record.parts = {HUB if run.hub.name == tree.top else run.hub.name: top, **groups}
+    record.messages = sorted(
+        (one for part in record.parts.values() for one in part.messages), key=lambda one: one.time_ms
+    )
+    record.shipments.sent = [one for part in record.parts.values() for one in part.shipments.sent]
+    return record
+
+
 def _without_hub(asset: str) -> HubHistory:
     """Return the history for the node of a feeder: a hub without members, of which only the asset is known."""
     numbers = ("opens_s", "duration_s", "step_s", "absent_s", "round_limit", "session_intervals", "collateral")
@@ -396,15 +435,10 @@ def _read_tree(run: RunLedgers, tree: PublicTree, of_hubs: Mapping[str, HubPart]
     replays = {name: part.checks for name, part in of_hubs.items()}
     parts = {name: part.history for name, part in of_hubs.items()}
     unseen = tree.groups.keys() - replays.keys()
+    record = _joined(run, tree, parts)
     top = parts.pop(run.hub.name)
-    record = HubHistory(replace(top.parameters, regions=run.public.interconnection.region_names))
-    record.parts = {HUB if run.hub.name == tree.top else run.hub.name: top, **parts}
     record.replays = [*replays.values()]
     record.optimum = joint_optimum(record.replays)
-    record.messages = sorted(
-        (one for part in record.parts.values() for one in part.messages), key=lambda one: one.time_ms
-    )
-    record.shipments.sent = [one for part in record.parts.values() for one in part.shipments.sent]
     ended_in = {name: {one.interval for one in part.ended} for name, part in parts.items()}
     for ended in top.ended:
         interval = ended.interval
@@ -455,9 +489,19 @@ class _HubReader:
     """Reads the hub's chain block by block, and keeps the state of the current interval."""
 
     def __init__(
-        self, record: HubHistory, duty: HubDuty | Couplings | None, topology: bytes, name: str = HUB_SENDER
+        self,
+        record: HubHistory,
+        duty: HubDuty | Couplings | None,
+        topology: bytes,
+        name: str = HUB_SENDER,
+        *,
+        lacks_blocks: bool = False,
     ) -> None:
-        """Without a `duty`, the ended intervals get no agreement. `name` is the sender of the hub's own statements."""
+        """Without a `duty`, the ended intervals get no agreement. `name` is the sender of the hub's own statements.
+
+        With `lacks_blocks`, the settlements that rest on earlier blocks are left out.
+        """
+        self._lacks_blocks = lacks_blocks
         self._name = name
         self.record = record
         self._duty = duty
@@ -485,7 +529,10 @@ class _HubReader:
         self.record.results += (Result.decode(one.content) for one, _ in entry.done() if one.kind == RESULT)
         for transaction, receipt in entry.done():
             for opened in _opened_by(receipt) if transaction.kind == BANK_PAYMENT else ():
-                self._purposes[opened.opening.open.nonce] = (max(self.record.suspensions.stakes), Purpose.SUSPENSION)
+                # Only an execution follows the stakes.
+                stakes = self.record.suspensions.stakes
+                for interval in [ended.interval for ended in self.record.ended[-1:]] if not stakes else [max(stakes)]:
+                    self._purposes[opened.opening.open.nonce] = (interval, Purpose.SUSPENSION)
         self.record.unbilled += unbilled_in(entry.receipts)
         for receipt in entry.receipts:
             for event in receipt.events:
@@ -539,6 +586,8 @@ class _HubReader:
 
     def _add_opened(self, opened: Opened, time_ms: int) -> None:
         sid, opening = opened.sid, opened.opening.open
+        if opening.kind is Kind.NETTING and self._lacks_blocks and opening.nonce not in self._purposes:
+            return
         if opening.kind is Kind.NETTING:
             self.record.nettings[sid] = Netting(*self._purposes[opening.nonce], sid, opening.legs, time_ms)
         else:
@@ -548,7 +597,7 @@ class _HubReader:
         record, netting = self.record, self.record.nettings.get(decided.sid)
         if netting is not None:
             record.nettings[decided.sid] = replace(netting, outcome=decided.outcome, decided_ms=time_ms)
-        elif decided.outcome is Outcome.COMMIT:
+        elif decided.outcome is Outcome.COMMIT and (decided.sid in self._open_payments or not self._lacks_blocks):
             record.payments[decided.sid] = self._open_payments[decided.sid]
 
     def _end_interval(self, entry: LedgerBlock, event: Event, ties_out: _TiesOut) -> None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from functools import cached_property
 from math import ceil
-from typing import Any
+from typing import Any, TypeVar
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.day_ahead.books import FITTED_EVENT, SettledLine, SidePayment
@@ -67,6 +67,7 @@ from topology.grid import ELECTRICITY, feeder_resource
 from topology.regions import RegionGrid
 from topology.units import RATIO_BITS
 
+_Value = TypeVar("_Value")
 CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
 _USES: Mapping[str, type[CertificateUse]] = {
     origin.TRANSFER: origin.Transfer,
@@ -178,6 +179,8 @@ class RegionHistory:
     curves: dict[Interval, Curve] = field(default_factory=dict, kw_only=True)
     """The curves that this region has signed, if it bids in a parent."""
     mail: FeederMail = field(default_factory=FeederMail, kw_only=True)
+    incomplete_until_s: int | None = field(default=None, kw_only=True)
+    """If the history begins amid the blocks, the end of the last interval whose offers it lacks. Otherwise None."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -214,6 +217,19 @@ class RegionHistory:
         """Return the offers of an interval, sorted by resource name as in the chain's state."""
         found = self.offers.get(interval, {})
         return {name: found[name] for name in sorted(found, key=str.encode)}
+
+    def since(self, from_s: int) -> RegionHistory:
+        """Return the history without the offers, schedules, bills and plans that begin before a time."""
+        day_ahead = self.day_ahead
+        return replace(
+            self,
+            offers=_since(self.offers, from_s),
+            schedules=_since(self.schedules, from_s),
+            bills=[bill for bill in self.bills if bill.interval.start_s >= from_s],
+            day_ahead=replace(
+                day_ahead, days=_since(day_ahead.days, from_s), settled=_since(day_ahead.settled, from_s)
+            ),
+        )
 
     def without(self, feeders: Collection[str]) -> RegionHistory:
         """Return the history without the resources as which these feeders bid."""
@@ -423,10 +439,13 @@ class RegionHistory:
             nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
             rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
             schedule = replace(schedule, rows=tuple(map(_shared_schedule, rows)), unoffered=())
+            own = self.offers.get(interval, {}) | nothing
+            if self.incomplete_until_s is not None and any(row.resource not in own for row in rows):
+                self.incomplete_until_s = interval.end_s
+                return
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
             # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.
-            own = self.offers.get(interval, {}) | nothing
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
             for row in (row for row in schedule.rows if row.resource in self.feeder_gaps.feeders):
                 self.feeder_rows.setdefault(row.resource, {})[interval] = row
@@ -444,6 +463,10 @@ class RegionHistory:
             at = (bill.readings_height, header.height, header.time_ms)
             metered = tuple(map(_shared_energy, bill.rows))
             self.bills.append(Bill(interval, topic.round, metered, _paid(paid, topic), *at, self.parameters.operator))
+
+
+def _since(by_interval: Mapping[Interval, _Value], from_s: int) -> dict[Interval, _Value]:
+    return {interval: value for interval, value in by_interval.items() if interval.start_s >= from_s}
 
 
 def _shared_schedule(row: Scheduled) -> Scheduled:
@@ -479,4 +502,21 @@ def read_region_history(chain: ChainFile) -> RegionHistory:
         for found in blocks_of(connection):
             if found.header.height > height:
                 record.add_block(found)
+    return record
+
+
+def read_kept_history(chain: ChainFile) -> RegionHistory:
+    """Read all blocks that a region's ledger has kept. The first intervals may be incomplete."""
+    with chain.reading() as connection:
+        record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
+        record.incomplete_until_s = 0
+        record.registered = {name: log.registered_height for name, log in logs(record.view).items()}
+        # The first kept block has the rules from before the first kept change.
+        query = "SELECT receipt FROM receipts WHERE instr(receipt, ?) ORDER BY height, place"
+        receipts = (Receipt.decode(row) for (row,) in connection.execute(query, (NEW_RULES_EVENT.encode(),)))
+        changes = [event for receipt in receipts for event in receipt.events if event.kind == NEW_RULES_EVENT]
+        last = RegionIntervals.of(record.view).parameters
+        record.parameters = NewRules.decode(changes[0].payload).before if changes else last
+        for block in blocks_of(connection):
+            record.add_block(block)
     return record

@@ -5,7 +5,7 @@ One copy of each chain is read from genesis on, with the grid files beside it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -24,7 +24,7 @@ from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.bound_files import checked_files
 from coordinator.node.setup.home import GRID, INTERCONNECTION
 from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_own_grid, read_terms
-from gridaccord.ledgers.ledger_blocks import read_blocks
+from gridaccord.ledgers.ledger_blocks import kept_blocks
 from gridaccord.ledgers.run_ledgers import (
     ChainFile,
     chain_files,
@@ -64,7 +64,7 @@ class FeederGrid:
             checked_files(chain.path.parent, bound_digests(view))
             asset = RegionIntervals.of(view).parameters.asset
         grid = read_region(chain.path.parent / GRID)
-        planned = tuple(_planned(chain))
+        planned = known_changes(chain) or ()
         return FeederGrid(grid, without_secret(grid, _as_public(grid, asset), asset) if planned else None, planned)
 
     def network_in(self, interval: Interval) -> DcNetwork:
@@ -100,6 +100,8 @@ class RunLedgers:
     """One entry for each of the market's new terms, in the order of time."""
     feeders: tuple[ChainFile, ...] = ()
     """The regions that bid in a parent, each after that parent. They are not among the `regions`."""
+    kept_from_ms: int = 0
+    """If a node lacks old blocks, the time from which on it has those of all chains. No hub can then be executed."""
 
     @property
     def hubs(self) -> tuple[ChainFile, ...]:
@@ -122,10 +124,14 @@ class RunLedgers:
 
     @property
     def is_apart(self) -> bool:
-        """True if the grids do not join into one for all intervals. Each region is then checked against the hub."""
+        """True if the grids do not join into one for all intervals. Each region is then checked against the hub.
+
+        A node without old blocks lacks the agreements that join the grids.
+        """
         sites = [site for grid in self.grids for site in grid.network.site_ids]
         branches = [branch for grid in self.grids for branch in grid.network.branch_ids]
-        return bool(self.unseen or self.later) or any(len({*ids}) < len(ids) for ids in (sites, branches))
+        has_equal_ids = any(len({*ids}) < len(ids) for ids in (sites, branches))
+        return bool(self.unseen or self.later or self.kept_from_ms) or has_equal_ids
 
     def unbound(self) -> list[str]:
         """Return the chains with a grid file that could not be compared with a digest on their ledgers."""
@@ -170,7 +176,8 @@ def open_run(run: Path) -> RunLedgers:
     if is_home(run) and (of_feeders := _feeders_alone(run)):
         return of_feeders
     found = complete_chains(run)
-    for chain in (found.hub, *found.groups, *found.regions, *found.feeders):
+    chains = (found.hub, *found.groups, *found.regions, *found.feeders)
+    for chain in () if is_home(run) else chains:
         chain.check_whole()
     view, files = found.hub.view(), PublicFiles()
     parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(found.hub.path.parent, view)
@@ -186,7 +193,7 @@ def open_run(run: Path) -> RunLedgers:
         members = (_grid_under(chain, terms.files, public_under) for chain in regions if chain.name in terms.members)
         own = {grid.index: without_secret(grid, under, parameters.asset) for grid, under in members}
         later.append(LaterGrids(terms.from_s, public_under(terms.files), own))
-    planned = [tuple(_planned(chain)) for chain in regions]
+    planned = [known_changes(chain) or () for chain in regions]
     versions = (without_secret(grid, under, parameters.asset) for grid, (_, under) in zip(grids, firsts, strict=True))
     changes = tuple(zip(versions, planned, strict=True)) if any(planned) or later else ()
     return RunLedgers(
@@ -201,6 +208,7 @@ def open_run(run: Path) -> RunLedgers:
         tree,
         (*later,),
         found.feeders,
+        max(chain.kept_from_ms() for chain in chains),
     )
 
 
@@ -210,11 +218,10 @@ def _feeders_alone(home: Path) -> RunLedgers | None:
     feeders = feeders_among(regions)
     if not feeders or len(feeders) < len(regions):
         return None
-    for chain in feeders:
-        chain.check_whole()
+    kept_from_ms = max(chain.kept_from_ms() for chain in feeders)
     highest = feeders[0]
     public = _as_public(FeederGrid.read(highest).first, RegionIntervals.of(highest.view()).parameters.asset)
-    return RunLedgers(home, highest.organization, highest, (), public, (), feeders=feeders)
+    return RunLedgers(home, highest.organization, highest, (), public, (), feeders=feeders, kept_from_ms=kept_from_ms)
 
 
 def _grid_under(
@@ -226,13 +233,18 @@ def _grid_under(
         return read_own_grid(chain.path.parent, view, files, public_under(files)), public_under(files)
 
 
-def _planned(chain: ChainFile) -> Iterator[Planned]:
-    """Yield all changes of a region's grid. They come from the blocks, because the state forgets old ones."""
+def known_changes(chain: ChainFile) -> tuple[Planned, ...] | None:
+    """Return all changes of a region's grid, or None if both its state and its blocks have lost one."""
     with open_view(chain.path) as view:
-        if not RegionIntervals.of(view).grids.count:
-            return
-    for block in read_blocks(chain):
+        grids = RegionIntervals.of(view).grids
+        if not (count := grids.count):
+            return ()
+        # The state forgets the changes that are over.
+        changes = {planned.announced.number: planned for planned in grids.planned()}
+    for block in kept_blocks(chain):
         for transaction, receipt in block.done():
             if transaction.kind == GRID_CHANGE:
                 (event,) = (event for event in receipt.events if event.kind == GRID_EVENT)
-                yield Planned(Announced.decode(event.payload), GridChange.decode(transaction.content))
+                announced = Announced.decode(event.payload)
+                changes[announced.number] = Planned(announced, GridChange.decode(transaction.content))
+    return tuple(changes[number] for number in sorted(changes)) if len(changes) >= count else None

@@ -336,4 +336,4 @@ def _importing_mwh(demand_mwh: FloatArray, injected_mwh: FloatArray) -> FloatArr
     """Return a feeder's demand, plus each other resource's part of the import beyond that demand."""
     others_mwh = np.where(demand_mwh > 0, 0, np.maximum(-injected_mwh, 0))
     excess_mwh = np.maximum((-injected_mwh - demand_mwh).sum(axis=1), 0)
-    return np.asarray(demand_mwh + np.array([*map(_shared, excess_mwh, others_mwh)]))
+    return np.asarray(demand_mwh + np.reshape([*map(_shared, excess_mwh, others_mwh)], demand_mwh.shape))

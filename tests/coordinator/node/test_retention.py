@@ -423,5 +423,5 @@ def test_a_validator_of_a_market_joins_all_its_chains_from_snapshots(tmp_path, m
         asyncio.run(market.scheduled(asyncio.run(market.open_hour()), "delta"))
     home = consortium.home("delta")
     succeeds("audit", home)
-    assert "oldest day is 2025-" in gridaccord("report", home).err
+    assert "oldest day is 2025-" in succeeds("report", home)
     assert "oldest day is 2025-" in gridaccord("trace", home, "load-101", "2024-01-01T00:00Z").err

@@ -16,7 +16,9 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent, logs
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.checks.bill_rules import Point, Street, billed_wh, energy_wh, metering_points
 from gridaccord.runs.results.checks.meter_rules import (
@@ -60,6 +62,12 @@ def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: 
                 if miss_wh and wrong is None:
                     wrong = bill
     return wrong
+
+
+def readable_from_s(view: View) -> int:
+    """Return the time from which on a ledger that has lost old readings still has those of each bill."""
+    gate = RegionIntervals.of(view).gate
+    return gate.start_s - reading_rules(view).late_limit_s + 2 * gate.duration_s if gate else 0
 
 
 def _misses_wh(meters: _Meters, bill: Bill, positions: Mapping[str, Position]) -> Iterator[tuple[str, int]]:

@@ -16,7 +16,7 @@ from gridaccord.runs.results.checks.audits import Auditors
 from gridaccord.runs.results.checks.chain_tasks import ExaminedHub, ExaminedRegion, examine_hub, examine_region
 from gridaccord.runs.results.checks.feeders import DivisionChecks
 from gridaccord.runs.results.checks.region_money import RegionMoneyChecks
-from gridaccord.runs.results.collect.record import RunRecord, open_with_facts, record_of
+from gridaccord.runs.results.collect.record import RunRecord, open_with_facts, read_kept_days, record_of
 from gridaccord.runs.results.hub_history import read_hub_history
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import PackedRows
@@ -29,7 +29,7 @@ class Examination:
     """The results of all tasks. `audits` lacks the regions that are left to `Auditors`."""
 
     record: RunRecord
-    rows: Sequence[PackedRows]
+    rows: Sequence[PackedRows] | None
     money: Mapping[str, RegionMoneyChecks]
     audits: Mapping[str, AuditReport]
     member_proof: JointOptimum | None
@@ -45,6 +45,8 @@ def examine_run(
     With workers, the nodes must have stopped.
     """
     folder, facts = open_with_facts(run)
+    if folder.kept_from_ms:
+        return Examination(read_kept_days(folder), None, {}, {}, None, workers)
     ledgers = (run / CONSORTIUM).glob(f"*/chains/*/{LEDGER}")
     holders = grouped((ledger.parent.name, ledger.parents[2].name) for ledger in ledgers)
     of_member = chain_files(member, member.name) if member else {}

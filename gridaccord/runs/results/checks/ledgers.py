@@ -96,7 +96,7 @@ class LedgerChecks:
         report = self._audits[chain.name].result()
         finding = "" if report.finding is None else str(report.finding)
         self.audits.add_condition(report.valid, None, "", chain.name, finding)
-        if report.base_height:
+        if report.base_height and not self._folder.kept_from_ms:
             self.audits.add_condition(
                 False, None, "", chain.name, "the ledger begins with a snapshot, not with genesis"
             )

@@ -45,7 +45,8 @@ class RegionMoneyChecks:
         self.metered.add(other.metered)
         self.contracts.add(other.contracts)
 
-    def check_region(self, chain: ChainFile, region: RegionHistory) -> None:
+    def check_bills(self, region: RegionHistory) -> None:
+        """Check that the bills follow from schedule, price and billed energy."""
         books = RegionIntervals.of(region.view)
         credited = defaultdict[Interval, dict[str, int]](dict)
         for bill in region.bills:
@@ -54,6 +55,9 @@ class RegionMoneyChecks:
             for name, position in books.positions(interval).items():
                 own = credited[interval].get(name, 0)
                 self.bills.add_deviation(abs(position.credited - own), interval, region.name, name)
+
+    def check_region(self, chain: ChainFile, region: RegionHistory) -> None:
+        self.check_bills(region)
         for bill in (bill for bill in region.bills if bill.version == 1):
             if (losses := region.schedules[bill.interval].schedule.losses) is not None:
                 billed_wh = {row.resource: row.energy_wh for row in bill.rows}

@@ -13,12 +13,14 @@ from gridaccord.runs.results.checks.completeness import Completeness
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.checks.day_ahead.stores import StoreChecks
+from gridaccord.runs.results.checks.energy import check_energy, readable_from_s
 from gridaccord.runs.results.checks.examination import Examination, examine_run
 from gridaccord.runs.results.checks.feeder_money import FeederMoneyChecks
 from gridaccord.runs.results.checks.feeders import DivisionChecks, LetterChecks
 from gridaccord.runs.results.checks.ledgers import LedgerChecks
 from gridaccord.runs.results.checks.market_days import Spread, checked_market
 from gridaccord.runs.results.checks.money import MoneyChecks
+from gridaccord.runs.results.checks.region_money import RegionMoneyChecks
 from gridaccord.runs.results.checks.suspension_payments import SuspensionPayments
 from gridaccord.runs.results.checks.suspension_prices import SuspensionPrices
 from gridaccord.runs.results.checks.verdict import Verification
@@ -44,6 +46,8 @@ def verify_record(
 
     If tasks have `examined` the chains of this record, their checks are not repeated.
     """
+    if record.folder.kept_from_ms:
+        return _verify_kept_days(record, auditors)
     with audits(record.folder.chains, auditors, examined.audits if examined else None) as under_way:
         market = checked_market(record, spread)
         divisions = _checked_divisions(record, examined)
@@ -104,6 +108,24 @@ def verify_record(
     return Verification(
         checks, tuple(ledgers.proofs), unchecked, *rows, unseen, is_apart, optimum, _on_trust(record), of_member
     )
+
+
+def _verify_kept_days(record: RunRecord, auditors: Auditors | None) -> Verification:
+    """Make the checks that need no state from before the kept blocks."""
+    folder = record.folder
+    money = RegionMoneyChecks()
+    whole = Completeness(record)
+    with audits(folder.chains, auditors) as under_way:
+        for chain, history in zip((*folder.regions, *folder.feeders), record.histories, strict=True):
+            money.check_bills(history)
+            check_energy(money.metered, chain, history, readable_from_s(history.view))
+        whole.run()
+        ledgers = LedgerChecks(folder, under_way)
+        ledgers.run()
+    checks = (money.bills, money.paid, money.metered, *ledgers.checks, whole.check)
+    lacking = "the optimum, the grid, contracts, shared charges and payments between regions, for lack of old blocks"
+    unchecked = (lacking, *whole.unchecked, *ledgers.unchecked)
+    return Verification(checks, tuple(ledgers.proofs), unchecked, unseen=folder.unseen, is_apart=True)
 
 
 def _checked_divisions(record: RunRecord, examined: Examination | None) -> DivisionChecks:

@@ -41,7 +41,7 @@ class RunFigures:
         )
         self._record = record
         self._scheduled = scheduled
-        self._unknown = _NEED_TRUE_COSTS if costs is None else ()
+        self._unknown: tuple[str, ...] = _NEED_TRUE_COSTS if costs is None else ()
         self._row_at: dict[Cell, int] = {interval.start_s * 1000: row for row, interval in enumerate(intervals)}
         self._place_of = {region.name: place for place, region in enumerate(record.regions)}
         self._co2_t = scheduled.zeros() + (0 if has_case else np.nan)
@@ -56,6 +56,9 @@ class RunFigures:
                     self._transfers[row_ending[span.end_s], place] += received_micro / MICRO
         limits = np.array([_other_limits(record, ended) for ended in record.hub.ended])
         self._shadow_price, self._overload_mw = limits.reshape(-1, 2).T
+        if record.folder.kept_from_ms:  # These follow from the hub's agreements.
+            self._transfers += np.nan
+            self._unknown += ("overload_mwh", "congested_hours")
         self._readers: dict[str, Callable[[int, _Cells], None]] = {
             "flows": self._add_flow,
             "settlements": self._add_settlement,

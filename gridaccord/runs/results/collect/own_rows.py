@@ -53,7 +53,8 @@ def own_rows(
             grid = folder.grid_in(first.index, interval)
             network = grid.network
             prices = {region.resources[row.resource].bus: per_mwh(row.price) for row in stated.schedule.rows}
-            if stated.suspension is not None:
+            # Without old blocks, a change of the grid may be unknown.
+            if stated.suspension is not None and not folder.kept_from_ms:
                 _, at_buses = suspended_outcome(grid, region, interval, stated.suspension, rules_of(folder))
                 prices = dict(zip(network.bus_ids, at_buses.tolist(), strict=True))
             carriers = dict(zip(network.bus_ids, network.carriers, strict=True))

@@ -16,10 +16,10 @@ from gridaccord.ledgers.joint_optimum import feeder_optimum, joint_optimum
 from gridaccord.ledgers.run_ledgers import ChainFile, is_home
 from gridaccord.runs.results.events import Event, read_events
 from gridaccord.runs.results.feeder_outcome import FeederRecord, divisions_of
-from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_hub_history
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_hub_history, read_kept_hubs
 from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, rules_of
-from gridaccord.runs.results.region_history import RegionHistory, read_region_history
-from gridaccord.runs.results.run_grid import FeederGrid, RunLedgers, open_run
+from gridaccord.runs.results.region_history import RegionHistory, read_kept_history, read_region_history
+from gridaccord.runs.results.run_grid import FeederGrid, RunLedgers, known_changes, open_run
 from gridaccord.runs.results.whole_grid import join, side_by_side, without_regions
 from gridaccord.runs.runner.run_facts import RunFacts, bound_facts
 from gridaccord.runs.runner.run_folder import FORMAT, RunFolder
@@ -88,6 +88,8 @@ class RunRecord:
 def read_run(run: Path) -> RunRecord:
     """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
     folder, facts = open_with_facts(run)
+    if folder.kept_from_ms:
+        return read_kept_days(folder)
     # The chains are read from the bottom up, so that no ledger is older than those below it.
     feeders = tuple(map(_read_feeder, reversed(folder.feeders)))[::-1]
     regions = tuple(read_region_history(chain) for chain in folder.regions)
@@ -98,6 +100,45 @@ def _read_feeder(chain: ChainFile) -> FeederRecord:
     history = read_region_history(chain)
     grid = FeederGrid.read(chain)
     return FeederRecord.of(history, grid, divisions_of(history, grid))
+
+
+def read_kept_days(folder: RunLedgers) -> RunRecord:
+    """Read the intervals of which a node without old blocks still has all offers, plans and messages."""
+    chains = (*reversed(folder.feeders), *folder.regions)
+    histories = {chain.name: read_kept_history(chain) for chain in chains}
+    hub = read_kept_hubs(folder)
+    from_s = _first_whole_s([*histories.values()], folder.kept_from_ms)
+    hub.ended = [ended for ended in hub.ended if ended.interval.start_s >= from_s]
+    hub.messages = [message for message in hub.messages if message.topic.interval.start_s >= from_s]
+    feeders = []
+    for chain in folder.feeders:
+        history = histories[chain.name].since(from_s)
+        grid = FeederGrid.read(chain)
+        divisions = () if known_changes(chain) is None else divisions_of(history, grid)
+        feeders.append(FeederRecord.of(history, grid, divisions))
+    regions = tuple(histories[chain.name].since(from_s) for chain in folder.regions)
+    return record_of(folder, None, regions, hub, tuple(feeders))
+
+
+def _first_whole_s(histories: Sequence[RegionHistory], kept_from_ms: int) -> int:
+    """Return the time from which on all intervals are whole. The hub's messages follow the closure of a gate."""
+    from_s = 0
+    for history in histories:
+        from_s = max(from_s, history.incomplete_until_s or 0, history.day_ahead.incomplete_until_s)
+        from_s = max(
+            [from_s, *(bill.interval.end_s for bill in history.bills if bill.interval not in history.schedules)]
+        )
+        for interval, signed in history.schedules.items():
+            gate_ms = history.gates.get(interval, 0 if signed.has_dispatch else signed.time_ms)
+            if gate_ms < kept_from_ms:
+                from_s = max(from_s, interval.end_s)
+    first_s = min((interval.start_s for history in histories for interval in history.schedules), default=2**62)
+    from_s = max(from_s, first_s)
+    # The payments of a plan belong to its whole day.
+    for day in sorted({day for history in histories for day in history.day_ahead.days}):
+        if day.start_s < from_s:
+            from_s = max(from_s, day.end_s)
+    return from_s
 
 
 def open_with_facts(run: Path) -> tuple[RunLedgers, RunFacts | None]:
@@ -122,7 +163,7 @@ def record_of(
         study = GridStudy(without_regions(folder.public.interconnection), rules_of(folder))
         return RunRecord(folder, study, hub, regions, {}, [], feeders=feeders)
     _add_suspended(hub, regions)
-    if any(region.feeder_gaps for region in regions):
+    if any(region.feeder_gaps for region in regions) and not folder.kept_from_ms:
         hub.optimum = joint_optimum(hub.replays, [region.feeder_gaps for region in regions])
     if folder.is_apart:
         study = GridStudy(side_by_side(folder.public.interconnection, folder.grids), rules_of(folder))

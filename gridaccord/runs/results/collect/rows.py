@@ -146,7 +146,7 @@ def _rows_of_grid(record: RunRecord, costs: Costs | None, identities: Identities
     folder = record.folder
     cleared: set[Row] = set()
     of_hub = record.histories[: len(folder.regions)]
-    for chain, region, grid in zip(folder.regions, of_hub, folder.grids, strict=True):
+    for chain, region, grid in () if folder.kept_from_ms else zip(folder.regions, of_hub, folder.grids, strict=True):
         checks_grid = RegionIntervals.of(region.view).suspects.rules is not None
         registers_wh = read_registers(chain) if checks_grid else {}
         misfits = list(misfit_rows(registers_wh, region, grid, folder.public.interconnection, record.hub, folder))
