@@ -16,7 +16,13 @@ from coordinator.ledger.errors import InvalidProof, StoreError
 from coordinator.ledger.formats.history import verify_consistency, verify_inclusion
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.storage import snapshot
-from coordinator.ledger.storage.database import SNAPSHOT_TABLE, empty_log, open_database, transaction
+from coordinator.ledger.storage.database import (
+    SNAPSHOT_TABLE,
+    empty_log,
+    integrity_problems,
+    open_database,
+    transaction,
+)
 from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
@@ -24,6 +30,7 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from gridaccord.ledgers.market_audit import MarketAudit
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
 from tests.gridaccord.support import gridaccord
+from tests.releases.stored import FORMAT_3, RELEASE_0_8, unpack
 
 START_S, WINDOW_S = TIME_MS // 1000, 4 * QUARTER_S
 
@@ -231,6 +238,20 @@ def test_a_ledger_with_a_whole_copy_of_its_state_goes_on_erasing(good, tmp_path)
         grow(chain, 1)
     report = audited(chain, path)
     assert (report.finding, report.base_height, report.height) == (None, 28, 30)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", [FORMAT_3, RELEASE_0_8])
+def test_the_ledger_of_an_earlier_release_erases(tmp_path, monkeypatch, release):
+    ledgers = sorted(unpack(release, tmp_path).glob("run/consortium/*/chains/*/ledger.sqlite"))
+    path = next(ledger for ledger in ledgers if entries(ledger, "readings"))
+    before = [sorted(entries(path, table)) for table in ("readings", "state")]
+    monkeypatch.setattr(snapshot, "_first_kept", lambda store, needed_height: 3)
+    with Store.open(path) as store:
+        assert snapshot.drop_blocks(store, 3)
+    assert [sorted(entries(path, table)) for table in ("readings", "snapshot_state")] == before
+    with Store.open(path, read_only=True) as store, closing(open_database(path)) as connection:
+        assert (store.first_height, integrity_problems(connection)) == (3, [])
 
 
 @pytest.mark.slow

@@ -5,10 +5,14 @@ from contextlib import closing
 
 import pytest
 
+from coordinator.interval.chain.region import NEW_OWNER_EVENT, RegionIntervals
+from coordinator.interval.statements.topics import Interval, Step
+from coordinator.ledger.formats.receipt import Event
 from coordinator.ledger.storage import snapshot
 from coordinator.ledger.storage.database import SNAPSHOT_VIEW, open_database, transaction
 from coordinator.ledger.storage.store import Store
-from gridaccord.ledgers.run_ledgers import LEDGER, complete_chains
+from gridaccord.ledgers import settled_bills
+from gridaccord.ledgers.run_ledgers import LEDGER, complete_chains, stored_view
 from gridaccord.report.command import create_report
 from gridaccord.runs.results.collect import read_run, table_rows
 from tests.gridaccord.web.browser import opened_browser
@@ -64,6 +68,30 @@ def test_any_cut_leaves_whole_intervals(small_run, tmp_path):
     counts = check_cuts(small_run, tmp_path, [tenths / 10 for tenths in range(11)])
     assert counts == sorted(counts, reverse=True)
     assert {2, 1, 0} <= {*counts}
+
+
+def test_the_blocks_have_the_bills_of_the_state_but_none_from_before_a_sale(small_run, monkeypatch):
+    def amounts(positions):
+        return {name: (one.power_w, one.price, one.version, one.metered_wh, one.credited) for name, one in positions}
+
+    with complete_chains(small_run).regions[0].reading() as connection:
+        books = RegionIntervals.of(stored_view(connection))
+        first, second, last = books.scheduled()
+        name, position = next(iter(books.positions(first).items()))
+        bills = settled_bills.settled_bills(connection, books, position.owner, last, 5)
+        assert [*bills.positions] == [second, first]
+        for interval, positions in bills.positions.items():
+            stored = ((name, one) for name, one in books.positions(interval).items() if one.owner == position.owner)
+            assert amounts(positions.items()) == amounts(stored)
+
+        # The sale comes after the second gate, whose offers therefore are still the seller's.
+        entries = [*settled_bills._newest_first(connection)]
+        topics = [(entry.topic.step, entry.topic.interval) if hasattr(entry, "topic") else None for entry in entries]
+        entries.insert(topics.index((Step.GATE, second)), Event(NEW_OWNER_EVENT, name.encode()))
+        monkeypatch.setattr(settled_bills, "_newest_first", lambda connection: entries)
+        bills = settled_bills.settled_bills(connection, books, position.owner, Interval(last.end_s, 3600), 5)
+    assert [name in positions for positions in bills.positions.values()] == [True, False, False]
+    assert bills.sold == {name}
 
 
 @needs("chromium")
