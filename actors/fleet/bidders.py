@@ -151,10 +151,17 @@ class Store(Bidder):
         return offer_from_target(self._store, number, target, self.level, self._duration_s, self._rules)
 
     def planned_power_w(self, number: int) -> int | None:
-        """Return the power of the store's target, or None if that power would not lead to the planned level."""
+        """Return the power of the store's target, or None if its offer may lead to another power.
+
+        An offer corrects a level that is off the plan, meets the owner's needs, and buys no energy that would spill.
+        """
+        store = self._store
         target = self._target_in(number)
-        level = storage.stored_and_spilled(self._store, number, self.level, target.power_w, self._duration_s, target)[0]
-        return target.power_w if abs(level - target.level) <= ROUNDING_W * self._duration_s * PER_MILLE else None
+        level, spilled = storage.stored_and_spilled(store, number, self.level, target.power_w, self._duration_s, target)
+        rounding = ROUNDING_W * self._duration_s * PER_MILLE
+        is_off_plan = abs(level - target.level) > rounding or level < target.lowest_level - rounding
+        wastes = spilled > rounding and storage.charging_w(store, number, target.power_w) > 0
+        return None if is_off_plan or wastes else target.power_w
 
     def take_planned_level(self, number: int) -> None:
         """Undo the rounding of the planned power to whole watts, after the interval has been operated."""
