@@ -55,6 +55,7 @@ __all__ = [
     "RunResult",
     "Scenario",
     "Settlement",
+    "Sizing",
     "Store",
     "Strategy",
     "StrictError",
@@ -104,6 +105,7 @@ _HOMES = {
     "RunResult": "gridaccord.api.running",
     "Scenario": "gridaccord.scenario.scenario",
     "Settlement": "gridaccord.simulation.pricing",
+    "Sizing": "gridaccord.studies.sizing.result",
     "Store": "gridaccord.scenario.stores",
     "Strategy": "actors.fleet.strategies",
     "StrictError": "gridaccord_base.verdicts",
@@ -167,6 +169,7 @@ if TYPE_CHECKING:
     from gridaccord.simulation.result import StudyResult
     from gridaccord.studies.adequacy.result import Adequacy
     from gridaccord.studies.benefit.result import Benefit
+    from gridaccord.studies.sizing.result import Sizing
     from gridaccord.studies.study_folder.folder import read_study
     from gridaccord.studies.sweep.combinations import make_sweep
     from gridaccord.studies.sweep.sweeping import SweepWarning

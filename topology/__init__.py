@@ -8,6 +8,7 @@ units         conversion from megawatts to whole watts
 errors        errors that name the place in the input and the remedy
 account       what became of each kind of record in a file, and of each column
 series        time series, as one array for each quantity
+expansion     the candidates of a case, whose sizes a study may choose
 grid          buses, branches, controllable links and resources, in the units of the input files
 labels        the names of branches and outages, for people
 composites    converters with several operating points, and links with losses

@@ -37,7 +37,8 @@ def case_archive(case: Case, *, with_actual: bool) -> bytes:
     """Return the archive of a case. The actual values may be large, so they are left out unless `with_actual`."""
     arrays: list[FloatArray] = []
     actual = case.actual and (case.actual.name, case.actual.content if with_actual else (Series(), ()))
-    document = _FORMAT.stamped({"content": _encoded((replace(case, actual=None, readings=None), actual), arrays)})
+    stored = replace(case, actual=None, readings=None, expansion=None)
+    document = _FORMAT.stamped({"content": _encoded((stored, actual), arrays)})
     archive = io.BytesIO()
     np.savez_compressed(archive, *arrays, document=np.frombuffer(json_text(document).encode(), np.uint8))
     return archive.getvalue()

@@ -19,6 +19,7 @@ from topology.csv_folder.rows import csv_files
 from topology.csv_folder.series import with_actual, with_series
 from topology.dc import DcNetwork
 from topology.errors import GridError
+from topology.expansion import ExtendableSizes
 from topology.grid import Case, Commitment, Grid
 from topology.imports.cgmes import cgmes_files, read_cgmes
 from topology.imports.pandapower import read_pandapower
@@ -56,6 +57,7 @@ def read_case(
     can_import: bool = False,
     is_before_0_6: bool = False,
     has_other_series: bool = False,
+    sizes: ExtendableSizes = None,
 ) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
@@ -68,6 +70,7 @@ def read_case(
     That release also lacks loads that depend on the voltage, and the series of pandapower's controllers.
     `has_other_series` says that a scenario's own series replace those of such controllers.
     `can_import` is for the grid of one region, whose units need not cover its demand.
+    With `sizes`, the extendable elements of a PyPSA network become candidates.
     Raise GridError with the name of the file.
     """
     as_before |= as_early_release
@@ -75,7 +78,7 @@ def read_case(
         _check_sizes(path)
     try:
         case = _read_case(
-            path, plan, as_before, as_early_release, is_before_0_5 or as_before, is_before_0_6, has_other_series
+            path, plan, as_before, as_early_release, is_before_0_5 or as_before, is_before_0_6, has_other_series, sizes
         )
     except MemoryError:
         raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
@@ -111,6 +114,7 @@ def _read_case(
     is_before_0_5: bool,
     is_before_0_6: bool,
     has_other_series: bool,
+    sizes: ExtendableSizes,
 ) -> Case:
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
         case = replace(_as_before(case), commitment=Commitment()) if as_before else case
@@ -139,7 +143,7 @@ def _read_case(
         return completed(read(path), path.parent)
     if is_pypsa(path):
         folder = path if path.is_dir() else path.parent
-        case = read_pypsa(path, plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6)
+        case = read_pypsa(path, plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6, sizes=sizes)
         case = with_unread_tables(with_actual(with_reactive(case, folder), folder), folder)
         if unread := sorted(commitment_files(path)):
             remedy = "give these rules in the PyPSA network, or use a copy from `convert`"

@@ -7,7 +7,7 @@ import inspect
 import textwrap
 import typing
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any
 
@@ -168,6 +168,10 @@ def key_tables() -> dict[str, str]:
         "store-keys": _stores([scenario.pop(name) for name in STORE_KEYS]),
         "series-keys": tables.table("input", scenario.pop("series").inner),
     }
+    candidates = scenario.pop("candidates")
+    of_sizes = tuple(key for key in candidates.inner if key not in scenario["changes"].inner)
+    sizing = [replace(candidates, inner=of_sizes), *map(scenario.pop, ("extendable", "sizes", "sizing_gap"))]
+    found["candidate-keys"] = tables.table("scenario", sizing)
     for name, section in SCENARIO_SECTIONS.items():
         found[name] = tables.table("scenario", [scenario.pop(key) for key in section])
     return found | {

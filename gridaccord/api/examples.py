@@ -31,6 +31,9 @@ EXAMPLES = {
     "five_buses": Example("a first market: two areas, six hours", "run", "day.yaml"),
     "rts_gmlc": Example("the RTS-GMLC test system: three areas, 73 buses, 3,000 meters", "run", "day.yaml"),
     "tie_line": Example("the worth of a second tie-line: two regions, four weeks", "study", "base.yaml"),
+    "expansion": Example(
+        "how much to build: wind, a link, a battery and gas, in two weather years", "study", "plan.yaml"
+    ),
     "carriers": Example("electricity, heat and gas", "run", "day.yaml"),
     "five_carriers": Example("a week of electricity, gas, heat, cold and water", "couple", "summer"),
     "community": Example("200 households, an energy community and contracts", "run", "day.yaml"),

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import deepcopy
 from dataclasses import asdict, replace
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -18,6 +20,7 @@ from topology.csv_folder import reactive
 from topology.csv_folder.commitment import COMMITMENT_LAYOUTS, FOLDER
 from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
 from topology.errors import GridError
+from topology.expansion import ExtendableSizes
 from topology.grid import Case
 from topology.pypsa.plan import Following
 from topology.pypsa.reading import case_of_network
@@ -61,19 +64,33 @@ def graph_source(source: Any) -> object:
     return _case_of_frames(frames)
 
 
-def case_of(source: object, *, plan: Following = False, allow_unread: bool = False) -> Case:
+def case_of(
+    source: object, *, plan: Following = False, allow_unread: bool = False, sizes: ExtendableSizes = None
+) -> Case:
     """Return the case of a path or an object. `read_case` has the options. Raises ConfigurationError, GridError."""
     if isinstance(source, str | PathLike):
-        return read_case(Path(source), plan=plan, allow_unread=allow_unread)
+        return read_case(Path(source), plan=plan, allow_unread=allow_unread, sizes=sizes)
     if isinstance(source, Case):
         return source
     if isinstance(source, Mapping):
         return _case_of_frames(source)
     if any(kind.__module__.startswith("pypsa.") for kind in type(source).__mro__):
-        name = str(getattr(source, "name", "") or "PyPSA network")
-        return accepted(case_of_network(source, name, plan=plan), name, allow_unread=allow_unread)
+        if sizes is not None:
+            # It will be read again, and the caller may change it meanwhile. A solver cannot be copied.
+            source = deepcopy(source, {id(vars(source).get("_model")): None})
+        return _case_of_network(source, plan, allow_unread, sizes)
     remedy = "give a path, a Scenario, a Case, a PyPSA network, a networkx graph, or a dictionary of data frames"
     raise ConfigurationError(f"a study cannot begin with a {type(source).__name__}; {remedy}")
+
+
+def _case_of_network(network: object, plan: Following, allow_unread: bool, sizes: ExtendableSizes) -> Case:
+    name = str(getattr(network, "name", "") or "PyPSA network")
+    case = accepted(case_of_network(network, name, plan=plan, sizes=sizes), name, allow_unread=allow_unread)
+    if case.expansion is None:
+        return case
+    return replace(
+        case, expansion=case.expansion._replace(reread=partial(_case_of_network, network, plan, allow_unread))
+    )
 
 
 def _case_of_frames(frames: Mapping[str, object]) -> Case:

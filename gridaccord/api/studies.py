@@ -54,8 +54,11 @@ from topology.series import Actual
 if TYPE_CHECKING:
     from gridaccord.simulation.environment import Agents, MarketEnv
     from gridaccord.studies.benefit.result import Benefit
+    from gridaccord.studies.sizing.result import Sizing
 
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
+_ADDITIONS = ("changes", "candidates")
+_READ_SIZES = ("extendable", "sizes")
 
 
 class StudyWarning(DiagnosticWarning):
@@ -83,13 +86,19 @@ class Study:
             for key in ("plan", "allow_unread")
         }
         reading["allow_unread"] = reading["allow_unread"] is True
-        if reading["plan"] is True and keys.get("changes", isinstance(source, Scenario) and source.changes):
+        additions = (keys.get(key, isinstance(source, Scenario) and getattr(source, key)) for key in _ADDITIONS)
+        if reading["plan"] is True and any(additions):
             reading["plan"] = False  # As in `Scenario.following`.
+        sizing = {key: getattr(source, key) for key in _READ_SIZES} if isinstance(source, Scenario) else {}
+        sizing |= plain({key: keys[key] for key in _READ_SIZES if key in keys})
+        sized = validated(Scenario, {"name": "", "case": Path(), **sizing})
         if isinstance(source, Scenario):
-            case = source.model_copy(update={**reading, "series": (), "changes": ()}).read_case()
-            document, held = source.model_dump(mode="json"), source.held_case
+            sizing = {key: getattr(sized, key) for key in _READ_SIZES}
+            bare = source.model_copy(update={**reading, **sizing, "series": (), **dict.fromkeys(_ADDITIONS, ())})
+            case = bare.with_extendable_sizes(bare.read_bare_case())
+            document, held = source.model_dump(mode="json"), source.held_case and case
         else:
-            case = case_of(source, **reading)
+            case = case_of(source, **reading, sizes=sized.extendable_sizes)
             held = None if isinstance(source, str | PathLike) else case
             path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(case.grid.name)
             document = {"name": case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}
@@ -191,6 +200,30 @@ class Study:
         self.scenario.strictness.check(result.diagnostics, result)
         return result
 
+    def size(
+        self,
+        *,
+        weather: WeatherSource | None = None,
+        output: AnyPath | None = None,
+        resume: bool = False,
+        address: str | None = None,
+        workers: int | None = None,
+    ) -> Sizing:
+        """Choose the sizes of the candidates with the least expected cost. Raises GridAccordError.
+
+        `weather` is as for `adequacy`, and may have `weights`. The years run in Ray actors at `address`, or on this
+        machine. One year, or `workers=1`, needs no Ray. The folder `output` keeps each round, so that `resume` can
+        continue there. `Study(result.scenario)` has the chosen sizes.
+        """
+        from gridaccord.studies.sizing.choosing import choose_sizes
+
+        self._check_resumable(output, resume=resume)
+        tasks = TaskOptions(_say_in_terminal, address, workers, resume)
+        result = choose_sizes(self.scenario, self.case, None if output is None else Path(output), tasks, weather)
+        self._warn(result.diagnostics)
+        self.scenario.strictness.check(result.diagnostics, result)
+        return result
+
     def benefit(
         self,
         *,
@@ -210,18 +243,14 @@ class Study:
         `weather` is as for `adequacy`. With an `investment`, the result has the net present value: by default over
         25 years, at a `discount_rate` of 0.04, and without a `yearly_cost`. The folder `output` gets all studies and
         the page `benefit.html`. With `take_out`, the case has the project, and the `changes` take it out.
+        If the scenario has candidates without `sizes`, the project is to build the best sizes, which `size` explains.
         The other arguments are those of `simulate`.
         """
         from gridaccord.report.compare.benefit import write_benefit
         from gridaccord.studies.benefit.appraisal import costs_of
         from gridaccord.studies.benefit.valuing import value_changes
 
-        if resume and output is None:
-            raise ConfigurationError("resume needs `output`, the folder of the studies to continue")
-        if self.scenario.file_states != self._files_as_read:
-            raise ConfigurationError(
-                f"{self.scenario.name}: its files have changed since they were read; make a new Study"
-            )
+        self._check_resumable(output, resume=resume)
         costs = costs_of(investment, life_years, discount_rate, yearly_cost)
         tasks = TaskOptions(_say_in_terminal, address, workers, resume)
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
@@ -295,6 +324,14 @@ class Study:
                 # The files lack the budgets of the case, and the diagnostics of its reader.
                 scenario = scenario.holding(HeldCase(held, scenario.case_hashes))
             return run(scenario, folder, in_process=in_process, listener=listener)
+
+    def _check_resumable(self, output: AnyPath | None, *, resume: bool) -> None:
+        if resume and output is None:
+            raise ConfigurationError("resume needs `output`, the folder of the studies to continue")
+        if self.scenario.file_states != self._files_as_read:
+            raise ConfigurationError(
+                f"{self.scenario.name}: its files have changed since they were read; make a new Study"
+            )
 
     def _document_with(self, strategies: Mapping[Owner, object]) -> dict[str, Any]:
         """Return the keys of the scenario, in which these strategies replace those of the same units."""

@@ -21,7 +21,7 @@ from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord.inputs.series_files.cases import described
 from gridaccord.inputs.variants.stores import free_energy_warnings
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, WEEK_H, read_scenario
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, SIZING_KEYS, WEEK_H, read_scenario
 from gridaccord.screen import Details
 from gridaccord.strictness import strictness_of
 from gridaccord.studies.clearing import display
@@ -269,12 +269,14 @@ def _case_with_series(path: Path, allow_unread: bool, say: Callable[[str], None]
     if path.suffix.lower() not in (".yaml", ".yml"):
         return read_case(path, plan="never", allow_unread=allow_unread), Strictness()
     scenario = read_scenario(path)
+    scenario.check_has_sizes()
     reading = {"allow_unread": allow_unread or scenario.allow_unread, "plan": scenario.plan or "never"}
     case = scenario.model_copy(update=reading).read_case()
     case = replace(case, warnings=(*case.warnings, *free_energy_warnings(case)))
     for entry in scenario.series:
         say(described(entry))
     keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}
+    keys -= set(SIZING_KEYS)
     if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes", "strict", "accept"}):
         warning = f"a case has no place for these keys of the scenario, so they are left out ({', '.join(unused)})"
         case = replace(case, warnings=(*case.warnings, UNUSED_KEY(warning, unused)))

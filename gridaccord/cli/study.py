@@ -31,7 +31,9 @@ from gridaccord_base.verdicts import StrictError
 
 if TYPE_CHECKING:
     from gridaccord.studies.benefit.result import Benefit
+    from gridaccord.studies.sizing.result import Sizing
 
+_NEED_BENEFIT = "--weather, --take-out and investments need --benefit"
 _SHOWN = ("total_cost", "net_cost", "production_cost", "consumer_payments", "shed_mwh", "curtailed_mwh", "co2_t")
 
 
@@ -42,10 +44,10 @@ def study(
         int | None, typer.Option(min=1, help="Run parts of this many days side by side. Default: the key `part_days`.")
     ] = None,
     benefit: Annotated[
-        bool, typer.Option("--benefit", help="Study the scenario without and with its `changes`, and value them.")
+        bool, typer.Option("--benefit", help="Study the scenario without and with its `changes` or candidates.")
     ] = False,
     weather: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="With --benefit: a YAML file of weather years.")
+        Path | None, typer.Option(metavar="FILE", help="With --benefit or candidates: a YAML file of weather years.")
     ] = None,
     investment: Annotated[
         float | None, typer.Option(help="With --benefit: the cost of building, for the net present value.")
@@ -71,8 +73,8 @@ def study(
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the study to continue")
     money = investment, life_years, discount_rate, yearly_cost
-    if not benefit and (take_out or any(value is not None for value in (weather, *money))):
-        raise typer.BadParameter("--weather, --take-out and investments need --benefit")
+    if not benefit and (take_out or any(value is not None for value in money)):
+        raise typer.BadParameter(_NEED_BENEFIT)
     from gridaccord.api.files import new_results_folder
     from gridaccord.api.studies import Study
     from gridaccord.report.totals import total_texts
@@ -86,6 +88,8 @@ def study(
     started_s = time.monotonic()
     source = Study(scenario, part_days=part_days) if part_days else Study(scenario)
     settings = source.scenario.with_strictness(strict, accept)
+    if weather is not None and not (benefit or settings.lacks_sizes):
+        raise typer.BadParameter(f"{_NEED_BENEFIT}, unless a scenario has candidates for the weather")
     path = output or new_results_folder(settings.name)
     tasks = TaskOptions(say, address, workers, resume)
     if benefit:
@@ -97,6 +101,14 @@ def study(
             result = value_changes(settings, source.case, path, tasks, weather=weather, costs=costs, take_out=take_out)
         _show_benefit(result, path, as_json=as_json, details=details)
         settings.strictness.check(result.diagnostics, result)
+        return
+    if settings.lacks_sizes:
+        from gridaccord.studies.sizing.choosing import choose_sizes
+
+        with _writing(path, say):
+            sizing = choose_sizes(settings, source.case, path, tasks, weather)
+        _show_sizing(sizing, path, as_json=as_json, details=details)
+        settings.strictness.check(sizing.diagnostics, sizing)
         return
     folder = StudyFolder(path)
     inputs = Inputs(SentScenario(settings))
@@ -157,6 +169,25 @@ def _writing(folder: Path, say: Callable[[str], None]) -> Iterator[None]:
     except KeyboardInterrupt:
         echo(f"interrupted; repeat the command with: --resume -o {shlex.quote(str(folder))}", err=True)
         raise typer.Exit(INTERRUPTED) from None
+
+
+def _show_sizing(sizing: Sizing, folder: Path, *, as_json: bool, details: bool) -> None:
+    from gridaccord.report.compare.sizing import size_sections
+    from gridaccord.studies.sizing.choosing import SIZED_SCENARIO
+
+    warnings = _warned(sizing.diagnostics, details=details)
+    sized = str(folder / SIZED_SCENARIO)
+    if as_json:
+        echo(json_text(sizing.summary() | {"folder": str(folder), "scenario": sized}, indent=2, allow_nan=False))
+        return
+    sections = [
+        doubt_section(sizing.diagnostics, warnings),
+        *size_sections(sizing),
+        *remark_sections([remark for remark in sizing.diagnostics if remark.is_note]),
+        warned_section(warnings),
+        whole([f"scenario with these sizes: {sized}"]),
+    ]
+    show_screen(sections, details=details)
 
 
 def _show_benefit(result: Benefit, folder: Path, *, as_json: bool, details: bool) -> None:

@@ -60,6 +60,7 @@ def pricing_warnings(unused: Sequence[str]) -> list[Diagnostic]:
 
 def check_keys(scenario: Scenario, on_chains: bool) -> None:
     """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
+    scenario.check_has_sizes()
     used = {
         Option.CHAINS: on_chains,
         Option.COMMITMENT: scenario.commitment,

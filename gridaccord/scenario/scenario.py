@@ -48,6 +48,14 @@ from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import SECURITY_KEYS, BranchList, EmergencyFactor, Kilovolts, Penalty, PriceReference
 from gridaccord.inputs.series_files.cases import Period, with_series_files
 from gridaccord.inputs.series_files.keys import SeriesFile
+from gridaccord.inputs.variants.candidates import (
+    CandidateEntry,
+    at_extendable_sizes,
+    check_not_extendable,
+    check_series_per_mw,
+    with_new_elements,
+    with_sizes,
+)
 from gridaccord.inputs.variants.cases import with_changes
 from gridaccord.inputs.variants.keys import Change
 from gridaccord.scenario import codes
@@ -78,6 +86,7 @@ from topology.case_files import actual_files, case_files, commitment_files, read
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL, LAYOUTS
 from topology.csv_folder.reading import with_files_used
+from topology.expansion import Expansion, ExtendableSizes
 from topology.grid import Case, Convention
 from topology.imports.pandapower_series import without_controlled_series
 
@@ -310,10 +319,12 @@ STORE_KEYS = (
     "own_stores",
 )
 """The keys of a scenario for devices that plan ahead."""
+SIZING_KEYS = ("candidates", "extendable", "sizes")
 MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
     "series",
     "changes",
+    *SIZING_KEYS,
     "convention",
     "saved",
     "connection_limits",
@@ -523,6 +534,14 @@ class Scenario(Strict):
 
     They hold no other seat. The feeder `elm` has the organizations `elm-operator`, `elm-operator-2` and so on.
     """
+    candidates: tuple[CandidateEntry, ...] = ()
+    """Lines, links, units and stores whose sizes `study` chooses."""
+    extendable: bool = False
+    """Whether the extendable elements of a PyPSA network are candidates, with their capital costs and limits."""
+    sizes: dict[str, Annotated[float, Field(ge=0, allow_inf_nan=False)]] | None = None
+    """The size of each candidate, by its id. Nothing is then left to choose. A missing one keeps its existing size."""
+    sizing_gap: Annotated[float, Field(ge=1e-7, le=0.5)] = 1e-4
+    """The search for sizes ends when no others can lower the total cost by more than this share."""
     _held: HeldCase | None = PrivateAttr(None)
     _file_warnings: tuple[Diagnostic, ...] = PrivateAttr(())
 
@@ -575,6 +594,14 @@ class Scenario(Strict):
             Option.GROUPS: self.bid_in_parent and self.groups,
         }
         check_combination(ValueError, used)
+        return self
+
+    @model_validator(mode="after")
+    def _sizes_have_candidates(self) -> Scenario:
+        if self.extendable and self.plan is True:
+            raise ValueError("`plan` does not work with `extendable`: PyPSA's results have other sizes; leave it out")
+        if self.sizing_gap != Scenario.model_fields["sizing_gap"].default and not (self.candidates or self.extendable):
+            raise ValueError("`sizing_gap` ends the search for sizes; add `candidates` or `extendable`")
         return self
 
     @model_validator(mode="after")
@@ -647,19 +674,50 @@ class Scenario(Strict):
     @property
     def following(self) -> bool | Literal["never"]:
         """The `plan` with which the case is read. PyPSA's results know no `changes`, so the own planner takes over."""
-        return False if self.plan is True and self.changes else self.plan
+        return False if self.plan is True and (self.changes or self.candidates) else self.plan
+
+    @property
+    def lacks_sizes(self) -> bool:
+        """Whether the scenario has candidates whose sizes a search must choose."""
+        return bool(self.candidates or self.extendable) and self.sizes is None
+
+    def check_has_sizes(self) -> None:
+        """Raise ConfigurationError if the scenario `lacks_sizes`."""
+        if self.lacks_sizes:
+            key = "candidates" if self.candidates else "extendable"
+            remedy = "choose them with `gridaccord study` or `Study.size`, and give them as `sizes`"
+            raise ConfigurationError(f"`{key}`: the sizes of the candidates are open; {remedy}")
+
+    @property
+    def extendable_sizes(self) -> ExtendableSizes:
+        """The sizes with which a PyPSA network is read."""
+        if not self.extendable:
+            return None
+        return "largest" if self.sizes is None else self.sizes
 
     def read_case(self) -> Case:
         """Return the case with the scenario's `series` and `changes`. Raises ConfigurationError, GridError."""
-        return self.completed(
-            self.held_case or read_case(self.case, plan=self.following, allow_unread=self.allow_unread)
-        )
+        return self.completed(self.held_case or self._read_files())
+
+    def _read_files(self) -> Case:
+        return read_case(self.case, plan=self.following, allow_unread=self.allow_unread, sizes=self.extendable_sizes)
 
     def read_bare_case(self) -> Case:
         """Return the case without the scenario's `series` and `changes`, to be held. Raises GridError."""
         if self._held:
             return self._held.case
-        return self._beside_own_series(read_case(self.case, plan=self.following, allow_unread=self.allow_unread))
+        return self._beside_own_series(self._read_files())
+
+    def with_extendable_sizes(self, case: Case) -> Case:
+        """Return a bare case in which PyPSA's candidates have the scenario's sizes. Raises GridAccordError."""
+        expansion = case.expansion or Expansion()
+        if expansion.extendable_sizes == self.extendable_sizes:
+            return case
+        if expansion.reread is None:
+            remedy = "give a PyPSA network or its file as the case, together with this key"
+            raise ConfigurationError(f"extendable: {case.grid.name} was not read with extendable elements; {remedy}")
+        resized: Case = expansion.reread(sizes=self.extendable_sizes)
+        return resized
 
     def _beside_own_series(self, case: Case) -> Case:
         """Return the case in which the scenario's series replace those of pandapower's controllers."""
@@ -677,19 +735,28 @@ class Scenario(Strict):
 
         The files must cover the `intervals` from `start` on, or these `hours`.
         """
-        case = self._beside_own_series(case)
+        case = self._beside_own_series(self.with_extendable_sizes(case))
         # A new element must exist before a file gives it a series. Other changes copy or scale such series.
         named = {entry.id for entry in self.series}
         early = {number: change for number, change in enumerate(self.changes) if change.add and change.id in named}
         late = {number: change for number, change in enumerate(self.changes) if number not in early}
         period = Period(self.start, self.intervals, hours)
-        case = with_series_files(with_changes(case, early), self.series, period, self.market.asset)
+        check_not_extendable(case, (*self.changes, *self.candidates))
+        candidates = dict(enumerate(self.candidates))
+        with_series = {number: entry for number, entry in candidates.items() if entry.id in named}
+        case = with_new_elements(with_changes(case, early), with_series)
+        case = with_series_files(case, at_extendable_sizes(case, self.series), period, self.market.asset)
+        check_series_per_mw(case, self.series)
         case = with_changes(case, late)
+        case = with_new_elements(
+            case, {number: candidates[number] for number in candidates if number not in with_series}
+        )
+        case = with_sizes(case, candidates, self.sizes)
         if self._file_warnings:
             case = replace(case, warnings=(*dict.fromkeys((*self._file_warnings, *case.diagnostics)),))
         if not case.planned_by_pypsa:
             return case
-        keys = (key for key in ("series", "changes") if getattr(self, key))
+        keys = (key for key in ("series", "changes", "candidates") if getattr(self, key))
         return replace(case, warnings=with_plan_doubt(case.diagnostics, case, keys))
 
     def keys_unknown_to_pypsa(self) -> Iterator[str]:

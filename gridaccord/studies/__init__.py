@@ -8,5 +8,6 @@ study_folder/  keeps the results of a simulation as Parquet, part by part
 parts/         runs a study in parts of some days, side by side
 sweep/         runs a scenario with many combinations of parameters
 adequacy/      how often demand goes unserved, from samples of outages and weather
+sizing/        chooses the sizes of candidates over weather years
 benefit/       what a line or a battery is worth: a study without and with it
 """

@@ -207,6 +207,40 @@ STORES_IN_WINDOWS = Code(
     "no single program has planned the stores, so prices can be off; the message bounds the excess cost",
     "study fewer or longer intervals",
 )
+FIXED_REACTANCE = Code(
+    "fixed-reactance",
+    Kind.INEXACT_RESULT,
+    "a candidate line lies in a loop, and its reactance does not follow its size",
+    "give it the reactance of the chosen size, and search again",
+    ("costs", "flows", "savings"),
+)
+SIZING_GAP = Code(
+    "sizing-gap",
+    Kind.INEXACT_RESULT,
+    "the search for sizes has stopped before it reached `sizing_gap`",
+    "resume it, give the candidates narrower bounds, or raise `sizing_gap`",
+    ("costs", "savings"),
+)
+SIZE_WITHOUT_LIMIT = Code(
+    "size-without-limit",
+    Kind.SUSPECT_INPUT,
+    "a candidate without an upper limit would pay at a hundred times the highest demand",
+    "check its costs, or give it a limit",
+    ("costs", "savings"),
+)
+SIZES_BREAK_LIMIT = Code(
+    "sizes-break-limit",
+    Kind.SUSPECT_INPUT,
+    "even the best sizes break a limit on CO2, energy, a flow, a level or a lowest power",
+    "add candidates, or widen the limits; a study of these sizes names the limit",
+    ("costs", "emissions", "savings"),
+)
+SIZES_SHED_DEMAND = Code(
+    "sizes-shed-demand",
+    Kind.EVENT,
+    "the best sizes leave some demand unserved, because serving it is dearer or impossible",
+    "to serve it, raise `value_of_lost_load` or the bounds of the candidates",
+)
 CHEAPER_OPTIMUM = Code(
     "cheaper-optimum",
     Kind.EVENT,

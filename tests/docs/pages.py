@@ -47,6 +47,7 @@ WALKS = [
     ["guides/bidding-feeders"],
     ["guides/own-grid"],
     ["guides/adequacy"],
+    ["guides/sizing"],
     ["guides/several-machines"],
     ["guides/faults"],
     ["guides/consortium"],

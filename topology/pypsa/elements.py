@@ -24,6 +24,8 @@ AUXILIARY = "gridaccord_auxiliary"
 """An export fills this column for the elements that only express a rule of other elements."""
 EMITTED = "CO2 of converters"
 """The name of the auxiliary bus and generator that take up the emissions of links, in tonnes."""
+CANDIDATE = "gridaccord_candidate"
+"""The mark of an element whose size a study chooses."""
 _CAPACITY = dict.fromkeys(DISPATCHED, "p_nom") | dict.fromkeys(BRANCHES, "s_nom") | {"stores": "e_nom"}
 _SOLVER_TOLERANCE = 1e-4
 
@@ -109,6 +111,16 @@ class Element:
         return bool(self.row[f"{_CAPACITY[self.kind]}_extendable"])
 
     @property
+    def size_name(self) -> str:
+        """The attribute that has the existing capacity, such as `p_nom`."""
+        return _CAPACITY[self.kind]
+
+    def choose_size(self, size: float) -> None:
+        """Make an extendable element a candidate, with this size instead of its optimal capacity."""
+        for table in self.tables:
+            table.rows[self.name].update({f"{self.size_name}_opt": size, CANDIDATE: True})
+
+    @property
     def optimal_capacity(self) -> FloatArray:
         return np.maximum(self.optional(f"{_CAPACITY[self.kind]}_opt"), 0.0)
 
@@ -171,8 +183,10 @@ def _check_standard_types(source: str, network: Any) -> None:
 class Elements:
     """The active elements of a network. Raises GridError if the market cannot represent one of them."""
 
-    def __init__(self, source: str, network: Any, *, is_before_0_6: bool = False) -> None:
+    def __init__(self, source: str, network: Any, *, is_before_0_6: bool = False, has_candidates: bool = False) -> None:
+        """If the network `has_candidates`, the caller chooses the size of each extendable element."""
         self.source, self.network = source, network
+        self.has_candidates = has_candidates
         _check_standard_types(source, network)
         network.calculate_dependent_values()
         self._kinds = {
@@ -188,14 +202,15 @@ class Elements:
         for element in self.of("loads", *_CAPACITY):
             self._check(element)
         self.extendable = [one for one in self.of(*_CAPACITY) if one.is_extendable]
-        self.is_expanded = bool(network.is_solved) or any(one.optimal_capacity.any() for one in self.extendable)
+        is_solved = network.is_solved or any(one.optimal_capacity.any() for one in self.extendable)
+        self.is_expanded = bool(is_solved or has_candidates)
         """True if the `extendable` elements have their optimal capacities. Otherwise they keep the existing ones."""
         for element in () if self.is_expanded else self.extendable:
             element.row[f"{_CAPACITY[element.kind]}_extendable"] = False
         if self.extendable and not self.is_expanded and not any(one.capacity.any() for one in self.of("generators")):
-            remedy = "run `n.optimize()` in PyPSA and save the network again, because GridAccord plans no investments"
+            remedy = "run `n.optimize()` in PyPSA and save the network again, or study it with `extendable: true`"
             raise self.extendable[0].error("its capacity is not chosen yet", remedy)
-        solved = self.extendable if self.is_expanded and not is_before_0_6 else ()
+        solved = self.extendable if self.is_expanded and not (is_before_0_6 or has_candidates) else ()
         self.resized = [element for element in solved if _fit_capacity(element)]
         """The extendable elements whose saved capacity was outside their limits. The saved results are then stale."""
 
@@ -242,7 +257,8 @@ class Elements:
         count, found = len(network.snapshots), []
         period = network.snapshots.get_level_values(0).to_numpy() if network.has_periods else None
         for name in tables[0].rows:
-            active = compact(np.concatenate([np.resize(_active(one.rows[name], period), count) for one in tables]))
+            by_table = (_active(table.rows[name], period, may_build=self.has_candidates) for table in tables)
+            active = compact(np.concatenate([np.resize(values, count) for values in by_table]))
             own = {attribute: frame[name] for attribute, frame in curves.items() if name in frame}
             if active.any():
                 found.append(Element(self.source, kind, name, tables, count, active.copy(), own))
@@ -266,8 +282,8 @@ def lacks_circuits(row: dict[str, Any]) -> bool:
     return bool(row.get("num_parallel") == 0 and not np.isfinite(row["x"]))
 
 
-def _active(row: dict[str, Any], period: FloatArray | None) -> FloatArray:
-    is_unbuilt = lacks_circuits(row) and not (row["s_nom"] or row["s_nom_opt"])
+def _active(row: dict[str, Any], period: FloatArray | None, *, may_build: bool) -> FloatArray:
+    is_unbuilt = lacks_circuits(row) and not (row["s_nom"] or row["s_nom_opt"] or may_build * row["s_nom_extendable"])
     active = np.array([row.get("active", True) and not is_unbuilt], dtype=np.float64)
     if period is None or "build_year" not in row:
         return active

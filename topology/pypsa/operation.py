@@ -93,7 +93,7 @@ def operation_of(element: Element) -> Operation:
 
 def _points(element: Element) -> tuple[tuple[float, float], ...]:
     """Return a piecewise cost. In PyPSA, each breakpoint has the marginal cost of the piece that ends there."""
-    if "marginal_cost" not in element.curves:
+    if "marginal_cost" not in element.curves or not element.capacity.any():
         return ()
     if element["marginal_cost_quadratic"].any():
         raise element.error("its piecewise marginal_cost cannot be offered", "give one cost, or an element per piece")

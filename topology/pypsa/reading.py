@@ -1,6 +1,6 @@
 """Turns a PyPSA network into a case whose cost of operation is the one that PyPSA finds.
 
-GridAccord plans no investments, so capital costs are no part of that cost.
+Capital costs are no part of that cost. They count only for candidates (see `topology.pypsa.candidates`).
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from topology.arrays import FloatArray
 from topology.budgets import budget_doubt
 from topology.composites import BACK, circuits_of
 from topology.errors import GridError
+from topology.expansion import ExtendableSizes
 from topology.grid import (
     LINK_LOSSES,
     Branch,
@@ -41,6 +42,7 @@ from topology.pypsa.account import account_of
 from topology.pypsa.auxiliary import angle_limits_deg, directed_ratings_mw, interfaces_of
 from topology.pypsa.budgets import BudgetReader
 from topology.pypsa.buses import read_buses
+from topology.pypsa.candidates import CandidateReader, Parts, store_kind
 from topology.pypsa.commitment import CommitmentReader, has_rules
 from topology.pypsa.dropped import dropped_rules
 from topology.pypsa.edits import has_edited_budgets, has_edited_costs
@@ -86,11 +88,18 @@ def pypsa_library(source: str) -> Any:
 
 
 def read_pypsa(
-    path: Path, *, plan: Following = False, is_before_0_5: bool = False, is_before_0_6: bool = False
+    path: Path,
+    *,
+    plan: Following = False,
+    is_before_0_5: bool = False,
+    is_before_0_6: bool = False,
+    sizes: ExtendableSizes = None,
 ) -> Case:
-    """Read the network at `path`. For `plan`, see `case_of_network`."""
+    """Read the network at `path`. For `plan` and `sizes`, see `case_of_network`."""
     network, warnings = _loaded(path, by_pypsa=is_before_0_5 or is_before_0_6)
-    case = case_of_network(network, str(path), plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6)
+    case = case_of_network(
+        network, str(path), plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6, sizes=sizes
+    )
     return replace(case, warnings=(*dict.fromkeys(warnings), *case.warnings))
 
 
@@ -116,18 +125,28 @@ def _loaded(path: Path, *, by_pypsa: bool) -> tuple[Any, list[Diagnostic]]:
 
 
 def case_of_network(
-    network: Any, source: str, *, plan: Following = False, is_before_0_5: bool = False, is_before_0_6: bool = False
+    network: Any,
+    source: str,
+    *,
+    plan: Following = False,
+    is_before_0_5: bool = False,
+    is_before_0_6: bool = False,
+    sizes: ExtendableSizes = None,
 ) -> Case:
     """Return the case of a `pypsa.Network`. `source` is its name in errors.
 
     `plan` chooses the elements whose decisions are fixed in the case (see `topology.pypsa.plan`). If there are such
     elements, and the network has no results, PyPSA solves a copy of it.
     `is_before_0_5` gives the stored runs of release 0.4 their case, and `is_before_0_6` those of release 0.5.
+    With `sizes`, the extendable elements become candidates. PyPSA's plan knows other sizes, so nothing follows it.
     """
     entries = account_of(network, source).entries
     is_before_0_6 |= is_before_0_5
-    reader = _Reader(Elements(source, network, is_before_0_6=is_before_0_6), plan, is_before_0_6=is_before_0_6)
-    return reader.case(Path(source).stem, is_before_0_5).with_account(entries)
+    elements = Elements(source, network, is_before_0_6=is_before_0_6, has_candidates=sizes is not None)
+    candidates = None if sizes is None else CandidateReader(elements, sizes)
+    reader = _Reader(elements, "never" if candidates else plan, is_before_0_6=is_before_0_6)
+    case = reader.case(Path(source).stem, is_before_0_5).with_account(entries)
+    return replace(case, expansion=candidates.expansion(reader.parts)) if candidates else case
 
 
 class _Reader:
@@ -165,6 +184,7 @@ class _Reader:
         self._costs: list[CostRow] = []
         self._at_buses: dict[str, Element] = {}
         self._bidding: dict[str, Element] = {}
+        self.parts: dict[Element, Parts] = {}
         self._emissions = EmissionReader(elements, self._snapshots)
         self._commitment = CommitmentReader(self._snapshots, is_before_0_6=is_before_0_6)
 
@@ -200,6 +220,7 @@ class _Reader:
         """Return the case, with its warnings."""
         for one in self._elements.of("generators"):
             unit = self._add_at_bus(one, self._operation(one), "generator")
+            self.parts[one] = "unit", (unit,)
             if self._units[unit].sheds_load:
                 problem = "[generator stands|generators stand] for load shedding, which is not reported as shed demand"
                 self._named[codes.SHEDDING_GENERATOR, problem].append(unit)
@@ -214,6 +235,7 @@ class _Reader:
                 self._add_line_as_link(one)
             else:
                 branches[_unique(one.name, "transformer", branches)] = one
+        self.parts |= {branch: ("line", (branch_id,)) for branch_id, branch in branches.items()}
         grid = Grid(
             name,
             BASE_MVA,
@@ -359,8 +381,10 @@ class _Reader:
             self._add_emission(name, co2_t_per_mwh)
             if name + BACK in self._units:
                 self._add_emission(name + BACK, -co2_t_per_mwh / efficiency)
+            self.parts[element] = "unit", (name, name + BACK) if name + BACK in self._units else (name,)
             return
         name = _unique(element.name, "process", self._links)
+        self.parts[element] = "link", (name,)
         low, high = np.minimum(operation.low, 0.0) if operation.may_stop else operation.low, operation.high
         if operation.has_cost or (efficiency != 1).any():
             # As in `topology.composites.lossy_link`, except that one link serves both directions.
@@ -379,6 +403,7 @@ class _Reader:
     def _add_line_as_link(self, line: Element) -> None:
         """PyPSA may expand a line without circuits. It then uses that capacity, free of Kirchhoff's voltage law."""
         name = _unique(line.name, "line", self._links)
+        self.parts[line] = "link", (name,)
         limit_mw = self._finite(line.limit("s_max_pu"))
         self._snapshots.vary("link_min", name, -limit_mw)
         most_mw = self._snapshots.vary("link_max", name, limit_mw)
@@ -441,6 +466,7 @@ class _Reader:
                 continue
             rows[row.id] = row
             self._bidding[row.id] = store
+            self.parts[store] = store_kind(store), (row.id,)
             if (rate := self._emissions.of_content(store)).any() and not self._is_before_0_6:
                 fields[STORE_CO2] = rate
             for field, values in fields.items():
@@ -481,7 +507,7 @@ class _Reader:
 
 
 def _expansion_warnings(elements: Elements) -> list[Diagnostic]:
-    if not (names := [element.name for element in elements.extendable]):
+    if elements.has_candidates or not (names := [element.name for element in elements.extendable]):
         return []
     if elements.is_expanded:
         resized = [element.name for element in elements.resized]

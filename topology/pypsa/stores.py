@@ -13,7 +13,7 @@ import numpy as np
 
 from topology.arrays import FloatArray
 from topology.grid import StoreRow
-from topology.pypsa.elements import BRANCHES, CONVERTERS, STORES, Element, Elements, compact
+from topology.pypsa.elements import BRANCHES, CANDIDATE, CONVERTERS, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.sizes import Sizes
 from topology.pypsa.snapshots import Snapshots
@@ -47,6 +47,8 @@ class Stores:
         """Return whether the content of a store restricts nothing and costs nothing, whatever the market does."""
         rules = ("e_cyclic", "e_cyclic_per_period", "standing_loss", "marginal_cost_storage")
         if store.kind != "stores" or store.is_set("e_set") or any(store[rule].any() for rule in rules):
+            return False
+        if store.row.get(CANDIDATE):  # A smaller size may restrict it.
             return False
         bus, hours = store.text("bus"), float(self._snapshots.store_hours.sum())
         has_room = store["e_initial"] + hours * self._fed_mw[bus] <= store.limit("e_max_pu")

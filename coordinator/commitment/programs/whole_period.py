@@ -23,7 +23,7 @@ from coordinator.commitment.programs.unit_rows import UnitColumns, Weights
 from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.errors import SolverError
 from coordinator.market.linear_program import Solution
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.offers import MICRO, MarketRules, StepKind
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.units import W_PER_MW
 
@@ -85,13 +85,14 @@ class UnitSteps(NamedTuple):
 class Margins(NamedTuple):
     """The cost of an optimum, and how it changes with each MW or MWh of the bound at which a column is.
 
-    A positive entry of `reduced_costs` belongs to the lower bound. `budget_prices` are those of a `BudgetPlan`.
+    A positive entry of `reduced_costs` belongs to the lower bound. `penalty` is the cost of all broken limits.
     """
 
     cost: float
     reduced_costs: FloatArray
     values: FloatArray
-    budget_prices: FloatArray
+    shed_mwh: float
+    penalty: float
 
 
 class BudgetProgram(LookAhead):
@@ -204,28 +205,40 @@ class BudgetProgram(LookAhead):
         )
         return np.fromiter(in_service, np.int64)
 
-    def add_flow_columns(self, line: str) -> IntArray:
-        """Return a new column for a line's flow in each period, within its ratings. Call this before any solve.
+    def add_bypass_columns(self, line: str) -> IntArray:
+        """Return new columns that inject at a line's start and withdraw at its end. Add all before any flow columns.
 
-        flow = PTDF @ injections + flow without injections, or 0 while the line is out of service
+        If they carry the line's whole flow, the rest of the grid works as if the line were missing.
+        """
+        network = self._periods[0].network
+        branch = network.branch_ids.index(line)
+        columns = self._program.columns(0, np.zeros(len(self._periods)))
+        firsts = np.arange(len(self._periods)) * self._buses
+        self._injections.append((firsts + network.from_bus[branch], columns, 1.0))
+        self._injections.append((firsts + network.to_bus[branch], columns, -1.0))
+        self._flows.append(columns)
+        return columns
+
+    def add_flow_columns(self, line: str, bypass: IntArray | None = None) -> IntArray:
+        """Return a new column for a line's flow in each period, for `set_bounds`. Call this before any solve.
+
+        flow = PTDF @ injections + flow without injections - bypass, or 0 while the line is out of service
         """
         factors = np.zeros((len(self._periods), self._buses))
         idle_mw = np.zeros(len(self._periods))
-        bounds_mw = np.zeros((2, len(self._periods)))
         for period, model in enumerate(self._grid.models):
             if line in model.network.branch_ids:
                 branch = model.network.branch_ids.index(line)
-                rows = model.rows_of_lines(period, np.array([branch]))
-                factors[period] = rows.factors
+                factors[period] = model.rows_of_lines(period, np.array([branch])).factors
                 idle_mw[period] = model.idle_flow_w[branch] / W_PER_MW
-                bounds_mw[:, period] = np.append(rows.low_w, rows.high_w) / W_PER_MW + idle_mw[period]
         period_of, bus = np.nonzero(np.abs(factors) > 1e-11)
         entries = factors[period_of, bus], (period_of, period_of * self._buses + bus)
         by_injection = sp.csr_matrix(entries, (len(factors), factors.size))
-        flows = self._program.columns(*bounds_mw)
+        flows = self._program.columns(0, np.zeros(len(self._periods)))
         matrix = (by_injection @ self._program.matrix(factors.size, self._injections)).tocoo()
         side = -(by_injection @ self._fixed_mw) - idle_mw
-        self._program.rows([(matrix.row, matrix.col, matrix.data), (np.arange(len(flows)), flows, -1.0)], side, side)
+        taken = [(np.arange(len(flows)), columns, -1.0) for columns in (flows, bypass) if columns is not None]
+        self._program.rows([(matrix.row, matrix.col, matrix.data), *taken], side, side)
         self._flows.append(flows)
         return flows
 
@@ -238,12 +251,25 @@ class BudgetProgram(LookAhead):
         """Solve the linear program as it is. The solver chooses among optimal prices, and stores may waste energy."""
         solution = self._solve(is_estimate=True)
         count = self._program.column_count
+        cost, _, high = self._program.variables
+        values = solution.columns * self._unit_mw
+        shed, curtailable = self._penalized_steps
+        missed = np.hstack([self._stores.missing, self._stores.overflow]).ravel()
+        penalty = cost[missed] @ values[missed] + np.concatenate(self._later_costs) @ values[count:]
+        penalty += cost[curtailable] @ (values[curtailable] - high[curtailable])
         return Margins(
             solution.objective * self._unit_mw * self._mean_weight_h + self._fixed_cost,
             self._model.reduced_costs()[:count] * self._mean_weight_h,
-            solution.columns[:count] * self._unit_mw,
-            self._budget_prices(solution),
+            values[:count],
+            float(values[shed] @ self._weight[self._offer_period[shed], 0]) * self._mean_weight_h,
+            float(penalty) * self._mean_weight_h,
         )
+
+    @cached_property
+    def _penalized_steps(self) -> tuple[IntArray, IntArray]:
+        """The columns that shed demand, and those that inject a fixed power unless it is curtailed."""
+        columns = np.concatenate(self._steps)
+        return columns[self._step_kinds() == StepKind.SHED], columns[self._step_kinds() == StepKind.CURTAILABLE]
 
     @cached_property
     def _fixed_cost(self) -> float:

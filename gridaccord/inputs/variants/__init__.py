@@ -9,4 +9,5 @@ links     adds and changes links, also those with losses or a cost
 units     adds and changes units, with their costs and rules
 stores    adds, changes and removes stores
 cases     applies all entries to a case, and checks the result
+candidates  entries whose sizes a study chooses
 """

@@ -29,19 +29,19 @@ def _with_bus(case: Case, change: Change) -> Case:
 _EDITORS = {"bus": _with_bus, "line": with_line, "link": with_link, "unit": with_unit, "store": with_store}
 
 
-def with_changes(case: Case, changes: Mapping[int, Change]) -> Case:
-    """Return the case after these entries, which are given by their numbers. Raises GridError."""
+def with_changes(case: Case, changes: Mapping[int, Change], key: str = "changes") -> Case:
+    """Return the case after these entries, which are given by their numbers under a `key`. Raises GridError."""
     if not changes:
         return case
     for number, change in changes.items():
         try:
             _check_name(case, change)
-            doubts = [doubt.at(f"changes[{number}]") for doubt in _doubts_about_size(case, change)]
+            doubts = [doubt.at(f"{key}[{number}]") for doubt in _doubts_about_size(case, change)]
             case = _EDITORS[change.kind](replace(case, warnings=(*case.warnings, *doubts)), change)
             warnings = validate(case.grid, any_converter=True)
         except GridError as error:
-            raise GridError(f"changes[{number}]", error.where, error.problem, error.remedy) from None
-    case = check_plausibility(case, "changes")
+            raise GridError(f"{key}[{number}]", error.where, error.problem, error.remedy) from None
+    case = check_plausibility(case, key)
     return replace(case, warnings=tuple(dict.fromkeys((*case.warnings, *warnings))))
 
 

@@ -7,5 +7,6 @@ inputs    the keys and files in which two runs or studies differ
 figures   the figures of each run or study, from its tables
 sweeps    the figures of a sweep, with its parameters
 page      the page, with the style and the charts of the report
+sizing    the chosen sizes of candidates as tables
 benefit   the lines and the page of `study --benefit`
 """

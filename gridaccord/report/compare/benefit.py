@@ -9,6 +9,7 @@ from typing import NamedTuple
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.figures.definitions import FIGURES, MONEY
 from gridaccord.report.compare.gains import aligned, digits_within, gain_rows, rounded
+from gridaccord.report.compare.sizing import gap_text, size_rows, size_sections
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.page import filled
 from gridaccord.screen import Priority, Section, doubt_section, remark_sections, table_section, warned_section
@@ -53,6 +54,12 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
         "error_rows": _error_rows(benefit),
         "years": [[name, *rounded(amount, error)] for name, amount, error in benefit.years.itertuples()],
         "mean_of_years": rounded(benefit.benefit, benefit.benefit_error),
+        "year_gain_rows": {
+            year: gain_rows(by_region, benefit.years["benefit_error"][year])
+            for year, by_region in summary["regions_by_year"].items()
+        },
+        "size_rows": size_rows(benefit.sizing) if benefit.sizing else [],
+        "gap": gap_text(benefit.sizing.gap) if benefit.sizing else "",
         # The notes stand beside the errors.
         **page_diagnostics(diagnostic for diagnostic in benefit.diagnostics if not diagnostic.is_note),
     }
@@ -71,12 +78,15 @@ def benefit_sections(benefit: Benefit, printed: Collection[Diagnostic] = ()) -> 
         terms = f"over {count_of(int(money['life_years']), '[year|years]')} at {100 * money['discount_rate']:g} %"
         rows.append(["net present value", f"{stated['net_present_value']} {currency}, {terms}"])
         rows.append(["benefit to cost", str(stated["benefit_cost_ratio"])])
+    if benefit.sizing:
+        rows.append(["net benefit", f"{stated['net_benefit']} {currency}, after the cost of new capacity"])
     least = len(rows) + 1
-    rows += (["project", description] for description in benefit.assets["description"])
+    rows += (["project", description] for description in benefit.assets["description"] if not benefit.sizing)
     for name, of_year, error in benefit.years.itertuples():
         rows.append([f"weather year {name}", f"{_stated(of_year, error, bool(sampled))} {currency}"])
     yield doubt_section(benefit.diagnostics, printed)
     yield Section([*aligned(rows, text_columns=2)], Priority.HIGH, least)
+    yield from size_sections(benefit.sizing) if benefit.sizing else ()
     gains = gain_rows(benefit.summary()["regions"], benefit.benefit_error)
     heading, *lines = aligned(gains, text_columns=1)
     yield table_section([f"gains in {currency}\n{heading}", *lines])
@@ -88,6 +98,9 @@ def benefit_sections(benefit: Benefit, printed: Collection[Diagnostic] = ()) -> 
 
 def _headline(benefit: Benefit) -> dict[str, _Stated]:
     stated = {"benefit": _stated(benefit.benefit, benefit.benefit_error, bool(benefit.sampled_hours))}
+    if benefit.sizing:
+        net = benefit.benefit - benefit.sizing.investment_cost
+        stated["net_benefit"] = _stated(net, benefit.benefit_error, bool(benefit.sampled_hours))
     if money := benefit.appraisal:
         for key in ("net_present_value", "benefit_cost_ratio"):
             stated[key] = _stated(money[key], money[f"{key}_error"], benefit.is_scaled)

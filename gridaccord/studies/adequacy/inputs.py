@@ -10,7 +10,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Annotated, Any
 
-from pydantic import Field, JsonValue
+from pydantic import Field, JsonValue, model_validator
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.inputs.series_files.codes import SERIES_IN_OTHER_CURRENCY
@@ -19,7 +19,7 @@ from gridaccord.scenario import codes as market_codes
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
-from gridaccord.scenario.scenario import STORE_KEYS, Devices, Market, Scenario
+from gridaccord.scenario.scenario import SIZING_KEYS, STORE_KEYS, Devices, Market, Scenario
 from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.year import Year
@@ -40,7 +40,7 @@ from topology.validation import outage_rate_problem
 USED_KEYS = (
     *("name", "case", "allow_unread", "convention", "changes", "regions", "seed"),
     *("load_profile", "series", "ignore_series", "start", "intervals", "batteries", "idle_stores"),
-    *("strict", "accept"),
+    *("strict", "accept", *SIZING_KEYS, "sizing_gap"),
 )
 _AS_SERIES = "leave this key out, and give their power as a series of demand or of a unit"
 REFUSED_KEYS = {
@@ -70,8 +70,8 @@ _WITHOUT_EFFECT = (
 )
 """In a shortage, every available unit runs and reserve is used, whatever that costs or emits."""
 
-WeatherSource = str | PathLike[str] | Mapping[Any, Sequence[Mapping[str, Any]]]
-"""The path of a file of `Weather`, or its `years`."""
+WeatherSource = str | PathLike[str] | Mapping[Any, Any]
+"""The path of a file of `Weather`, its content, or only its `years`."""
 
 
 class Weather(Strict):
@@ -79,6 +79,16 @@ class Weather(Strict):
 
     years: Annotated[dict[str, tuple[SeriesFile, ...]], Field(min_length=1)]
     """For the name of each year, the `series` that replace those of the scenario. Paths are relative to this file."""
+    weights: dict[str, Annotated[float, Field(gt=0, allow_inf_nan=False)]] | None = None
+    """For `study`: how often each year occurs, in any unit. Without this key, all count alike."""
+
+    @model_validator(mode="after")
+    def _weighs_each_year(self) -> Weather:
+        if self.weights is not None and (unmatched := sorted(self.weights.keys() ^ self.years.keys())):
+            raise ValueError(
+                f"weights: {unmatched[0]} is only in `weights` or only in `years`; give each year a weight"
+            )
+        return self
 
 
 @dataclass(frozen=True)
@@ -99,6 +109,8 @@ class Inputs:
 def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = None) -> Inputs:
     """Return the weather years of a scenario, whose `case` has its series and changes. Raises GridAccordError."""
     scenario, warnings = _with_used_keys(scenario)
+    if len(set(weather_weights(weather).values())) > 1:
+        raise ConfigurationError("weather: `adequacy` draws all years alike; leave out `weights`")
     # PyPSA's plan would keep an element off or idle in a shortage.
     if case.planned_by_pypsa and scenario.held_case is None:
         scenario = scenario.model_copy(update={"plan": "never"})
@@ -204,7 +216,9 @@ def _check_carriers(case: Case) -> None:
 def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple[str, Scenario, Case]]:
     """Yield the name, the scenario and the case of each weather year. Raises GridAccordError."""
     years = _read_weather(source)
-    case = scenario.model_copy(update={"series": (), "changes": ()}).read_case()
+    case = scenario.with_extendable_sizes(
+        scenario.model_copy(update={"series": (), "changes": (), "candidates": ()}).read_bare_case()
+    )
     if scenario.held_case is None:
         names = {entry.file.name for entries in (scenario.series, *years.values()) for entry in entries}
         case = with_files_used(case, scenario.case, names)
@@ -218,13 +232,22 @@ def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple
             raise ConfigurationError(f"weather year {name}: {error}") from None
 
 
-def _read_weather(source: WeatherSource) -> dict[str, list[SeriesFile]]:
+def weather_weights(source: WeatherSource | None) -> dict[str, float]:
+    """Return the probability of each weather year, or nothing if no weights are stated. Raises GridAccordError."""
+    weights = (source is not None and _weather_of(source).weights) or {}
+    return {name: weight / sum(weights.values()) for name, weight in weights.items()}
+
+
+def _weather_of(source: WeatherSource) -> Weather:
     if isinstance(source, str | PathLike):
-        weather = read_settings(Path(source), Weather, refuse_repeats=True)
-        folder = Path(source).parent
-    else:
-        weather = validated(Weather, {"years": source}, "weather: ")
-        folder = Path()
+        return read_settings(Path(source), Weather, refuse_repeats=True)
+    is_whole = isinstance(source, Mapping) and isinstance(source.get("years"), Mapping)
+    return validated(Weather, source if is_whole else {"years": source}, "weather: ")
+
+
+def _read_weather(source: WeatherSource) -> dict[str, list[SeriesFile]]:
+    weather = _weather_of(source)
+    folder = Path(source).parent if isinstance(source, str | PathLike) else Path()
     return {
         name: [entry.model_copy(update={"file": folder / entry.file}) for entry in entries]
         for name, entries in weather.years.items()

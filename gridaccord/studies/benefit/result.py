@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from math import isclose, sqrt
 from statistics import fmean
 from typing import Any, NamedTuple
 
+import numpy as np
 import pandas as pd
 from scipy.special import stdtrit
 
@@ -19,6 +21,7 @@ from gridaccord.studies.benefit.assets import Use, action_of, described, use_of
 from gridaccord.studies.benefit.periods import period_costs, sampled_hours, yearly_factors
 from gridaccord.studies.benefit.variants import Pair
 from gridaccord.studies.merging import merged
+from gridaccord.studies.sizing.result import Sizing
 from gridaccord.studies.study_folder.cost_errors import (
     doubt_about,
     first_energy_warnings,
@@ -48,7 +51,7 @@ _LEAP_DAY_SHARE = 0.006
 
 @dataclass(frozen=True, eq=False)
 class Benefit:
-    """What a project saves in the studied period. With weather years, each figure is the mean of all years."""
+    """What a project saves in the studied period. With weather years, each figure is the years' weighted mean."""
 
     name: str
     currency: str
@@ -88,6 +91,10 @@ class Benefit:
     """The real length of the intervals, if weights let them stand for more `hours`, as with typical days."""
     is_scaled: bool = field(repr=False, default=False)
     """True if the study covers less than a year. The errors of the `appraisal` then leave out the other seasons."""
+    regions_by_year: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The gains as in `regions`, by weather year and region. Without weather years, it is empty."""
+    sizing: Sizing | None = field(repr=False, default=None)
+    """The sizes, if the project is to build the best ones. Their `investment_cost` is no part of `benefit`."""
 
     def summary(self) -> dict[str, Any]:
         """Return what `gridaccord study --benefit --json` prints."""
@@ -107,6 +114,10 @@ class Benefit:
             "assets": self.assets.astype(object).where(self.assets.notna(), None).reset_index().to_dict("records"),
             "effects": self.effects.to_dict("index"),
             "years": self.years.to_dict("index"),
+            "regions_by_year": {
+                year: self.regions_by_year.loc[[year]].droplevel(0).to_dict("index") for year in self.years.index
+            },
+            "sizing": self.sizing and self.sizing.summary(),
             "appraisal": self.appraisal,
             "notes": list(self.notes),
             "warnings": {group: list(texts) for group, texts in self.warnings.items()},
@@ -127,7 +138,7 @@ class _Year(NamedTuple):
     """Without the project, and with it."""
 
 
-def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
+def benefit_of(pairs: Sequence[Pair], costs: Costs | None, sizing: Sizing | None = None) -> Benefit:
     """Return the benefit from the complete folders of all studies. Raises StudyFolderError, FormatError."""
     by_year = {pair.year: _year(pair) for pair in pairs}
     years = list(by_year.values())
@@ -136,11 +147,13 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
         pd.Index(by_year, name="weather_year"),
         ["benefit", "benefit_error"],
     )
-    benefit = float(table["benefit"].mean())
-    errors = {source: fmean(year.errors[source] for year in years) for source in years[0].errors}
-    errors["samples"] = _sampling_error(table["benefit"])
+    weights = [pair.weight or 1.0 for pair in pairs]
+    mean = partial(_mean, weights=weights)
+    benefit = fmean(table["benefit"], weights)
+    errors = {source: fmean([year.errors[source] for year in years], weights) for source in years[0].errors}
+    errors["samples"] = 0.0 if pairs[0].weight else _sampling_error(table["benefit"])
     error = sum(errors.values())
-    hours = sum(year.hours for year in years) / len(years)
+    hours = fmean([year.hours for year in years], weights)
     first = pairs[0]
     scenario = first.changed.scenario
     study = StoredStudy.read(first.project.folder)
@@ -152,20 +165,25 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
             change.kind,
             described(change, first.holder_of(change).case, take_out=first.take_out),
         )
-        for change in scenario.changes
+        for change in first.entries
     ]
     assets = pd.DataFrame(labels, columns=["id", "action", "kind", "description"])
-    periods = _mean([year.periods for year in years])
+    periods = mean([year.periods for year in years])
     sampled_h = sampled_hours(first.project, years[0].periods)
-    effects = _mean([year.effects for year in years])
+    effects = mean([year.effects for year in years])
     doubt = doubt_about(benefit, errors, settings)
     notes = [*_shed_notes(effects), *_time_notes([year.hours for year in years], periods, sampled_h, costs)]
-    notes += _co2_notes(years)
+    notes += _co2_notes(years, weights)
     notes += _notes(first, len(years), costs)
     grouped = {
         group: merged({f"weather year {name}": year.diagnostics[group] for name, year in by_year.items()})
         for group in _PLACES
     }
+    # The studies repeat the search's diagnostics about the market.
+    repeated = {warning.code for warnings in grouped.values() for warning in warnings}
+    of_search = [remark for remark in sizing.diagnostics if remark.code not in repeated] if sizing else []
+    notes += (remark for remark in of_search if remark.is_note and remark not in notes)
+    of_search = [remark for remark in of_search if not remark.is_note]
     placed = (in_saving(warning).at(place) for group, place in _PLACES.items() for warning in grouped[group])
     return Benefit(
         name=scenario.name,
@@ -176,16 +194,20 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
         benefit_error=error,
         errors=errors,
         doubt=str(doubt or ""),
-        regions=_mean([year.regions for year in years]).rename_axis("region"),
-        assets=assets.join(_mean([year.uses for year in years])).set_index("id"),
+        regions=mean([year.regions for year in years]).rename_axis("region"),
+        assets=assets.join(mean([year.uses for year in years])).set_index("id"),
         effects=effects,
         years=table.drop("", errors="ignore"),
         appraisal=_appraisal(costs, periods, error) if costs else None,
         notes=[*map(str, notes)],
         warnings={group: warning_texts(warnings) for group, warnings in grouped.items()},
         settings=settings,
-        diagnostics=(*filter(None, [doubt]), *placed, *notes),
+        diagnostics=(*filter(None, [doubt]), *of_search, *placed, *notes),
         take_out=first.take_out,
+        regions_by_year=pd.concat(
+            {name: year.regions for name, year in by_year.items()}, names=["weather_year", "region"]
+        ).drop("", errors="ignore"),
+        sizing=sizing,
         sampled_hours=sampled_h,
         is_scaled=bool(sampled_h or periods_per_year((periods["hours"] / periods["weight"]).min()) > 1),
     )
@@ -204,7 +226,7 @@ def _year(pair: Pair) -> _Year:
     project = StoredStudy.read(pair.project.folder)
     effects = pd.DataFrame({WITHOUT: base.overview.totals, WITH: project.overview.totals}).loc[list(EFFECTS)]
     effects["change"] = effects[WITH] - effects[WITHOUT]
-    holders = ((change, pair.holder_of(change)) for change in pair.changed.scenario.changes)
+    holders = ((change, pair.holder_of(change)) for change in pair.entries)
     uses = [use_of(change, holder.case, base if holder is pair.base else project) for change, holder in holders]
     periods = period_costs(pair.base, base)
     periods["benefit"] = periods["cost"] - period_costs(pair.project, project)["cost"]
@@ -243,8 +265,14 @@ def _warnings_of(study: StoredStudy) -> list[Diagnostic]:
     return [warning for warning in diagnostics if not warning.is_note]
 
 
-def _mean(frames: Sequence[pd.DataFrame]) -> pd.DataFrame:
-    return pd.concat(frames).groupby(level=0, sort=False).mean()
+def _mean(frames: Sequence[pd.DataFrame], weights: Sequence[float]) -> pd.DataFrame:
+    """Return the weighted mean of each cell, over the frames that have a value there."""
+    stacked = pd.concat(frames)
+    of_rows = np.repeat(weights, [*map(len, frames)])
+    sums, counted = (
+        cells.mul(of_rows, axis=0).groupby(level=0, sort=False).sum() for cells in (stacked, stacked.notna())
+    )
+    return sums / counted
 
 
 def _sampling_error(benefits: pd.Series[float]) -> float:
@@ -263,9 +291,9 @@ def _shed_notes(effects: pd.DataFrame) -> Iterator[Diagnostic]:
         yield codes.BENEFIT_FROM_SHEDDING(f"{amount} {direction} shed demand, at {price:,.0f} per MWh")
 
 
-def _co2_notes(years: Sequence[_Year]) -> Iterator[Diagnostic]:
+def _co2_notes(years: Sequence[_Year], weights: Sequence[float]) -> Iterator[Diagnostic]:
     """A change of this price moves money between consumers and producers, which can outweigh their other gains."""
-    before, after = pd.DataFrame([year.co2_shadow_prices for year in years]).mean()
+    before, after = np.average([year.co2_shadow_prices for year in years], axis=0, weights=weights)
     if before or after:
         prices = (
             f"the limit on CO2 has a shadow price of {before:,.2f} per t without the project, and {after:,.2f} with it"
@@ -301,7 +329,7 @@ def _notes(first: Pair, year_count: int, costs: Costs | None) -> Iterator[Diagno
     if costs and not first.take_out and all(change.remove for change in scenario.changes):
         remedy = "to value the removed elements instead, add `--take-out`, or `take_out=True` in Python"
         yield assumption("the investment pays for a removal", remedy=remedy)
-    if year_count == 1:
+    if year_count == 1 or first.weight:
         yield assumption("the error holds for these series; it does not cover other weather, demand or fuel prices")
     if refilled := sorted(first.base.case.refilled | first.project.case.refilled):
         yield assumption.counted("[store|stores] must end with [its|their] initial energy", refilled)

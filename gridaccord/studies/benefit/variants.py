@@ -13,7 +13,7 @@ from gridaccord.scenario.day_ahead.look_ahead import look_ahead_hours
 from gridaccord.scenario.market import market_of, stores_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.units import rules_for
-from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather
+from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
 from gridaccord.studies.benefit.refilling import with_first_energy_kept
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
@@ -35,6 +35,15 @@ class Pair(NamedTuple):
     project: Variant
     take_out: bool = False
     """True if the case has the project, and the `changes` take it out."""
+    weight: float | None = None
+    """The probability of the year, if it is stated. Otherwise the years are a sample of all weather."""
+    built: tuple[Change, ...] | None = None
+    """If the project is to build the chosen sizes: an entry for each element that gets a new one."""
+
+    @property
+    def entries(self) -> tuple[Change, ...]:
+        """The entries that describe the project."""
+        return self.changed.scenario.changes if self.built is None else self.built
 
     @property
     def changed(self) -> Variant:
@@ -57,18 +66,22 @@ def pairs_of(
     scratch: Path,
     *,
     take_out: bool = False,
+    of_sizes: bool = False,
 ) -> list[Pair]:
     """Return the studies of a scenario whose `case` has its series and changes. Raises GridAccordError.
 
+    The studies `of_sizes` differ in the scenario's `sizes` instead, and both have its changes.
     Their folders are in `output`. The folder `scratch` must last as long as they are used.
     """
-    _check_changes(scenario)
+    if not of_sizes:
+        _check_changes(scenario)
+    weights = weather_weights(weather)
     scenario = scenario.model_copy(update={"plan": scenario.following})
     years = [("", scenario, case)] if weather is None else in_each_weather(scenario, weather)
     pairs = []
     for year, project, project_case in years:
         folder = output / f"weather-{quote(year, safe='')}" if weather else output
-        base = _without_changes(project, project_case)
+        base = _without_sizes(project) if of_sizes else _without_changes(project, project_case)
         base_case = base.read_case()
         if not scenario.cap_offers and rules_for(base_case) != rules_for(project_case):
             problem = (
@@ -79,8 +92,27 @@ def pairs_of(
         unchanged = base.model_copy(update=equal), with_first_energy_kept(base, base_case, project_case)
         changed = project.model_copy(update=equal), with_first_energy_kept(project, project_case, base_case)
         before, after = (changed, unchanged) if take_out else (unchanged, changed)
-        pairs.append(Pair(year, Variant(*before, folder / "base"), Variant(*after, folder / "project"), take_out))
+        studies = Variant(*before, folder / "base"), Variant(*after, folder / "project")
+        pairs.append(
+            Pair(year, *studies, take_out, weights.get(year), tuple(_built(project_case)) if of_sizes else None)
+        )
     return pairs
+
+
+def _without_sizes(scenario: Scenario) -> Scenario:
+    return scenario.model_copy(update={"name": f"{scenario.name}, with the existing sizes", "sizes": {}})
+
+
+def _built(case: Case) -> Iterator[Change]:
+    """Yield entries that only name the elements and their sizes. A converter is a unit, and a link is one element."""
+    for candidate in case.expansion.candidates if case.expansion else ():
+        kind = "store" if candidate.kind == "energy" else candidate.kind
+        key = {"line": "rating_mw", "store": "discharge_mw", "energy": "max_mwh"}.get(candidate.kind, "max_mw")
+        parts = candidate.parts if kind == "unit" else candidate.parts[:1]
+        for part in parts if candidate.size not in (0, candidate.existing) else ():
+            yield Change.model_construct(
+                None, id=part, **{"change" if candidate.existing else "add": kind, key: candidate.size}
+            )
 
 
 def _check_changes(scenario: Scenario) -> None:

@@ -84,6 +84,8 @@ def rule_identity(rule: PricingRule | None) -> dict[str, JsonValue]:
 
 def sent_case(scenario: Scenario, case: Case) -> Case:
     """Return the case with its actual values read, if the scenario needs them. Raises GridError."""
+    if case.expansion and case.expansion.reread:  # Workers need no PyPSA.
+        case = replace(case, expansion=case.expansion._replace(reread=None))
     if case.actual is None or not scenario.day_ahead:
         return case
     return replace(case, actual=replace(case.actual, read=partial(copy, case.actual.content)))

@@ -18,7 +18,7 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
 from gridaccord.inputs.series_files.codes import SERIES_GAPS_FILLED
 from gridaccord.locking import locked_folder
-from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.scenario import SIZING_KEYS, Scenario
 from gridaccord.studies.merging import merged
 from gridaccord.studies.parts.inputs import SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
@@ -55,7 +55,7 @@ _FAILURES = (
     StrictError,
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
-_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "day_ahead")
+_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "day_ahead", *SIZING_KEYS)
 Row = dict[str, JsonValue]
 
 

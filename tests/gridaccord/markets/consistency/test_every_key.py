@@ -26,19 +26,21 @@ from tests.topology.imports.raw_files import raw
 from topology import case_files
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow, StoreRow
+from topology.pypsa.reading import load_network
 from topology.pypsa.writing import write_pypsa
 
 MACHINERY = {
     *("name", "clock", "interval_s", "organizations", "pace", "hub_pace", "epoch_length", "cluster", "overlap"),
     *("committee", "feeder_committee"),
     *("devices.meters", "devices.fleets", "devices.gateway_batches", "devices.tie_meters"),
-    *("market.asset", "market.collateral", "strict", "accept"),
+    *("market.asset", "market.collateral", "strict", "accept", "sizing_gap"),
     *("market.imbalance_spread_per_mwh", "market.step_s", "market.absent_s", "market.fallback", "market.suspects"),
 }
 """These keys set up chains, meters and checks. They change no dispatch and no price of a run without faults."""
 AT = {"name": "new", "bus": "c"}
 HOMES = [{"name": "elm", "count": 1, "buses": ["c"], "flexible_share": 0.5}]
 EVENT = {"caller": "alpha", "households": "elm", "interval": 1, "premium_per_mwh": 900, "wanted_kw": 1}
+NEW_SUN = {"add": "unit", "id": "sun", "bus": "a", "max_mw": 50, "marginal_cost": 0, "yearly_cost_per_mw": 1}
 TWO_DAYS = {"start": hour(0), "minutes": 1440, "factors": [1, 1.6]}
 LUMPY = {"case": "lumpy", "commitment": True, "devices.flexible_share": 0}
 """The relaxation runs gas below its minimum, and only a search finds that oil is cheaper."""
@@ -48,6 +50,9 @@ CHANGES = {
     "load_profile": ({"start": hour(0), "factors": [0.5]}, {"case": "undated"}),
     "series": ([{"file": "load.csv", "element": "demand", "id": "b"}], {}),
     "changes": ([{"change": "unit", "id": "wind", "max_mw": 20}], {}),
+    "candidates": ([NEW_SUN | {"bus": "c"}], {"candidates": [NEW_SUN], "sizes": {"sun": 20}}),
+    "sizes": ({"sun": 20}, {"candidates": [NEW_SUN], "sizes": {}}),
+    "extendable": (True, {"case": "extendable.nc", "sizes": {}}),
     "ignore_series": (["marginal_cost"], {}),
     "cap_offers": (True, {"case": "dear"}),
     "regions": ("2", {}),
@@ -213,9 +218,15 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, usual_out
     """A key counts if it changes the result, the coupling of the regions, or what the chains agree on."""
     (folder, stored), (value, others), seen = cases, CHANGES[key], []
     monkeypatch.chdir(folder)
-    monkeypatch.setattr(case_files, "read_pypsa", read_pypsa_once)
+    if key != "extendable":  # Sizes are no key for a cache.
+        monkeypatch.setattr(case_files, "read_pypsa", read_pypsa_once)
     if key == "plan" and not (folder / "stored.nc").exists():
         write_pypsa(stored, folder / "stored.nc")
+    if key == "extendable" and not (folder / "extendable.nc").exists():
+        write_pypsa(replace(stored, stores=()), folder / "fixed.nc")
+        network = load_network(folder / "fixed.nc")
+        network.generators.loc["wind", ["p_nom_extendable", "p_nom_opt"]] = True, 20
+        network.export_to_netcdf(folder / "extendable.nc")
 
     def coupling(cut, market=simulation.RegionalMarket, **options):
         seen.append((cut.interconnection.region_names, options))

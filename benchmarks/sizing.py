@@ -1,0 +1,167 @@
+"""Compares the search for sizes with PyPSA's one program: its total cost, and its CPU without imports.
+
+    examples FILE...      networks with extendable elements, unedited: the same cost within 1e-4, or a refusal
+    pypsa FILE            five weather years of Italy as one stochastic program, with `--method simplex` or `ipm`
+    cuts FILE             the same years by cuts. `--years 20` and `--workers 2` show how the search scales
+
+FILE is `test/configs/data/develop/base_s_5_elec_1h.nc` in the repository SPSUnipi/pypsa2smspp, averaged here over
+`--step` hours, with CO2 at 80. Each weather year shifts the wind and the sun by some days, and scales them and the
+demand. Eight elements are candidates, or all 71 with `--all`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import time
+import warnings
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+import gridaccord as ga
+from gridaccord.studies.sizing import choosing  # noqa: F401  Imports do not count.
+from topology.pypsa.reading import load_network
+
+TOLERANCE = 1e-4
+CO2_PRICE = 80
+CANDIDATES = {
+    "links": ("relation/8185711-500-DC", "TYNDP2024_1157", "TYNDP2024_1166", "TYNDP2024_1168"),
+    "lines": ("0",),
+    "generators": ("IT0 0 0 solar", "IT0 1 0 solar-hsat", "IT0 3 0 solar-hsat"),
+}
+
+
+def optimized(network: Any, method: str = "choose") -> float:
+    """Return PyPSA's objective, which counts only the capacity beyond the existing one."""
+    options = {"threads": 1, "output_flag": False, "mip_rel_gap": 1e-7, "solver": method} | (
+        {"run_crossover": "off"} if method == "ipm" else {}
+    )
+    _, outcome = network.optimize(solver_options=options, io_api="direct", include_objective_constant=True)
+    if outcome != "optimal":
+        raise SystemExit(f"PyPSA ends with {outcome}")
+    return float(network.objective)
+
+
+def compare(name: str, network: Any) -> bool:
+    """Print a row of the table, and return whether the costs agree or the network is refused."""
+    try:
+        sizing = ga.Study(network, extendable=True).size()
+    except ga.GridAccordError as error:
+        print(f"| {name} | refused: {error} | | |", flush=True)
+        return True
+    expected = optimized(network)
+    difference = abs(sizing.total_cost / expected - 1)
+    print(f"| {name} | {expected:,.2f} | {sizing.total_cost:,.2f} | {difference:.1e} |", flush=True)
+    return difference <= TOLERANCE
+
+
+def italy(path: Path, step_h: int, *, with_all: bool) -> Any:
+    network = load_network(path)
+    series = {
+        (table.name, key): frame.resample(f"{step_h}h").mean()
+        for table in network.components
+        for key, frame in table.dynamic.items()
+        if frame.size
+    }
+    network.set_snapshots(network.snapshots[::step_h])
+    network.snapshot_weightings.loc[:, :] = step_h
+    for (name, key), frame in series.items():
+        network.c[name].dynamic[key] = frame
+    generators = network.generators
+    generators["marginal_cost"] += (
+        CO2_PRICE * generators.carrier.map(network.carriers.co2_emissions) / generators.efficiency
+    )
+    for table in () if with_all else network.components:
+        for key in table.static.filter(like="_extendable"):
+            table.static[key] = table.static.index.isin(CANDIDATES.get(table.list_name, ()))
+    return network
+
+
+def weather_of(network: Any, year: int) -> tuple[pd.DataFrame, pd.DataFrame]:
+    """Return the available shares of the generators, and the demand of the loads."""
+    draw = np.random.default_rng(year)
+    shares = network.generators_t.p_max_pu
+    steps = int(draw.integers(-15, 16)) * len(shares) // 365
+    shifted = np.roll(shares.to_numpy(), steps, axis=0) * draw.uniform(0.9, 1.1, shares.shape[1])
+    return pd.DataFrame(
+        shifted.clip(max=shares.max().to_numpy()), shares.index, shares.columns
+    ), network.loads_t.p_set * draw.uniform(0.97, 1.03)
+
+
+def by_pypsa(network: Any, years: int, method: str) -> None:
+    weather = {f"year {year}": weather_of(network, year) for year in range(years)}
+    network.set_scenarios(dict.fromkeys(weather, 1 / years))
+    for name, (shares, demand_mw) in weather.items():
+        for frame, values in ((network.generators_t.p_max_pu, shares), (network.loads_t.p_set, demand_mw)):
+            frame.loc[:, [(name, column) for column in values]] = values.to_numpy()
+    began_s = time.process_time()
+    cost = optimized(network, method)
+    print(f"PyPSA, {method}, {years} years: cost {cost:,.0f}, {time.process_time() - began_s:.1f} s of CPU")
+
+
+def by_cuts(network: Any, years: int, workers: int) -> None:
+    """The files have the power of each MW for a candidate, and otherwise the whole power."""
+    began_s = time.process_time()
+    study = ga.Study(network, extendable=True)
+    reading_s = time.process_time() - began_s
+    sizes_mw = network.generators.p_nom.mask(network.generators.p_nom_extendable, 1.0)
+    with TemporaryDirectory() as folder:
+        weather = {}
+        for year in range(years):
+            shares, demand_mw = weather_of(network, year)
+            tables = {
+                "available": shares * sizes_mw[shares.columns],
+                "demand": demand_mw.T.groupby(network.loads.bus).sum().T,
+            }
+            weather[f"year {year:02}"] = entries = []
+            for element, table in tables.items():
+                file = Path(folder) / f"{element}-{year}.csv"
+                table.tz_localize("UTC").to_csv(file, index_label="time")
+                entries += (
+                    {"file": file, "element": element, "id": name, "column": name, "unit": "MW"} for name in table
+                )
+        began_s = time.process_time() - reading_s
+        wall_s = time.monotonic() - reading_s
+        sizing = study.size(weather=weather, workers=workers)
+    print(
+        {
+            name: round(size)
+            for name, size in (sizing.candidates["size"] - sizing.candidates["existing"]).items()
+            if size
+        }
+    )
+    cpu = f"{time.process_time() - began_s:.1f} s of CPU, " * (workers == 1)
+    course = f"{len(sizing.sizes)} candidates, {sizing.rounds.index[-1]} rounds, gap {sizing.gap:.1e}"
+    times = f"{cpu}{time.monotonic() - wall_s:.1f} s"
+    print(f"cuts, {years} years, {workers} workers: cost {sizing.total_cost:,.0f}, {course}, {times}")
+
+
+def main() -> None:
+    """Run one part."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("part", choices=["examples", "pypsa", "cuts"])
+    parser.add_argument("files", type=Path, nargs="+")
+    parser.add_argument("--years", type=int, default=5)
+    parser.add_argument("--workers", type=int, default=1)
+    parser.add_argument("--step", type=int, default=12)
+    parser.add_argument("--method", choices=["simplex", "ipm"], default="ipm")
+    parser.add_argument("--all", action="store_true")
+    arguments = parser.parse_args()
+    logging.disable(logging.WARNING)
+    warnings.simplefilter("ignore")
+    if arguments.part == "examples":
+        print("| Network | PyPSA | GridAccord | Difference |\n|---|---|---|---|")
+        raise SystemExit(not all([compare(path.stem, load_network(path)) for path in arguments.files]))  # noqa: C419
+    network = italy(arguments.files[0], arguments.step, with_all=arguments.all)
+    if arguments.part == "pypsa":
+        by_pypsa(network, arguments.years, arguments.method)
+    else:
+        by_cuts(network, arguments.years, arguments.workers)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,211 @@
+"""The `candidates` of a scenario: entries like those of `changes`, whose size a study chooses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from math import fsum, inf
+from typing import Annotated, Any
+
+import numpy as np
+from pydantic import Field, model_validator
+
+from gridaccord.inputs.series_files.keys import SeriesFile
+from gridaccord.inputs.variants.cases import with_changes
+from gridaccord.inputs.variants.elements import original_of
+from gridaccord.inputs.variants.keys import Amount, Change
+from gridaccord.inputs.variants.links import directions_of, whole_link
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
+from topology.composites import circuits_named
+from topology.errors import GridError
+from topology.expansion import Candidate, Expansion
+from topology.grid import Case
+
+KEY = "candidates"
+_SIZE_KEYS = {
+    "line": ("rating_mw",),
+    "link": ("max_mw",),
+    "unit": ("max_mw",),
+    "store": ("discharge_mw", "charge_mw", "max_mwh"),
+}
+"""These keys are in proportion to the size, which is the first of them."""
+_IN_PROPORTION = {
+    "unit": ("available", "must_take"),
+    "link": ("link_min", "link_max"),
+    "line": ("rating", "reverse_rating"),
+    "store": ("charge_mw", "discharge_mw", "min_mwh", "max_mwh"),
+    "energy": ("min_mwh", "max_mwh"),
+}
+"""The series that follow the size of each kind of candidate."""
+_OWN_KEYS = ("yearly_cost_per_mw", "least_mw", "module_mw")
+_BYPASSED_PER_RATING = 1000
+"""The search takes a line out of the grid by cancelling its flow. That flow can be far beyond the line's rating."""
+_ROUNDING_SHARE = 1e-6
+
+
+class CandidateEntry(Change):
+    """Adds or enlarges an element. The entry describes its largest size: `max_mw`, `rating_mw` or `discharge_mw`."""
+
+    yearly_cost_per_mw: Annotated[float, Field(ge=0, allow_inf_nan=False)]
+    """The annuity and upkeep of each new MW. For a store, it includes the capacity that comes with a MW."""
+    least_mw: Amount | None = None
+    """The smallest size. Without this key, a new element need not be built, and another keeps its size."""
+    module_mw: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
+    """Builds only whole modules of this size."""
+
+    @model_validator(mode="after")
+    def _states_its_largest_size(self) -> CandidateEntry:
+        if self.remove or self.kind == "bus" or self.change == "store":
+            raise ValueError(
+                "a candidate adds a line, link, unit or store, or changes the size of one of the first three"
+            )
+        keys = _SIZE_KEYS[self.kind]
+        if any(key not in self.values for key in keys) or self.largest_mw <= 0:
+            raise ValueError(f"give the largest size of this {self.kind}, above 0: {', '.join(keys)}")
+        if self.change and (others := [key for key in self.values if key not in keys]):
+            raise ValueError(f"a candidate changes only a size; give {others[0]} under `changes`")
+        if self.initial_mwh is not None:
+            raise ValueError("a new store ends as it begins, and the study chooses that level; leave out initial_mwh")
+        if (self.least_mw or 0) > self.largest_mw:
+            raise ValueError(f"least_mw is above the largest size; lower it, or raise {keys[0]}")
+        return self
+
+    @property
+    def values(self) -> dict[str, Any]:
+        return {key: value for key, value in super().values.items() if key not in _OWN_KEYS}
+
+    @property
+    def largest_mw(self) -> float:
+        return float(self.values[_SIZE_KEYS[self.kind][0]])
+
+    def resized(self, size_mw: float) -> Change:
+        """Return the entry that gives the element another size. Without a size, it is removed."""
+        if not size_mw:
+            return Change(remove=self.kind, id=self.id)
+        values = {key: self.values[key] * size_mw / self.largest_mw for key in _SIZE_KEYS[self.kind]}
+        return Change(change=self.kind, id=self.id, **values)
+
+
+def check_not_extendable(case: Case, changes: Iterable[Change]) -> None:
+    """Raise ConfigurationError if an entry starts from a candidate of PyPSA, whose size differs between studies."""
+    kinds = {"energy": "store"}
+    parts = {
+        (kinds.get(candidate.kind, candidate.kind), part) for candidate in _of_case(case) for part in candidate.parts
+    }
+    for change in changes:
+        if (change.kind, change.original) in parts:
+            problem = f"{change.kind} {change.original} is extendable, so no entry can change or copy it"
+            raise ConfigurationError(f"extendable: {problem}; do that in the PyPSA network")
+
+
+def at_extendable_sizes(case: Case, series: Sequence[SeriesFile]) -> list[SeriesFile]:
+    """Return the entries for the sizes in this case. A file gives the limits of PyPSA's candidates for each MW."""
+    sizes = {
+        (quantity, part): candidate.size
+        for candidate in _of_case(case)
+        for quantity in _IN_PROPORTION[candidate.kind]
+        for part in candidate.parts
+    }
+    return [
+        entry.model_copy(update={"scale": entry.scale * sizes.get((entry.element, entry.id or ""), 1.0)})
+        for entry in series
+    ]
+
+
+def check_series_per_mw(case: Case, series: Sequence[SeriesFile]) -> None:
+    """Raise ConfigurationError if a file has the whole power of a candidate of PyPSA, instead of that of each MW."""
+    sizes_mw = {part: candidate.size for candidate in _of_case(case) for part in candidate.parts}
+    for entry in series:
+        values_mw = case.table.columns.get((entry.element, entry.id or ""))
+        is_power = entry.element in (*_IN_PROPORTION["unit"], *_IN_PROPORTION["link"], *_IN_PROPORTION["line"])
+        if is_power and values_mw is not None and np.nanmax(np.abs(values_mw)) > 2 * sizes_mw.get(entry.id or "", inf):
+            problem = f"{entry.id} is extendable, so its `{entry.element}` is for each MW of its size, but exceeds 2"
+            raise ConfigurationError(f"{entry.file}: {problem}; give shares, or divide by its size with `scale`")
+
+
+def _of_case(case: Case) -> tuple[Candidate, ...]:
+    return case.expansion.candidates if case.expansion else ()
+
+
+def with_new_elements(case: Case, entries: Mapping[int, CandidateEntry]) -> Case:
+    """Return the case with the elements that these entries add, at their largest sizes. Raises GridError.
+
+    A new store is cyclic, so that its first energy is no gift. A new line has no limit of its angle.
+    """
+    added = {number: entry for number, entry in entries.items() if entry.add}
+    if not added:
+        return case
+    changes = {number: Change(**entry.model_dump(exclude=set(_OWN_KEYS))) for number, entry in added.items()}
+    case = with_changes(case, changes, KEY)
+    new = {(entry.kind, entry.id) for entry in added.values()}
+    stores = tuple(store._replace(cyclic=True) if ("store", store.id) in new else store for store in case.stores)
+    branches = tuple(
+        replace(line, angle_min_deg=None, angle_max_deg=None) if ("line", line.circuit_of or line.id) in new else line
+        for line in case.grid.branches
+    )
+    return replace(case, stores=stores, grid=replace(case.grid, branches=branches))
+
+
+def with_sizes(case: Case, entries: Mapping[int, CandidateEntry], sizes: Mapping[str, float] | None) -> Case:
+    """Return a case `with_new_elements` at these sizes, or for a search. Raises ConfigurationError, GridError."""
+    expansion = case.expansion or Expansion()
+    candidates = {candidate.id: candidate for candidate in expansion.candidates}
+    resized = {}
+    for number, entry in entries.items():
+        if entry.id in candidates:
+            raise ConfigurationError(f"{KEY}[{number}]: two candidates have the id {entry.id}; give another id")
+        try:
+            candidate = _candidate(case, entry)
+        except GridError as error:
+            raise GridError(f"{KEY}[{number}]", "", error.problem, error.remedy) from None
+        size_mw = candidate.size if sizes is None else sizes.get(entry.id, candidate.existing)
+        candidates[entry.id] = candidate._replace(size=size_mw)
+        if size_mw != (entry.largest_mw if entry.add else candidate.existing):
+            resized[number] = entry.resized(size_mw)
+    for name in sizes or ():
+        if name not in candidates:
+            remedy = suggestion(name, candidates) if candidates else "; add `candidates` or `extendable`"
+            raise ConfigurationError(f"sizes: there is no candidate {name}{remedy}")
+    if not entries:
+        return case
+    return replace(with_changes(case, resized, KEY), expansion=expansion._replace(candidates=(*candidates.values(),)))
+
+
+def _candidate(case: Case, entry: CandidateEntry) -> Candidate:
+    """Return the candidate with the size that it has in the case of a search. Raises GridError."""
+    grid = case.grid
+    parts = (entry.id,)
+    existing_mw = 0.0
+    if entry.kind == "line":
+        circuits = circuits_named(grid, entry.id) or [original_of(grid.branches, entry)]
+        lines = [line for line in circuits if line and line.in_service]
+        existing_mw = fsum(line.ratings.normal_mw or 0.0 for line in lines)
+    elif entry.kind == "link":
+        if entry.change:
+            original_of(grid.links, entry)
+        parts = tuple(link.id for link in directions_of(grid, entry.id))
+        existing_mw = whole_link(grid, entry.id).max_mw
+    elif entry.change and (unit := original_of(grid.resources, entry)):
+        existing_mw = unit.max_mw
+    if entry.add:
+        existing_mw = 0.0
+    elif not 0 < existing_mw <= entry.largest_mw * (1 + _ROUNDING_SHARE):
+        problem = f"{entry.kind} {entry.id} has {f'{existing_mw:,g} MW' if existing_mw > 0 else 'no size'} already"
+        raise GridError("", "", problem, f"give a higher {_SIZE_KEYS[entry.kind][0]}, or add a new {entry.kind}")
+    least_mw = max(entry.least_mw or 0.0, existing_mw)
+    is_optional = entry.add == "line" and not least_mw
+    assert entry.kind != "bus"
+    return Candidate(
+        entry.id,
+        entry.kind,
+        parts,
+        size=entry.largest_mw * (_BYPASSED_PER_RATING if is_optional else 1),
+        existing=existing_mw,
+        least=least_mw,
+        most=max(entry.largest_mw, least_mw),
+        cost=entry.yearly_cost_per_mw,
+        module=entry.module_mw or 0.0,
+        module_base=existing_mw,
+        is_optional=is_optional,
+    )

@@ -1,0 +1,59 @@
+"""Keeps the rounds of a search in a file, one JSON line each. The first line says what the rounds were made from."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from coordinator.ledger.storage.files import replace_file
+from gridaccord.studies.sizing.master import Round
+from gridaccord.studies.sizing.year import Cut
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.json_text import json_text
+from gridaccord_base.release import VERSION
+
+_FILE = "rounds.jsonl"
+
+
+class Journal:
+    """`rounds` are those of an earlier search. Raises FileExistsError, ConfigurationError."""
+
+    def __init__(self, folder: Path, made_from: Mapping[str, Any], *, resume: bool) -> None:
+        self._file = folder / _FILE
+        self.rounds: list[Round] = []
+        made_from = json.loads(json_text({**made_from, "release": VERSION}))
+        if any(folder.iterdir()) and not resume:
+            raise FileExistsError(f"{folder}: not empty; give a new folder, or --resume to continue its search")
+        if not self._file.is_file():
+            if any(not path.name.lstrip(".").startswith(_FILE) for path in folder.iterdir()):
+                raise ConfigurationError(f"{folder}: this folder has no search for sizes; give a new folder")
+            replace_file(self._file, json_text(made_from).encode() + b"\n")
+        # A kill may have cut off the last line.
+        content = self._file.read_bytes().rpartition(b"\n")[0]
+        try:
+            stored, *rounds = map(json.loads, content.split(b"\n"))
+            changed = sorted(key for key in {*stored, *made_from} if stored.get(key) != made_from.get(key))
+            self.rounds = [*map(_round, rounds)]
+        except (ValueError, TypeError, AttributeError, KeyError):
+            raise ConfigurationError(f"{self._file}: the file is damaged; begin again in a new folder") from None
+        if changed:
+            problem = f"its search was made with other inputs ({', '.join(changed)})"
+            raise ConfigurationError(f"{folder}: {problem}; restore them, or give a new folder")
+        replace_file(self._file, content + b"\n")
+
+    def keep(self, tried: Round) -> None:
+        cuts = {str(year): cut._asdict() for year, cut in tried.cuts.items()}
+        with self._file.open("ab") as stream:
+            stream.write(json_text({"variables": tried.variables, "cuts": cuts}).encode() + b"\n")
+
+
+def _round(record: Mapping[str, Any]) -> Round:
+    cuts = {
+        int(year): Cut(**cut | {key: np.array(cut[key], np.float64) for key in ("slopes", "used")})
+        for year, cut in record["cuts"].items()
+    }
+    return Round(np.array(record["variables"], np.float64), cuts)

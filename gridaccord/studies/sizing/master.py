@@ -1,0 +1,226 @@
+"""The master program of the Benders decomposition. It has a variable for each size, switch and year:
+
+    minimize  cost @ (sizes - existing sizes) + sum of weight * operating cost of the year
+    cuts      operating cost of a year >= cost in a round + slopes @ (sizes - sizes in that round)
+    limits    lowest <= weights @ sizes <= highest;  size <= largest size * switch
+
+Its optimum is a lower bound of the total cost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+from scipy.optimize import nnls
+
+from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.linear_program import LinearProgram
+from gridaccord.studies.sizing.year import Cut
+from gridaccord_base.errors import ConfigurationError
+from topology.arrays import BoolArray, FloatArray
+from topology.expansion import Expansion
+
+_MONEY_UNITS = 1000
+"""The solver counts money so that the total cost is about this large."""
+_ROUNDING = 1e-9
+_NODES = 1_000_000
+_OF_FREE_SIZE = 1e-3
+"""A size without a cost is as easy to move as one with this share of the usual cost."""
+_OF_YEARS = 0.03
+"""The weight of the years' costs in a distance. It is small, but `_shortest` needs one for each variable."""
+
+
+class Round(NamedTuple):
+    """The sizes and switches that were tried, and the cut of each year that has tried them, by its number."""
+
+    variables: FloatArray
+    cuts: Mapping[int, Cut]
+
+
+class Optimum(NamedTuple):
+    """No sizes cost less than the `bound`. The `incomes` of each MW follow from the duals of the cuts."""
+
+    variables: FloatArray
+    bound: float
+    incomes: FloatArray
+
+
+class Variables:
+    """The sizes of the candidates, and then the switches of the optional lines. Raises ConfigurationError."""
+
+    def __init__(self, expansion: Expansion, costs: Sequence[float]) -> None:
+        """`costs` are those of each MW or MWh in the studied period."""
+        candidates = expansion.candidates
+        optional = [number for number, candidate in enumerate(candidates) if candidate.is_optional]
+        zeros = np.zeros(len(optional))
+        self.cost = np.append(costs, zeros)
+        self.existing = np.append([candidate.existing for candidate in candidates], zeros)
+        self.module = np.append([candidate.module for candidate in candidates], zeros + 1)
+        self.is_whole = self.module > 0
+        self.base = np.append([candidate.module_base for candidate in candidates], zeros)
+        low = np.append([candidate.least for candidate in candidates], zeros)
+        high = np.append([candidate.most for candidate in candidates], zeros + 1)
+        self.low = np.where(self.is_whole, self._size(np.ceil(self._modules(low) - _ROUNDING)), low)
+        self.high = np.where(self.is_whole, self._size(np.floor(self._modules(high) + _ROUNDING)), high)
+        for number in np.flatnonzero(self.low > self.high).tolist():
+            problem = f"no size{' of whole modules' * bool(self.module[number])} lies between its limits"
+            raise ConfigurationError(f"candidate {candidates[number].id}: {problem}; widen them")
+        usual_cost = np.median(np.abs(self.cost[self.cost != 0])) if self.cost.any() else 1.0
+        self.money = np.where(self.cost == 0, _OF_FREE_SIZE * usual_cost, np.abs(self.cost))
+        """Distances count in money. A switch counts as much as its line at the largest size."""
+        self.money[len(candidates) :] = self.money[optional] * np.maximum(self.high[optional], 1)
+        rows = []
+        for limit in expansion.limits:
+            weights = np.append([limit.weights.get(candidate.id, 0.0) for candidate in candidates], zeros)
+            rows += (np.append(weights, limit.highest), -np.append(weights, limit.lowest))
+        for switch, number in enumerate(optional, len(candidates)):
+            rows.append(np.zeros(len(low) + 1))
+            rows[-1][[number, switch]] = 1, -self.high[number]
+        table = np.array([row for row in rows if np.isfinite(row[-1]) and row[:-1].any()]).reshape(-1, len(low) + 1)
+        self.limits = table[:, :-1]
+        self.sides = table[:, -1]
+        """limits @ variables <= sides"""
+        self.limit_names = [limit.name for limit in expansion.limits]
+
+    def _modules(self, variables: FloatArray) -> FloatArray:
+        return np.asarray((variables - self.base) / np.where(self.is_whole, self.module, 1))
+
+    def _size(self, modules: FloatArray) -> FloatArray:
+        return np.asarray(self.base + self.module * modules)
+
+    def rounded(self, variables: FloatArray) -> FloatArray:
+        """Return the nearest whole modules."""
+        return np.where(self.is_whole, self._size(self._modules(variables).round()), variables)
+
+    def trimmed(self, tried: Round) -> FloatArray:
+        """Return the variables without the new capacity that is free and unused. The search leaves it to chance."""
+        used = np.max([self.low, self.existing, *(cut.used for cut in tried.cuts.values())], axis=0)
+        trimmed = np.where((self.cost == 0) & ~self.is_whole, np.minimum(used, tried.variables), tried.variables)
+        return trimmed if self.allows(trimmed, whole=True) else tried.variables
+
+    def allows(self, variables: FloatArray, *, whole: bool) -> bool:
+        leeway = 1e-7 * (np.abs(self.limits) @ np.abs(variables) + 1)
+        has_modules = not whole or np.array_equal(self.rounded(variables), variables)
+        return has_modules and bool((self.limits @ variables <= self.sides + leeway).all())
+
+
+class Master:
+    """The cuts of the years that have `weights`. Its programs count from a `centre`, which keeps the numbers small."""
+
+    def __init__(self, variables: Variables, weights: Mapping[int, float]) -> None:
+        self.variables = variables
+        self.weights = weights
+        self._weights = np.array([*weights.values()])
+        self._places: list[int] = []
+        self._slopes: list[FloatArray] = []
+        self._offsets: list[float] = []
+
+    def add(self, tried: Round) -> None:
+        for place, year in enumerate(self.weights):
+            if cut := tried.cuts.get(year):
+                self._places.append(place)
+                self._slopes.append(cut.slopes)
+                self._offsets.append(cut.cost - float(cut.slopes @ tried.variables))
+
+    def total_cost(self, tried: Round) -> float:
+        investment = self.variables.cost @ (tried.variables - self.variables.existing)
+        return float(investment + sum(weight * tried.cuts[year].cost for year, weight in self.weights.items()))
+
+    def scale(self, tried: Round) -> float:
+        """Return the money of which a gap is a share. Savings on retired capacity may cancel the other costs."""
+        moved = np.abs(self.variables.cost) @ np.abs(tried.variables - self.variables.existing)
+        return max(abs(self.total_cost(tried)), 0.01 * float(moved), 1e-6)
+
+    def optimum(self, centre: Round, *, whole: bool = False, is_held: BoolArray | None = None) -> Optimum:
+        """Minimize, with the variables that `is_held` as in the centre. Raises ConfigurationError, SolverError."""
+        variables = self.variables
+        money = self.scale(centre) / _MONEY_UNITS
+        origin = np.where(variables.is_whole & whole, variables.rounded(centre.variables), centre.variables)
+        step = np.where(variables.is_whole & whole, variables.module, money / variables.money)
+        matrix, sides, at_origin = self._rows(origin)
+        matrix *= np.append(step, money / self._weights)
+        norms = np.abs(matrix).max(axis=1)
+        # A steep cut would otherwise lose the entry of its year.
+        norms[: len(self._places)] = np.sqrt(norms[: len(self._places)] * money)
+        low, high = (
+            np.where(False if is_held is None else is_held, 0, (end - origin) / step)
+            for end in (variables.low, variables.high)
+        )
+        free = np.full(len(self._weights), np.inf)
+        program = LinearProgram(
+            np.append(variables.cost * step / money, np.ones(len(free))),
+            sp.csc_matrix(matrix / norms[:, None]),
+            np.full(len(sides), -np.inf),
+            sides / norms,
+            np.append(low, -free),
+            np.append(high, free),
+        )
+        try:
+            solution = program.solve()
+        except InfeasibleError:
+            raise self._conflict() from None
+        shares = -solution.duals / norms * money
+        incomes = -shares[: len(self._places)] @ np.array(self._slopes)
+        bound = solution.objective
+        if whole:
+            if (searched := program.search(np.flatnonzero(variables.is_whole), _NODES, 0.0)) is None:
+                raise self._conflict()
+            solution, bound = searched
+        chosen = self._within_bounds(origin + step * solution.columns[: len(step)])
+        return Optimum(variables.rounded(chosen) if whole else chosen, at_origin + bound * money, incomes)
+
+    def nearest(self, origin: FloatArray, level: float, is_free: BoolArray) -> FloatArray | None:
+        """Return the nearest variables whose cost by all cuts is at most `level`, or None if none are found."""
+        variables = self.variables
+        matrix, sides, at_origin = self._rows(origin)
+        years = len(self._weights)
+        each = np.eye(len(origin), len(origin) + years)[is_free]
+        matrix = np.vstack([matrix, np.append(variables.cost, self._weights), each, -each])
+        room = (variables.high - origin)[is_free], (origin - variables.low)[is_free]
+        sides = np.concatenate([sides, [level - at_origin], *room])
+        step = np.append(is_free / variables.money, 1 / (_OF_YEARS * self._weights))
+        move = _shortest(matrix * step, sides, max(abs(level - at_origin), _ROUNDING * abs(level), _ROUNDING))
+        return None if move is None else self._within_bounds(origin + (move * step)[: len(origin)])
+
+    def _rows(self, origin: FloatArray) -> tuple[FloatArray, FloatArray, float]:
+        """Return the rows matrix @ change <= sides for the variables and the years, and the cost without a change."""
+        variables = self.variables
+        slopes = np.array(self._slopes)
+        values = slopes @ origin + self._offsets
+        of_years = np.full(len(self._weights), -np.inf)
+        np.maximum.at(of_years, self._places, values)
+        cuts = np.hstack([slopes, -np.eye(len(of_years))[self._places]])
+        limits = np.hstack([variables.limits, np.zeros((len(variables.sides), len(of_years)))])
+        sides = np.append(of_years[self._places] - values, variables.sides - variables.limits @ origin)
+        at_origin = variables.cost @ (origin - variables.existing) + self._weights @ of_years
+        return np.vstack([cuts, limits]), sides, float(at_origin)
+
+    def _within_bounds(self, chosen: FloatArray) -> FloatArray:
+        """Move a value onto its bound if only rounding keeps it away."""
+        variables = self.variables
+        noise = _ROUNDING * (variables.money @ np.abs(chosen)) / variables.money
+        chosen = np.where(chosen > variables.high - noise, variables.high, chosen)
+        return np.where(chosen < variables.low + noise, variables.low, chosen)
+
+    def _conflict(self) -> Exception:
+        if names := ", ".join(self.variables.limit_names):
+            return ConfigurationError(f"no sizes keep the limits on expansion ({names}); widen one, or the bounds")
+        return SolverError("the master program found no sizes; give the candidates narrower bounds")
+
+
+def _shortest(matrix: FloatArray, sides: FloatArray, length: float) -> FloatArray | None:
+    """Return the shortest x with matrix @ x <= sides, which should be of about this `length`, or None.
+
+    This is the least distance programming of Lawson and Hanson (Solving Least Squares Problems, chapter 23).
+    """
+    table = -np.vstack([matrix.T, sides / length])[:, matrix.any(axis=1)]
+    table /= np.linalg.norm(table, axis=0)
+    wanted = np.eye(len(table))[-1]
+    try:
+        residual = table @ nnls(table, wanted, maxiter=50 * len(sides))[0] - wanted
+    except RuntimeError:
+        return None
+    return -residual[:-1] / residual[-1] * length if residual[-1] < -1e-13 else None

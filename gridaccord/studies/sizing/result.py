@@ -1,0 +1,176 @@
+"""The chosen sizes, with their costs and incomes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from math import isclose
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies import codes
+from gridaccord.studies.merging import merged
+from gridaccord.studies.sizing.inputs import Inputs
+from gridaccord.studies.sizing.master import Variables
+from gridaccord.studies.sizing.search import Outcome
+from gridaccord.studies.sizing.year import YearFacts
+from gridaccord_base.diagnostics import Diagnostic, records
+from topology.budgets import without_budgets
+
+_DIGITS = 6
+"""A market counts whole watts."""
+_LEAST_MWH = 0.005
+_LEAP_DAY_SHARE = 0.006
+
+
+@dataclass(frozen=True, eq=False)
+class Sizing:
+    """The sizes with the least expected cost. Money is for the studied period, as the years' weighted mean."""
+
+    name: str
+    currency: str
+    hours: float
+    """The weighted length of the studied period."""
+    sizes: dict[str, float]
+    """The size of each candidate in MW, or in MWh for a `Store` of PyPSA. A scenario takes them as its key `sizes`."""
+    total_cost: float
+    """`operating_cost` and `investment_cost` together. For a PyPSA network, this is `n.objective`."""
+    gap: float
+    """No sizes are cheaper by more than this share of the total cost."""
+    lower_bound: float = field(repr=False)
+    operating_cost: float = field(repr=False)
+    """It includes the value of shed demand."""
+    investment_cost: float = field(repr=False)
+    """The cost of all capacity beyond the existing sizes, less that of retired capacity."""
+    candidates: pd.DataFrame = field(repr=False)
+    """By id: `kind`, `unit`, `existing`, `size`, `cost_per_unit`, `income_per_unit`, and the `cost` and `income` of
+    the added size. An income is net of running costs, at the prices that support the optimum."""
+    years: pd.DataFrame = field(repr=False)
+    """The `weight`, `operating_cost` and `shed_mwh` of each weather year. Without weather, one year has no name."""
+    rounds: pd.DataFrame = field(repr=False)
+    """After each round of all years: the least `cost` so far, the `lower_bound` and the `gap`."""
+    scenario: Scenario = field(repr=False)
+    """The scenario with these `sizes`, for any later study."""
+    diagnostics: tuple[Diagnostic, ...] = field(repr=False)
+
+    def summary(self) -> dict[str, Any]:
+        """Return what `gridaccord study --json` prints."""
+        figures = (
+            "currency",
+            "hours",
+            "sizes",
+            "total_cost",
+            "gap",
+            "lower_bound",
+            "operating_cost",
+            "investment_cost",
+        )
+        return {
+            "study": self.name,
+            **{name: getattr(self, name) for name in figures},
+            "candidates": self.candidates.reset_index().to_dict("records"),
+            "years": self.years.to_dict("index"),
+            "rounds": self.rounds.astype(object).where(self.rounds.notna(), None).reset_index().to_dict("records"),
+            "diagnostics": records(self.diagnostics),
+        }
+
+
+def sizing_of(inputs: Inputs, facts: Sequence[YearFacts], variables: Variables, outcome: Outcome) -> Sizing:
+    scenario = inputs.scenario
+    candidates = inputs.expansion.candidates
+    count = len(candidates)
+    table = pd.DataFrame(
+        [(candidate.id, candidate.kind, candidate.unit, candidate.existing) for candidate in candidates],
+        columns=["id", "kind", "unit", "existing"],
+    ).set_index("id")
+    chosen = variables.trimmed(outcome.best)[:count]
+    table["size"] = chosen.round(_DIGITS) + 0.0
+    table["cost_per_unit"] = variables.cost[:count]
+    table["income_per_unit"] = outcome.incomes[:count] + 0.0
+    added = chosen - table["existing"]
+    table["cost"] = table["cost_per_unit"] * added
+    table["income"] = table["income_per_unit"] * added + 0.0
+    cuts = [outcome.best.cuts[number] for number in range(len(inputs.years))]
+    years = pd.DataFrame(
+        {
+            "weight": inputs.weights,
+            "operating_cost": [cut.cost for cut in cuts],
+            "shed_mwh": [cut.shed_mwh for cut in cuts],
+        },
+        pd.Index([year.name for year in inputs.years], name="weather_year"),
+    )
+    last = outcome.course[-1]
+    assert last.cost is not None and last.gap is not None, "a search ends with allowed sizes"  # noqa: PT018
+    hours = float(np.dot(inputs.weights, [year.hours for year in facts]))
+    penalty = float(np.dot(inputs.weights, [cut.penalty for cut in cuts]))
+    of_markets = {
+        f"weather year {year.name}": without_budgets(of_year.diagnostics, year.case)
+        for year, of_year in zip(inputs.years, facts, strict=True)
+    }
+    diagnostics = (
+        *_of_search(inputs, table, last.gap, penalty, abs(last.cost)),
+        *_of_model(inputs, facts, years, hours),
+        *merged(of_markets),
+        *scenario.devices.notes_on_defaults,
+    )
+    sizes = {str(name): float(size) for name, size in table["size"].items()}
+    return Sizing(
+        name=scenario.name,
+        currency=scenario.market.asset,
+        hours=hours,
+        sizes=sizes,
+        total_cost=last.cost,
+        gap=last.gap,
+        lower_bound=last.lower_bound,
+        operating_cost=float(years["weight"] @ years["operating_cost"]),
+        investment_cost=float(table["cost"].sum()),
+        candidates=table,
+        years=years,
+        rounds=pd.DataFrame(outcome.course).set_index("round").astype(float),
+        scenario=scenario.model_copy(update={"sizes": sizes}),
+        diagnostics=tuple(dict.fromkeys(diagnostics)),
+    )
+
+
+def _of_search(inputs: Inputs, table: pd.DataFrame, gap: float, penalty: float, cost: float) -> Iterator[Diagnostic]:
+    wanted = inputs.scenario.sizing_gap
+    if gap > wanted:
+        yield codes.SIZING_GAP(f"the search has stopped at a gap of {gap:.2g}, and misses {wanted:g}")
+    if penalty > wanted * cost:
+        problem = f"the cost has a penalty of {penalty:,.0f}, because even the best sizes break a limit"
+        yield codes.SIZES_BREAK_LIMIT(problem, remedy=codes.SIZES_BREAK_LIMIT.remedy)
+    would_grow = table["income_per_unit"] > table["cost_per_unit"]
+    capped = [
+        candidate.id
+        for candidate, size, pays in zip(inputs.expansion.candidates, table["size"], would_grow, strict=True)
+        if candidate.is_unbounded and pays and size > (1 - wanted) * candidate.most - candidate.module
+    ]
+    if capped:
+        problem = "[candidate has|candidates have] the size that only stands for no limit"
+        yield codes.SIZE_WITHOUT_LIMIT.counted(problem, capped, codes.SIZE_WITHOUT_LIMIT.remedy)
+
+
+def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame, hours: float) -> Iterator[Diagnostic]:
+    if lines := facts[0].meshed_lines:
+        problem = "[line keeps its|lines keep their] reactance at any size, although more circuits would lower it"
+        yield codes.FIXED_REACTANCE.counted(problem, lines)
+    if (shed_mwh := float(years["weight"] @ years["shed_mwh"])) >= _LEAST_MWH:
+        problem = f"the sizes leave {shed_mwh:,.2f} MWh of demand unserved, at the value of lost load"
+        yield codes.SIZES_SHED_DEMAND(problem, remedy=codes.SIZES_SHED_DEMAND.remedy)
+    lengths_h = [year.hours for year in facts]
+    if not isclose(min(lengths_h), max(lengths_h), rel_tol=_LEAP_DAY_SHARE):
+        problem = (
+            f"the weather years last from {min(lengths_h):,g} to {max(lengths_h):,g} h, but count by their weights"
+        )
+        yield codes.UNEQUAL_WEATHER_YEARS(problem, remedy=codes.UNEQUAL_WEATHER_YEARS.remedy)
+    shares = {cost_share(candidate.cost_hours, hours) for candidate in inputs.expansion.candidates}
+    for share in sorted(shares - {1.0}):
+        yield codes.SCALED_PERIOD(f"the {hours:,g} studied hours bear {share:.4g} of the candidates' stated costs")
+
+
+def cost_share(cost_hours: float, hours: float) -> float:
+    """Return the share of a cost that the studied hours bear. 52 weeks and a leap year bear the cost of a year."""
+    return 1.0 if isclose(hours, cost_hours, rel_tol=_LEAP_DAY_SHARE) else hours / cost_hours

@@ -1,0 +1,62 @@
+"""The candidates of a case: elements whose size a study may choose. `gridaccord.studies.sizing` chooses them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Literal, NamedTuple
+
+Kind = Literal["unit", "link", "line", "store", "energy"]
+"""The size of a `store` is its power, and its capacity follows. That of an `energy` store is only its capacity."""
+ExtendableSizes = Mapping[str, float] | Literal["largest"] | None
+"""The sizes of PyPSA's extendable elements. One without an entry has its existing size. None makes no candidates."""
+
+
+class Candidate(NamedTuple):
+    """An element whose limits are in proportion to its size. Sizes are in MW, or in MWh for the kind `energy`.
+
+    `parts` has the ids in the case, such as both directions of a link. `size` is the size that they have there.
+    """
+
+    id: str
+    kind: Kind
+    parts: tuple[str, ...]
+    size: float
+    existing: float
+    least: float
+    most: float
+    cost: float
+    """The cost of each MW or MWh beyond the `existing` size."""
+    cost_hours: float = 8760.0
+    """The weighted hours that the `cost` pays for."""
+    module: float = 0.0
+    """If this is not 0, the size is `module_base` and a whole number of modules."""
+    module_base: float = 0.0
+    is_unbounded: bool = False
+    """True if `most` only stands for a missing or huge limit."""
+    has_targets: bool = False
+    """True for a store that must have given levels at some times, whatever its size is."""
+    is_optional: bool = False
+    """True for a new line that the grid lacks at the size 0. Any other line then still ties the angles of its ends."""
+
+    @property
+    def unit(self) -> str:
+        return "MWh" if self.kind == "energy" else "MW"
+
+
+class SizeLimit(NamedTuple):
+    """The constraint lowest <= sum of weight * size <= highest. `weights` is by the id of the candidate."""
+
+    name: str
+    weights: Mapping[str, float]
+    lowest: float
+    highest: float
+
+
+class Expansion(NamedTuple):
+    """The candidates of a case. The reader has given `extendable_sizes` to those of a PyPSA network."""
+
+    candidates: tuple[Candidate, ...] = ()
+    limits: tuple[SizeLimit, ...] = ()
+    extendable_sizes: ExtendableSizes = None
+    reread: Callable[..., Any] | None = None
+    """For a network in memory: returns its case with other `sizes`."""
