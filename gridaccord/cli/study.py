@@ -83,6 +83,7 @@ def study(
     from gridaccord.studies.parts.jobs import run_study
     from gridaccord.studies.study_folder.cost_errors import distance_text
     from gridaccord.studies.study_folder.folder import StudyFolder
+    from topology.labels import Labels
 
     say = progress_printer(quiet)
     started_s = time.monotonic()
@@ -147,7 +148,7 @@ def study(
             *remark_sections([diagnostic for diagnostic in diagnostics if diagnostic.is_note]),
             warned_section(warnings),
         ]
-        show_screen(sections, details=details, command=f"{report} --details")
+        show_screen(sections, details=details, command=f"{report} --details", named=Labels(source.case.grid).in_text)
     settings.strictness.check(diagnostics, folder)
 
 

@@ -11,6 +11,7 @@ import pandas as pd
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.pypsa_plan import with_plan_doubt
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.copies import SharedByCopies
 from gridaccord_base.errors import ConfigurationError
 from topology.graphs import Tables, attributes, edited_case, shown_buses, tables_of
 from topology.grid import Branch, Case, ControllableLink
@@ -21,7 +22,7 @@ ORIGIN = "study"
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class Origin:
+class Origin(SharedByCopies):
     """The scenario and the case of a graph, and what its nodes and edges held at first."""
 
     scenario: Scenario

@@ -228,7 +228,7 @@ class StudyResult:
 
         if (study := study or self._input) is None:
             raise ConfigurationError("a stored result has no grid; give `graph` its study, as `study=Study(...)`")
-        starts = self.lmp.index
+        starts: Any = self.lmp.index
         try:
             start = starts[interval] if isinstance(interval, int | np.integer) else pd.to_datetime(interval, utc=True)
             frames = {"price": self.prices, "lmp": self.lmp, "flow_mw": self.flows, "shadow_price": self.shadow_prices}

@@ -25,14 +25,14 @@ from topology.csv_folder.layout import (
 )
 from topology.csv_folder.misnamed import meant_column
 from topology.errors import GridError
-from topology.grid import BusData, Case, LoadModel, Measure, ReactiveCurve, TapChanger, UnitData
+from topology.grid import BusData, Case, LoadModel, Measure, ReactiveCurve, Station, TapChanger, UnitData, VoltageBand
 from topology.tables.numbers import CellError, NumberReader, meanings
 from topology.tables.table import Table, header_with, is_notes, read_table
 from topology.tables.text import Notation, keyword
 
 FLAGS = {"true": True, "1": True, "yes": True, "wahr": True, "false": False, "0": False, "no": False, "falsch": False}
 Choice = TypeVar("Choice", bound=str)
-_Record = TypeVar("_Record", BusData, UnitData, TapChanger, ReactiveCurve, LoadModel)
+_Record = TypeVar("_Record", BusData, UnitData, TapChanger, ReactiveCurve, LoadModel, Station, VoltageBand)
 
 
 def csv_files(folder: Path) -> dict[str, Path]:

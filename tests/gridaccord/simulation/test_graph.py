@@ -1,6 +1,7 @@
 """A result gives its grid as a networkx graph, and a study takes such a graph."""
 
 import pickle
+from copy import deepcopy
 
 import networkx as nx
 import pandas as pd
@@ -85,7 +86,7 @@ def test_an_interval_has_its_own_ratings_and_lines_in_service(tmp_path):
 )
 def test_a_round_trip_gives_the_same_result(name, keys):
     result = ga.example(name, **keys).simulate()
-    again = ga.Study(result.graph().copy()).simulate()
+    again = ga.Study(deepcopy(result.graph())).simulate()
     for frame in ("prices", "flows", "dispatch", "payments"):
         pd.testing.assert_frame_equal(getattr(again, frame), getattr(result, frame))
     assert again.warnings == result.warnings

@@ -9,6 +9,7 @@ import pytest
 
 import gridaccord as ga
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 
 pytestmark = [
     pytest.mark.slow,
@@ -109,6 +110,13 @@ def test_data_frames_give_stations_to_studies_and_runs(tmp_path):
     assert study.simulate(ac=True).ac.buses["voltage_pu"].min() == pytest.approx(town_voltage_pu(0.1, 0.2))
     run = ga.run(study.scenario, tmp_path / "run", in_process=True, ac=True)
     assert min(run.tables["ac_buses"]["voltage_pu"].to_pylist()) == pytest.approx(town_voltage_pu(0.1, 0.2), abs=1e-6)
+
+
+def test_a_market_with_voltages_says_that_it_lacks_a_station():
+    tables = two_towns()
+    tables["buses"]["area"] = "a"
+    result = ga.Study(tables, voltage=True).simulate()
+    assert raised("voltage-data-unmodelled", result.diagnostics).subjects == ("inverter",)
 
 
 def test_a_station_fails_with_its_link():
