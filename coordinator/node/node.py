@@ -45,6 +45,7 @@ from coordinator.node.api.clock_alerts import with_clock_alert
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.feeder_alerts import feeder_alerts, parent_alerts
 from coordinator.node.api.gateway_alerts import gateway_alerts
+from coordinator.node.api.gateway_readings import check_gateway_readings
 from coordinator.node.api.health import Health
 from coordinator.node.api.member_alerts import (
     AbsentPeers,
@@ -279,8 +280,11 @@ class Node:
                 self._refused_offers.append(RefusedOffers(chain.name, settings.organization))
                 host.followers.append(self._refused_offers[-1].follow)
             commitments = OwnTransactions(host, self._signer, self._validator, _READINGS_VALID_BLOCKS)
-            self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
             self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
+            check_caller = partial(check_gateway_readings, home, self._readers[genesis.chain_id])
+            self._intakes[genesis.chain_id] = BatchIntake(
+                settings.organization, host.batches, commitments, check_caller
+            )
             if chain.parent_nodes:
                 own_letters = self._readers[genesis.chain_id]
                 self._carriers[genesis.chain_id] = Carrier(
@@ -319,6 +323,7 @@ class Node:
         self._party_server: grpc.aio.Server | None = None
         self._page: WSGIServer | None = None
         self._unusable_files: list[Alert] = []
+        self._serving_since_s = runtime().monotonic_s()
         self.is_serving = False
         """True once `run` has opened the ledgers and listens."""
 
@@ -465,8 +470,10 @@ class Node:
         on_hubs = {hub.genesis.chain_id: OwnTransactions(hub, self._signer, self._validator) for hub in hubs}
         own_nodes = OwnNodeService(self._signer.public_key, on_hubs, self._gate.authenticate)
         server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler(), own_nodes.handler()))
-        server.add_generic_rpc_handlers((gateway_handler(self._home, self._gate), letters.handler()))
-        server.add_generic_rpc_handlers((self._own_mirror.handler(),))
+        gateways = gateway_handler(
+            self._home, self._gate, self._hosts, self._followed, self._readers, self._signer.public_key
+        )
+        server.add_generic_rpc_handlers((gateways, letters.handler(), self._own_mirror.handler()))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
@@ -484,6 +491,7 @@ class Node:
         }
         self._transport.start({**self._hosts, **mailboxes, CLOCK_CHANNEL: self._clock_check})
         self.is_serving = True
+        self._serving_since_s = runtime().monotonic_s()
         self._log.info("serving", listen=self._settings.listen, port=port, chains=len(self._hosts))
         return server
 
@@ -627,7 +635,7 @@ class Node:
             *self._member_alerts(now),
             *money_alerts(self._chains),
             *difference_alerts(self._interregional.differences),
-            *gateway_alerts(self._home.path, now),
+            *gateway_alerts(self._home.path, now, runtime().monotonic_s() - self._serving_since_s),
             *(self._mirror or self._own_mirror).alerts(),
             *self._meter_alerts(now),
             *self._feeder_alerts(),

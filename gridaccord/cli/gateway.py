@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -11,13 +12,11 @@ import typer
 
 from coordinator.ledger.storage.files import require_posix
 from coordinator.node.setup.credential_files import has_gateway_key
-from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log, log_all
 from gridaccord.ledgers.meter_keys import state_folder
-from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord.locking import locked_folder
 from gridaccord.operation.gateway.gateway import Gateway
-from gridaccord.operation.gateway.plan import ALERT, plan
+from gridaccord.operation.gateway.plan import ALERT, NoNode, plan
 from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.strictness import strictness_of
 from gridaccord.terminal import Accept, Strict, echo, show_diagnostics
@@ -46,10 +45,8 @@ def gateway(
     repeats: list[Diagnostic] = []
     settings = read_settings(config, GatewaySettings, warn=repeats.append)
     folder = config.parent
-    if not check:
-        _wait_for_ledger(Home(folder / settings.home), settings.chain)
     diagnostics = [*repeats]
-    lines = plan(settings, folder, is_start=not check, warn=diagnostics.append)
+    lines = plan(settings, folder, warn=diagnostics.append) if check else _plan_start(settings, folder)
     if check:
         has_gateway_key(folder / settings.home)  # A start would fail without the key.
         echo("\n".join(lines))
@@ -66,12 +63,14 @@ def gateway(
         asyncio.run(Gateway(settings, folder, state, log, has_new_keys=new_keys).run())
 
 
-def _wait_for_ledger(home: Home, chain: str) -> None:
-    """Give a node that starts for the first time a minute to create its ledger."""
-    ledger = home.chain_folder(chain) / LEDGER
-    if ledger.exists() or all(one.name != chain for one in home.settings.chains):
-        return
-    echo(f"{home.path}: waiting for the first start of the node", err=True)
+def _plan_start(settings: GatewaySettings, folder: Path) -> list[str]:
+    """Check the file for a start. Give a node that the gateway has never reached a minute to start."""
+    with suppress(NoNode):
+        return plan(settings, folder, is_start=True)
+    echo(f"{folder / settings.home}: waiting for the first start of the node", err=True)
     until_s = time.monotonic() + _NODE_START_S
-    while not ledger.exists() and time.monotonic() < until_s:
+    while time.monotonic() < until_s:
         time.sleep(1)
+        with suppress(NoNode):
+            return plan(settings, folder, is_start=True)
+    return plan(settings, folder, is_start=True)

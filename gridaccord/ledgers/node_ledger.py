@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
-from coordinator.consensus.header import decode_header
+from coordinator.consensus.header import Header, decode_header
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
 from coordinator.interval.chain.region.ceilings import MarketMeters
@@ -24,15 +24,20 @@ from gridaccord.ledgers.run_ledgers import LEDGER, is_region, open_view, reading
 from gridaccord_base.errors import ConfigurationError
 
 
+def check_validates(home: Home, chain: str) -> None:
+    """Raise ConfigurationError unless a node validates a chain."""
+    validated = [one.name for one in home.settings.chains]
+    if chain not in validated:
+        problem = f"the node does not validate the chain {chain}, so it has no readings"
+        raise ConfigurationError(f"{home.path}: {problem}; choose one of {', '.join(validated)}")
+
+
 class RegionLedger:
     """The ledger of a region that the node validates."""
 
     def __init__(self, home: Home, chain: str, *, needs_market: bool = True) -> None:
         """Raises ConfigurationError if the node does not validate this chain, or if it lacks a needed market."""
-        validated = [one.name for one in home.settings.chains]
-        if chain not in validated:
-            problem = f"the node does not validate the chain {chain}, so it has no readings"
-            raise ConfigurationError(f"{home.path}: {problem}; choose one of {', '.join(validated)}")
+        check_validates(home, chain)
         self._path = home.chain_folder(chain) / LEDGER
         if not self._path.exists():
             raise ConfigurationError(f"{self._path}: there is no ledger yet; start the node with `gridaccord serve`")
@@ -43,13 +48,13 @@ class RegionLedger:
     @property
     def parameters(self) -> Parameters:
         """The current parameters of market intervals."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             return RegionIntervals.of(view).parameters
 
     @property
     def limit_rules(self) -> LimitRules | None:
         """The current rules for the limits of connections, if the chain has any."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             return RegionIntervals.of(view).limit_rules
 
     def view(self) -> AbstractContextManager[View]:
@@ -58,41 +63,44 @@ class RegionLedger:
 
     def resources(self) -> Mapping[str, Resource]:
         """Return the region's resources by name."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             return RegionIntervals.of(view).resources()
 
     def metered_by(self, operator: str) -> list[str]:
         """Return the connections of suppliers' customers whose readings this participant delivers."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             return [meter for meter, supply in SupplyBooks.of(view).supplies() if supply.operator == operator]
 
     def devices(self, names: Collection[str]) -> dict[str, Device]:
         """Look up devices by name, and return the ones that are registered."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             return {name: device for name in names if (device := device_of(view, name))}
 
     def devices_of(self, owner: str) -> list[str]:
         """Return the names of an owner's devices."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             found = view.items(DEVICE)
             return [key[len(DEVICE) :].decode() for key, value in found if Device.decode(value).owner == owner]
 
     @property
     def height(self) -> int:
         """The height of the last block."""
-        with reading(self._path) as connection:
-            return int(connection.execute("SELECT max(height) FROM blocks").fetchone()[0])
+        return self.last_header().height
 
     def oldest_height(self) -> int:
         """Return the height of the first block that the node still has."""
         with reading(self._path) as connection:
             return first_height(connection)
 
-    def last_block_s(self) -> float:
-        """Return the time of the last block, or 0 if there is none."""
+    def last_header(self) -> Header:
+        """Return the header of the last block. Every ledger has that of genesis."""
         with reading(self._path) as connection:
             row = connection.execute("SELECT header FROM blocks ORDER BY height DESC LIMIT 1").fetchone()
-        return decode_header(row[0]).time_ms / 1000 if row else 0.0
+        return decode_header(row[0])
+
+    def last_block_s(self) -> float:
+        """Return the time of the last block."""
+        return self.last_header().time_ms / 1000
 
     @contextmanager
     def meters(self) -> Iterator[tuple[StoredReadings, MarketMeters]]:
@@ -102,7 +110,7 @@ class RegionLedger:
 
     def check_meter_names(self, names: Collection[str], organization: str) -> None:
         """Raise ConfigurationError unless an organization may register these meters."""
-        with open_view(self._path) as view:
+        with self.view() as view:
             books = RegionIntervals.of(view)
             try:
                 for name in names if self.has_market else ():
@@ -112,8 +120,7 @@ class RegionLedger:
 
     def final_readings(self, places: Collection[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
         """Look up readings by (device, interval start), and return the ones that are final."""
-        with reading(self._path) as connection:
-            stored = StoredReadings(connection)
+        with self.meters() as (stored, _):
             found = ((place, stored.between(place[0], place[1], place[1] + 1)) for place in places)
             return {place: readings[0] for place, readings in found if readings}
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 INJECTED, WITHDRAWN, FEEDER, CHECK = ".injected", ".withdrawn", ".feeder", ".check"
 _SIGNS = {INJECTED[1:]: 1, WITHDRAWN[1:]: -1}
 _ONLY = ""
+METER_OPERATOR = b"meter_operator/"
 
 
 def operator_key(connection: str, operator: str) -> bytes:
     """Return the key of the entry that lets a meter operator register the meters of a customer's connection."""
-    return b"meter_operator/" + connection.encode() + b"\0" + operator.encode()
+    return METER_OPERATOR + connection.encode() + b"\0" + operator.encode()
 
 
 def parse_register_name(device: str) -> tuple[str, str, int] | None:

@@ -14,12 +14,14 @@ clock_alerts     a clock that contradicts the peers or the ledgers
 batch_intake     receives meter readings from gateways
 recent_results   the results of the latest blocks, for followers
 queries          answers queries about a chain
+gateway_readings keeps a gateway with a key of its own from changing paid bills
 quorum_guard     refuses a change of seats or keys that would stop the chain
 submitting       queues the transactions of a call, and waits for their outcomes
 snapshots        sends a snapshot to a peer
 server           the methods of the API
 own_nodes        submits transactions for the organization's other nodes
-own_gateway      signs offers and plans for the organization's gateway
+excerpt          the part of a chain's state that a gateway needs
+own_gateway      serves the organization's gateway, and signs for it
 mirror           compares a mirror with its node
 own_mirror       serves and watches the node's mirror, and accepts the promoted mirrors of peers
 standby          stands in for a node whose PKCS#11 token is away

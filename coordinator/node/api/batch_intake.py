@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterable
+from collections.abc import AsyncIterable, Awaitable, Callable
 
 from cachetools import TTLCache
 
@@ -29,12 +29,17 @@ from protos.gridaccord.v1 import service_pb2 as pb
 _COMING_BYTES_MAX = 2 * BATCH_MAX
 _PART_S = 10.0
 _HELD_METERS_MAX, _HELD_S = 100_000, 86_400
+CheckCaller = Callable[[Identity, pb.ReadingsPart, bytes], Awaitable[None]]
 
 
 class BatchIntake:
     """Receives the batches of one chain. `organization` is the organization that runs this node."""
 
-    def __init__(self, organization: str, batches: Batches, own: OwnTransactions) -> None:
+    def __init__(
+        self, organization: str, batches: Batches, own: OwnTransactions, check_caller: CheckCaller | None = None
+    ) -> None:
+        """`check_caller` raises InvalidReadings for a batch that its caller may not send."""
+        self._check_caller = check_caller
         self._organization = organization
         self._batches = batches
         self._own = own
@@ -58,6 +63,8 @@ class BatchIntake:
         self._admit(caller, first.size)
         try:
             encoded = await _collect(first, rest)
+            if self._check_caller:
+                await self._check_caller(caller, first, encoded)
             digest = hashlib.sha256(encoded).digest()
             async with self._one:
                 if digest not in self._under_way:

@@ -1,7 +1,11 @@
-"""The file through which a gateway passes its alerts to its node. It also tells the node that the gateway runs."""
+"""The file through which a gateway passes its alerts to its node. It also tells the node that the gateway runs.
+
+The gateway keeps the file in its own folder, and sends its content to the node, which stores it in the same place.
+"""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,6 +17,8 @@ from gridaccord_base.stamps import Format
 from gridaccord_base.text import some_of
 
 ALERTS_FILE = "alerts.json"
+RECONNECT_S = 30
+"""A gateway needs less than this to connect again after a restart of its node."""
 _FORMAT = Format("gateway-alerts")
 _UNREADABLE = (OSError, ValueError, KeyError, TypeError, OverflowError)
 
@@ -29,6 +35,14 @@ def write_gateway_alerts(
     replace_file(folder / ALERTS_FILE, json_text(_FORMAT.stamped(content)).encode())
 
 
+def take_gateway_alerts(home: Path, chain: str, content: bytes) -> None:
+    """Store the file that a gateway has sent, unless both share the folder. Raises OSError."""
+    path = home / "gateway" / chain / ALERTS_FILE
+    if not path.exists() or path.read_bytes() != content:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(path, content)
+
+
 def left_running(folder: Path) -> list[str]:
     """Return the devices that the last gateway has left outside their safe states, as far as its file tells."""
     try:
@@ -37,17 +51,17 @@ def left_running(folder: Path) -> list[str]:
         return []
 
 
-def gateway_alerts(home: Path, now: datetime) -> Iterator[Alert]:
-    """Yield the alerts of all gateways that have run in a node's folder."""
+def gateway_alerts(home: Path, now: datetime, serving_s: float = math.inf) -> Iterator[Alert]:
+    """Yield the alerts of all gateways that have run for a node, which has itself been running for `serving_s`."""
     for path in sorted(home.glob(f"gateway/*/{ALERTS_FILE}")):
         try:
-            yield from _read(path, now)
+            yield from _read(path, now, serving_s)
         except _UNREADABLE:
             remedy = "run the gateway and the node with the same release and user"
             yield Alert(Kind.GATEWAY, f"the node cannot read {path}: {remedy}", path.parent.name)
 
 
-def _read(path: Path, now: datetime) -> Iterator[Alert]:
+def _read(path: Path, now: datetime, serving_s: float) -> Iterator[Alert]:
     content = _FORMAT.read_json(path)
     chain = path.parent.name
     is_stopped = content["valid_s"] is None
@@ -60,4 +74,6 @@ def _read(path: Path, now: datetime) -> Iterator[Alert]:
             retiring = f"set the safe state by hand and {retiring}"
         yield Alert(Kind.GATEWAY, f"{problem}: start `gridaccord gateway`, or {retiring}", chain)
     for alert in content["alerts"]:
+        if (alert["kind"], alert["subject"]) == (Kind.GATEWAY, "") and serving_s < RECONNECT_S:
+            continue  # The gateway was cut off because this node was off.
         yield Alert(Kind(alert["kind"]), str(alert["text"]), f"{chain}/{alert['subject']}".rstrip("/"))

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Signer
+from coordinator.interval.metering.sieve import columns_of
+from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.history import prove_leaf
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.registry import participant_of
@@ -54,6 +59,30 @@ class Queries(StoreThread[TransactionIndex]):
         if batch is None:
             raise NotFound(f"transaction {place} of block {height} has no stored readings")
         return batch.encode()
+
+    def read_until_s(self, devices: Sequence[str]) -> list[int]:
+        """Return the end of each device's last final reading, or 0."""
+        readings = self._now().readings
+        return [last.end_s if (last := readings.before(device, INT64_MAX)) else 0 for device in devices]
+
+    def readings_around(self, request: pb.ReadingsRequest) -> pb.ReadingsReply:
+        """Return the final readings that a `Sieve` needs to check new ones."""
+        stored = self._now().readings
+        around: dict[str, set[Reading]] = {}
+        searched: set[Reading] = set()
+        for device, start_s, register_wh in zip(request.devices, request.starts_s, request.registers_wh, strict=True):
+            last = stored.before(device, start_s)
+            known = around.setdefault(device, set())
+            known.update(filter(None, (last, stored.after(device, start_s))))
+            # A register that has stood still may catch up at once, so the sieve looks for the start of a standstill.
+            if last is not None and register_wh > last.register_wh and last not in searched:
+                searched.add(last)
+                earlier = stored.before(device, last.start_s)
+                while earlier is not None and earlier.register_wh == last.register_wh:
+                    known.add(earlier)
+                    earlier = stored.before(device, earlier.start_s)
+        by_device = (sorted(known, key=lambda reading: reading.start_s) for known in around.values())
+        return pb.ReadingsReply(columns=[column.encode() for readings in by_device for column in columns_of(readings)])
 
     def transaction(self, digest: bytes) -> pb.ReceiptProof:
         """Return the receipt of a final transaction with its proof. Raises NotFound."""

@@ -126,7 +126,7 @@ class LedgerService:
                 f"region {region} shows its data to its validators only, not to {organization}; ask one of them to add"
             )
             reason += f" {organization} to the `readers` of {region} in node.yaml"
-        elif not _has_key(host, caller):
+        elif not has_key(host, caller):
             reason = f"the key in the certificate of {caller.name} is not registered to {organization} in {region}"
             reason += "; renew the certificate"
         return reason
@@ -328,7 +328,7 @@ class LedgerService:
             self._final_s[final.block.header.chain_id, final.block.header.height] = runtime().monotonic_s()
 
 
-def _has_key(host: ChainHost, caller: Identity) -> bool:
+def has_key(host: ChainHost | FollowedChain, caller: Identity) -> bool:
     """Return whether the caller's key is registered to its organization on the chain.
 
     Without this check, the certificate authority could issue itself a certificate in any organization's name, and read
@@ -422,6 +422,7 @@ def ledger_handler(**behaviors: Callable[..., Any]) -> grpc.GenericRpcHandler:
     described = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name
     makers = {False: grpc.unary_unary_rpc_method_handler, True: grpc.unary_stream_rpc_method_handler}
     methods = {name: _method(name, call, makers[described[name].server_streaming]) for name, call in behaviors.items()}
+    methods |= {name + IN_PARTS: methods[name] for name in behaviors if name + IN_PARTS in described}
     return grpc.method_handlers_generic_handler(LEDGER_SERVICE, methods)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from copy import copy
@@ -12,18 +13,19 @@ from typing import Any, Self
 import grpc
 from google.protobuf.message import Message
 
-from coordinator.ledger.errors import Refusal
+from coordinator.ledger.errors import KeyFileError, Refusal
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import TOO_OLD
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES, REPLY_BYTES, TRANSACTIONS_BYTES, chunks_of
 from coordinator.node.network.keepalive import keepalive_options, proxy_option
 from coordinator.node.network.sockets import sockets
-from coordinator.node.setup.credential_files import Stamp, change_stamp, files_of, read_renewed
+from coordinator.node.setup.credential_files import Stamp, change_stamp, files_of, is_shared, read_renewed
 from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
 from coordinator.node.setup.home import PeerSettings
-from coordinator.node.setup.identity import ANY_NODE, Credentials, server_name
+from coordinator.node.setup.identity import ANY_NODE, Credentials, read_identity, server_name
 from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -136,15 +138,28 @@ class Client:
     ) -> pb.SubmitReply:
         """Send a batch, and return the outcome once its hash is in a final block. Raises CallFailed."""
         encoded = batch.encode()
+        signature = self._vouch(chain_id, encoded)
 
         async def parts() -> AsyncIterator[pb.ReadingsPart]:
             for offset in range(0, len(encoded), CHUNK_BYTES):
                 part = pb.ReadingsPart(data=encoded[offset : offset + CHUNK_BYTES])
                 if not offset:
                     part.chain_id, part.size = chain_id, len(encoded)
+                    part.signature = signature
                 yield part
 
         return await self.send_readings(parts(), deadline_s)
+
+    def _vouch(self, chain_id: bytes, encoded_batch: bytes) -> bytes:
+        """Sign a batch with the organization's key, if that is at hand and a gateway has the same certificate."""
+        key_file = self._credentials.key_file
+        if key_file is not None and key_file.parent.name == "tls":
+            home = key_file.parents[1]
+            with suppress(KeyFileError, PeerRefused, OSError):  # Only a correction needs this, and the node says so.
+                identity = read_identity(self._credentials.certificate, self._credentials.authority)
+                if identity.is_shared or is_shared(home, key_file.stem):
+                    return load_key(home / "keys" / "participant.key").sign(correction_bytes(chain_id, encoded_batch))
+        return b""
 
     async def send_readings(self, parts: AsyncIterator[pb.ReadingsPart], deadline_s: float) -> pb.SubmitReply:
         """Send a batch that is already divided into parts, and return the outcome. Raises CallFailed."""
@@ -224,6 +239,11 @@ class Client:
             is_invalid=is_invalid,
             refusal=Refusal.of_metadata(error.trailing_metadata()),
         )
+
+
+def correction_bytes(chain_id: bytes, encoded_batch: bytes) -> bytes:
+    """Return what an organization signs to show that a batch does not come from its gateway, and may correct bills."""
+    return b"gridaccord/service/v1/correction" + chain_id + hashlib.sha256(encoded_batch).digest()
 
 
 def client_of(peer: PeerSettings, trust: access.Trust) -> Client:

@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -28,11 +30,13 @@ from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
-from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, read_credentials
+from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, has_gateway_key, read_credentials
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from coordinator.node.setup.identity import ANY_NODE, authorities_for, server_name
 from coordinator.runtime import runtime
 from coordinator.settings.chains import Pace
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -56,6 +60,59 @@ _GATHER_S = 20.0
 _T = TypeVar("_T")
 
 
+class OwnNode:
+    """The machine that is an organization's node at present, as its gateway sees it.
+
+    `addresses` are those of the node and its mirror. Without them, it is the address in `node.yaml`. A gateway that
+    knows addresses also remembers the newest validator key, and so never returns to a machine that has been replaced.
+    """
+
+    def __init__(self, home: Home, addresses: Sequence[str] = ()) -> None:
+        self._home = home
+        self._may_move = bool(addresses)
+        self._public_key = b""
+        self.addresses = tuple(addresses) or (home.settings.listen,)
+        self.address = self.addresses[0]
+
+    @property
+    def name(self) -> str:
+        """The name that the node's certificate must have."""
+        return server_name(self._public_key) if self._public_key else ANY_NODE
+
+    def pin(self, public_key: bytes) -> None:
+        """Accept only a node with this validator key, or a later one, from now on."""
+        if self._may_move:
+            self._public_key = public_key
+
+    def try_next(self) -> None:
+        self.address = self.addresses[(self.addresses.index(self.address) + 1) % len(self.addresses)]
+
+    def client(self, address: str = "") -> Client:
+        """Return a new connection. No other member's node can answer in the node's place. Raises CallFailed."""
+        home = self._home
+        try:
+            own = (
+                read_credentials(home.path / GATEWAY_KEY) if has_gateway_key(home.path) else home.credentials("gateway")
+            )
+            authority = authorities_for(own.authority, home.settings.organization)
+        except (ConfigurationError, ValueError) as error:  # A renewal may be under way.
+            raise CallFailed(str(error)) from None
+        return Client(address or self.address, replace(own, authority=authority), self.name)
+
+    async def find_successor(self) -> bool:
+        """Move to another address, if the node there has the remembered key and a later one."""
+        for address in self.addresses if self._public_key else ():
+            if address != self.address:
+                with suppress(CallFailed):
+                    async with self.client(address) as client:
+                        status: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), 5.0)
+                    if status.public_key != self._public_key:
+                        self.address = address
+                        self._public_key = status.public_key
+                        return True
+        return False
+
+
 class NodeCalls:
     """Makes calls to the nodes of one chain, using the TLS certificate of an organization's gateway."""
 
@@ -67,6 +124,7 @@ class NodeCalls:
         *,
         node_signs: bool = False,
         seats_stay: bool = False,
+        own_node: OwnNode | None = None,
     ) -> None:
         """`blocks` gives up if no node sends a block for `standstill_s` seconds longer than the chain's pace allows.
 
@@ -84,7 +142,8 @@ class NodeCalls:
         if seats_stay:
             seated = {*self.genesis.validators.public_keys}
             peers = tuple(peer for peer in peers if peer.is_among(seated))
-        self._addresses = (opened.settings.listen, *(peer.address for peer in peers))
+        self.own_node = own_node or OwnNode(opened)
+        self._peer_addresses = tuple(peer.address for peer in peers)
         paces = {one.name: one.pace for one in (*opened.settings.chains, *opened.settings.follows)}
         self._stalled_s = paces.get(chain, Pace()).stalled_after_s
         self._silent_s = self._stalled_s + paces.get(chain, Pace()).rest_ms / 1000
@@ -247,7 +306,7 @@ class NodeCalls:
         if not self.node_signs:
             return sign_transaction(self._signer, self.genesis.chain_id, body)
         request = pb.SignRequest(chain_id=self.genesis.chain_id, transaction=body.encode())
-        async with Client(self._addresses[0], self._credentials) as own_node:
+        async with Client(self.own_node.address, self._credentials, self.own_node.name) as own_node:
             reply = await own_node.call("SignForGateway", request)
         envelope = Envelope(SignedType.TRANSACTION, request.transaction, reply.signature)
         return SignedTransaction(body, envelope, envelope.encode())
@@ -365,8 +424,10 @@ class NodeCalls:
 
     def _connected(self) -> Client:
         if self._client is None:
-            address = self._addresses[self._turn % len(self._addresses)]
-            self._client = Client(address, self._credentials)
+            if place := self._turn % (1 + len(self._peer_addresses)):
+                self._client = Client(self._peer_addresses[place - 1], self._credentials)
+            else:
+                self._client = Client(self.own_node.address, self._credentials, self.own_node.name)
         return self._client
 
     async def _next_node(self, client: Client) -> None:

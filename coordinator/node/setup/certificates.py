@@ -30,7 +30,7 @@ from coordinator.node.setup.authorities import (
     trust,
     trusted_in,
 )
-from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_key_of
+from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_key_of, is_shared
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import NODE, Home
 from coordinator.node.setup.identity import (
@@ -108,7 +108,7 @@ def store_credentials(home: Path, holder: str, credentials: Credentials) -> None
     """Write the key and certificate of `holder` (node, gateway or auditor) into a node's folder."""
     trust(home, x509.load_pem_x509_certificates(credentials.authority))
     folders = [home / "tls"]
-    if holder == GATEWAY_KEY.stem and (home / GATEWAY_KEY.parent).is_dir():
+    if is_shared(home, holder):
         folders.append(home / GATEWAY_KEY.parent)
         if not (home / GATEWAY_SECRET).exists():
             create_key(home / GATEWAY_SECRET)
@@ -155,7 +155,8 @@ def _issue_all(output: Path, home: Path, organization: str, now: datetime.dateti
     authority = authority_in(output)
     for holder, (key, roles) in HOLDERS.items():
         signer = load_ring(home / "keys" / f"{key}.key")
-        credentials = issue(authority, signer, certificate_name(organization, holder), organization, roles, now, days)
+        name = certificate_name(organization, holder)
+        credentials = issue(authority, signer, name, organization, roles, now, days, is_shared(home, holder))
         record_issued(output, organization, credentials.certificate)
         store_credentials(home, holder, credentials)
 
@@ -231,7 +232,8 @@ def request_all(home: Home) -> bytes:
     for holder, (key, roles) in HOLDERS.items():
         organization = home.settings.organization
         signer = load_ring(home.path / "keys" / f"{key}.key")
-        private, request = request_certificate(signer, certificate_name(organization, holder), organization, roles)
+        name = certificate_name(organization, holder)
+        private, request = request_certificate(signer, name, organization, roles, is_shared(home.path, holder))
         write_private(home.path / "tls" / f"{holder}.key.new", private)
         requests += [home.credentials(holder).certificate, request.public_bytes(Encoding.PEM)]
     return b"".join(requests)

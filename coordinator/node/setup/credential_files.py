@@ -31,6 +31,11 @@ def has_gateway_key(home: Path) -> bool:
     return folder.exists()
 
 
+def is_shared(home: Path, holder: str) -> bool:
+    """Return whether a certificate of this holder also goes to a gateway that has no key of the organization."""
+    return holder == GATEWAY_KEY.stem and (home / GATEWAY_KEY.parent).is_dir()
+
+
 def files_of(key_file: Path) -> tuple[Path, ...]:
     """Return the files of a key, of its certificate, and of the trusted authorities."""
     return key_file, key_file.with_suffix(".pem"), key_file.with_name("authority.pem")

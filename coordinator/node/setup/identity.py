@@ -8,6 +8,7 @@ identify the holder:
     URI  gridaccord:key:<hex>          the Ed25519 key, which is the consensus key if the holder is a validator
     URI  gridaccord:binding:<hex>      the "binding": the certificate's TLS key, signed with the Ed25519 key
     URI  gridaccord:succession:<hex>   one for each former key of a validator, which also keeps its DNS name
+    URI  gridaccord:shared:gateway     a gateway without the Ed25519 key holds this certificate too
 
 Only the holder of an Ed25519 key can create the binding. Even the authority therefore cannot issue a valid certificate
 for that key without the holder's help.
@@ -86,6 +87,8 @@ class Identity:
     issuer: bytes = b""
     """The `issuer_id` of the authority that has issued the certificate."""
     former_keys: tuple[bytes, ...] = ()
+    is_shared: bool = False
+    """True if the certificate's holder may be a gateway that lacks the Ed25519 key."""
 
     @property
     def keys(self) -> tuple[bytes, ...]:
@@ -282,15 +285,16 @@ def issue(
     roles: Sequence[Role],
     not_before: datetime.datetime,
     days: int,
+    is_shared: bool = False,
 ) -> Credentials:
     """Create a TLS key, and issue a certificate for it to the holder of an Ed25519 key."""
-    key, request = request_certificate(signer, name, organization, roles)
+    key, request = request_certificate(signer, name, organization, roles, is_shared)
     certificate = certify(authority, request, not_before, days)
     return Credentials(key, certificate_pem(certificate), certificate_pem(authority.certificate))
 
 
 def request_certificate(
-    signer: Signer, name: str, organization: str, roles: Sequence[Role]
+    signer: Signer, name: str, organization: str, roles: Sequence[Role], is_shared: bool = False
 ) -> tuple[bytes, x509.CertificateSigningRequest]:
     """Return a new TLS key in PEM and a certificate request. The request binds the key to `signer`'s Ed25519 key."""
     key = ec.generate_private_key(ec.SECP256R1())
@@ -302,6 +306,7 @@ def request_certificate(
         f"key:{signer.public_key.hex()}",
         f"binding:{signer.sign(_BINDING_DOMAIN + spki).hex()}",
         *(f"succession:{succession}" for succession in successions_of(signer)),
+        *(["shared:gateway"] if is_shared else []),
     ]
     names: list[x509.GeneralName] = [*map(x509.DNSName, _dns_names(KeyRing.of(signer).public_keys))]
     names += [x509.UniformResourceIdentifier(_URI + uri) for uri in uris]
@@ -455,7 +460,9 @@ def _checked_identity(certificate: bytes, authority: bytes) -> Identity:
     if sorted(names.get_values_for_type(x509.DNSName)) != sorted(_dns_names((*former_keys, key))):
         raise PeerRefused(f"the certificate of {name} has DNS names that do not match its consensus key")
     times = parsed.not_valid_before_utc, parsed.not_valid_after_utc
-    return Identity(name, organization, key, roles, parsed.serial_number, *times, issuer_id(root), former_keys)
+    return Identity(
+        name, organization, key, roles, parsed.serial_number, *times, issuer_id(root), former_keys, "shared" in found
+    )
 
 
 def check_current(identity: Identity, revoked: frozenset[int], now: datetime.datetime) -> None:

@@ -44,6 +44,7 @@ from coordinator.node.setup.certificates import (
     renew_own,
     write_private,
 )
+from coordinator.node.setup.credential_files import is_shared
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import Home, Key, PeerSettings, is_address, without_unused
 from coordinator.node.setup.identity import (
@@ -220,7 +221,7 @@ def _new_member(home: Path, organization: Organization, signers: Mapping[str, Si
     requests = []
     for holder, (key, roles) in HOLDERS.items():
         name = certificate_name(organization.name, holder)
-        private, request = request_certificate(signers[key], name, organization.name, roles)
+        private, request = request_certificate(signers[key], name, organization.name, roles, is_shared(home, holder))
         write_private(home / "tls" / f"{holder}{suffix}", private)
         requests.append(base64.b64encode(request.public_bytes(Encoding.DER)).decode())
     claims = {key: KeyClaim(Holder.PARTICIPANT, name) for key, name in names.items()}

@@ -1,24 +1,19 @@
-"""Notices that a gateway is cut off from a node that runs.
+"""Notices that a gateway is cut off from its node.
 
-The gateway reads its node's ledger from the disk, but gets instructions over the network. If only the ledger shows a
-new gate, the connection is at fault. A node or a chain that has stopped closes no gate, and has alerts of its own.
+A node in the same folder reads this alert from the gateway's file. A node on another machine finds the gateway silent.
 """
 
 from __future__ import annotations
 
-import math
 import time
 
-from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.api.alerts import Kind
+from coordinator.node.api.gateway_alerts import RECONNECT_S
 from coordinator.node.setup.log import Log
-from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.operation.gateway.alerts import Alerts, when
+from gridaccord.operation.gateway.region_copy import RegionCopy
 
-_LOOK_S = 10
-_BEHIND_S = 30
-"""A gateway needs less than this to connect again after a restart of its node."""
 _REMEDY = (
     "if tls/gateway.pem in this node's folder has expired or is revoked, renew it with `gridaccord tls`;"
     " otherwise see the gateway's log, and restart it"
@@ -26,43 +21,31 @@ _REMEDY = (
 
 
 class Contact:
-    """Compares the gates in the node's ledger with those that have reached the gateway."""
+    """Watches the connection over which the gateway gets the region's state."""
 
-    def __init__(self, chain: str, ledger: RegionLedger, alerts: Alerts) -> None:
+    def __init__(self, chain: str, ledger: RegionCopy, alerts: Alerts) -> None:
         self._chain = chain
         self._ledger = ledger
         self._alerts = alerts
-        self._looked_s = -math.inf
-        self._behind_since_s: float | None = None
-        self._followed_start_s = self._gate_start_s()
+        self._lost_since_s: float | None = None
+        self._has_other_node = False
         self.is_lost = False
-
-    def _gate_start_s(self) -> int:
-        with self._ledger.view() as view:
-            gate = RegionIntervals.of(view).gate
-        return 0 if gate is None else gate.start_s
 
     def note_reply(self, interval: Interval | None = None) -> None:
-        """Note the gate or the schedule of an interval. None means that the gateway skips all gates so far."""
-        start_s = self._gate_start_s() if interval is None else interval.start_s
-        self._followed_start_s = max(self._followed_start_s, start_s)
-        self._behind_since_s = None
-        self.is_lost = False
-        self._alerts.clear(Kind.GATEWAY, "")
+        """Note that some node has sent the gate or the schedule of an interval."""
+        self._has_other_node = self._lost_since_s is not None
 
     async def watch(self, log: Log) -> None:
-        """Alert if a gate has not reached the gateway for a while. Raises StoreError."""
+        """Alert if the node has been away for a while."""
         now_s = time.time()
-        if abs(now_s - self._looked_s) < _LOOK_S:
-            return
-        self._looked_s = now_s
-        if self._gate_start_s() <= self._followed_start_s:
-            return
-        self._behind_since_s = self._behind_since_s or now_s
-        if now_s >= self._behind_since_s + _BEHIND_S:
-            self.is_lost = True
-            problem = (
-                f"the gateway of chain {self._chain} has been cut off from this node since"
-                f" {when(self._behind_since_s)}, so its devices go to their safe states"
+        self._lost_since_s = None if self._ledger.is_connected else self._lost_since_s or now_s
+        self.is_lost = self._lost_since_s is not None and now_s >= self._lost_since_s + RECONNECT_S
+        if self._lost_since_s is None:
+            self._has_other_node = False
+            self._alerts.clear(Kind.GATEWAY, "")
+        elif self.is_lost:
+            problem = f"the gateway of chain {self._chain} has been cut off from this node since"
+            effect = (
+                "its offers rest on an old state" if self._has_other_node else "its devices go to their safe states"
             )
-            self._alerts.report(Kind.GATEWAY, "", problem, _REMEDY)
+            self._alerts.report(Kind.GATEWAY, "", f"{problem} {when(self._lost_since_s)}, so {effect}", _REMEDY)

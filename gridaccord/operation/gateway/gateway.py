@@ -18,6 +18,7 @@ from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
+from coordinator.node.api.gateway_alerts import ALERTS_FILE
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.credential_files import has_gateway_key
@@ -25,7 +26,6 @@ from coordinator.node.setup.errors import CallFailed, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from gridaccord.ledgers.meter_keys import key_transaction, meter_key, meter_secret
-from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.operation.gateway.adapters.connections import MeterConnection
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.clock_watch import ClockWatch
@@ -36,14 +36,19 @@ from gridaccord.operation.gateway.dispatch import Dispatching, limits_of, order_
 from gridaccord.operation.gateway.limiting import Site
 from gridaccord.operation.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.operation.gateway.offering import Offering
+from gridaccord.operation.gateway.region_copy import RegionCopy
 from gridaccord.operation.gateway.restarting import due_back_s, wait_before_restart_s
 from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.operation.gateway.store import STORE_FILE, Store
 from gridaccord_base.errors import ConfigurationError
+from protos.gridaccord.v1 import service_pb2 as pb
 
 _PAUSE_S = 1.0
 _PATIENCE_S = 2.0
 """How long a round waits for its devices. A silent one takes far longer, and must not keep others at old set points."""
+_REPORT_S = 5.0
+_REREAD_BLOCKS = 256
+"""After a mirror has taken over, the gateway reads this many blocks again, because others may have replaced them."""
 _Part = Callable[[Log], Awaitable[None]]
 
 
@@ -58,6 +63,19 @@ def controlled_devices(
         if device.reactive:
             controlled[name + REACTIVE] = Controlled(device.reactive.control, device.reactive.connect(folder))
     return controlled, sites
+
+
+class _Calls(NodeCalls):
+    """Returns the outcome of a transaction only when the gateway's copy of the region shows its effect."""
+
+    def __init__(self, home: Path, chain: str, copy: RegionCopy) -> None:
+        super().__init__(home, chain, node_signs=has_gateway_key(home), own_node=copy.node)
+        self._copy = copy
+
+    async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
+        reply = await super().send(kind, content)
+        await self._copy.reach(reply.height)
+        return reply
 
 
 class Gateway:
@@ -83,10 +101,12 @@ class Gateway:
         self._state = state
         self._has_new_keys = has_new_keys
         home = folder / settings.home
-        self._calls = NodeCalls(home, settings.chain, node_signs=has_gateway_key(home))
+        self._ledger = RegionCopy(settings, folder)
+        self._calls = _Calls(home, settings.chain, self._ledger)
         self._secret = meter_secret(home, self._calls.genesis.chain_id)
-        self._ledger = RegionLedger(Home(home), settings.chain)
         self._store = Store(state / STORE_FILE)
+        if settings.nodes[1:] or (self._store.height or 0) > self._ledger.height:
+            self._ledger.rewound.set()  # The chain may have dropped blocks while the gateway was off.
         parameters, devices = self._ledger.parameters, settings.devices
         self._meters = [
             self._meter(f"{name}.{register}", connection, folder)
@@ -95,7 +115,16 @@ class Gateway:
         ]
         self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
         maker = BatchMaker(home, settings.chain, node_signs=self._calls.node_signs)
-        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker, self._alerts)
+        self._metering = Metering(
+            self._meters,
+            parameters,
+            self._ledger,
+            self._store,
+            self._calls,
+            maker,
+            self._alerts,
+            self._ledger.fetch_readings,
+        )
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
         self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
@@ -105,6 +134,7 @@ class Gateway:
         )
         self._alerts.take_over(state, self._dispatching.running)
         self._contact = Contact(settings.chain, self._ledger, self._alerts)
+        self._reported = b""
         self._restarting = asyncio.Event()
         self._planning = settings.plan and DayPlanning(
             settings.plan, folder, Home(home), self._calls, self._alerts, self._bidding
@@ -135,6 +165,8 @@ class Gateway:
         """
         parts: tuple[_Part, ...] = (
             self._dispatching.control,
+            self._ledger.follow,
+            self._ledger.watch_successor,
             self._metering.read,
             self._deliver,
             self._bidding.read_devices,
@@ -167,8 +199,11 @@ class Gateway:
                 await self._planning.close()
             await self._calls.close()
             self._store.close()
-            with suppress(OSError):  # The node then finds the gateway silent.
+            with suppress(OSError, ServiceError):  # The node then finds the gateway silent.
                 self._alerts.publish_stop(self._state, self._dispatching.running, back_s)
+                await self._report_alerts()
+            with suppress(OSError):
+                self._ledger.save()
         self._log.info("stopped")
 
     async def _wait_for_restart(self) -> None:
@@ -193,13 +228,42 @@ class Gateway:
 
     async def _publish_alerts(self, log: Log) -> None:
         self._alerts.publish(self._state, self._pause_s, self._dispatching.running)
+        if self._ledger.is_connected:
+            await self._report_alerts()
+        else:
+            self._reported = b""  # The next node may be another one.
+
+    async def _report_alerts(self) -> None:
+        """Send the file of alerts to the node, if it has changed. Raises CallFailed and OSError."""
+        content = (self._state / ALERTS_FILE).read_bytes()
+        if content != self._reported:
+            report = pb.AlertsReport(chain_id=self._calls.genesis.chain_id, content=content)
+            async with self._ledger.node.client() as client:
+                await client.call("ReportAlerts", report, _REPORT_S)
+            self._reported = content
 
     async def _follow(self, log: Log) -> None:
-        """Follow the chain: reveal sealed offers at gate closure, and accept the instructions of each schedule."""
+        """Follow the chain. Go back if it has dropped blocks, because a node has been restored or replaced."""
+        following = asyncio.create_task(self._take_statements(log))
+        rewound = asyncio.create_task(self._ledger.rewound.wait())
+        try:
+            await asyncio.wait((following, rewound), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            rewound.cancel()
+            following.cancel()
+        if following.done():
+            return following.result()
+        await asyncio.wait([following])
+        await self._calls.close()
+        seen_height = min(self._store.height or self._ledger.height, self._ledger.height)
+        self._store.set_height(max(1, seen_height - _REREAD_BLOCKS))
+        self._ledger.rewound.clear()
+
+    async def _take_statements(self, log: Log) -> None:
+        """Reveal sealed offers at gate closure, and accept the instructions of each schedule."""
         height = self._store.height
         if height is None:
             height = await self._calls.last_height()
-            self._contact.note_reply()
 
         def is_wanted(topic: Topic) -> bool:
             return topic.step in (Step.GATE, Step.SCHEDULE)
@@ -208,6 +272,7 @@ class Gateway:
         statements = self._calls.statements(is_wanted, height, oldest_height=self._ledger.oldest_height)
         async for statement, proof, found_at in statements:
             self._contact.note_reply(statement.topic.interval)
+            await self._ledger.reach(found_at)
             if statement.topic.step is Step.GATE:
                 await self._offering.open(statement.topic.interval, log)
             else:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
@@ -116,7 +116,10 @@ class Metering:
         calls: NodeCalls,
         maker: BatchMaker | None = None,
         alerts: Alerts | None = None,
+        fetch_readings: Callable[[Sequence[Column]], Awaitable[None]] | None = None,
     ) -> None:
+        """`fetch_readings` gives a `ledger` that is on another machine the final readings around new ones."""
+        self._fetch_readings = fetch_readings
         self.alerts = MeterAlerts(alerts or Alerts())
         self._maker = maker
         self._meters = meters
@@ -244,6 +247,8 @@ class Metering:
             self._store.queue_again(self._held)
             self._held.clear()
         while waiting := self._store.waiting_readings(COLUMNS_PER_BATCH):
+            if self._fetch_readings:
+                await self._fetch_readings([signed.column for signed in waiting])
             passed, alarming, rollovers = self._sift(self._without_final(waiting, log), log)
             if passed:
                 await self._send(passed, log)

@@ -12,11 +12,15 @@ from pathlib import Path
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules
+from coordinator.interval.statements.grids import FOREVER_S
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.node.setup.home import Home
+from coordinator.node.api.alerts import Kind
+from coordinator.node.between.paying import hub_of
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import GRID, LATER_TERMS, Home
+from coordinator.node.setup.interval_files import files_of_region, grid_file
 from gridaccord.ledgers.node_ledger import RegionLedger
-from gridaccord.ledgers.run_ledgers import latest_grid_file
 from gridaccord.operation.gateway.adapters.adapter import Adapter, DeviceError, Unsteerable
 from gridaccord.operation.gateway.adapters.connections import Control, MeterConnection
 from gridaccord.operation.gateway.adapters.sunspec import Inverter
@@ -27,14 +31,19 @@ from gridaccord.operation.gateway.day_planning import plan_lines
 from gridaccord.operation.gateway.meter_alerts import MeterAlerts
 from gridaccord.operation.gateway.metering import READERS
 from gridaccord.operation.gateway.offering import checked_curve, next_open, offered_interval, own_resource
+from gridaccord.operation.gateway.region_copy import RegionCopy
 from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
-from gridaccord.operation.planning.planner import planned_region
+from gridaccord.operation.planning.planner import hub_copy, planned_region
 from gridaccord.operation.planning.timetable import Timetable
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
 from topology.region_files import read_region
 
 ALERT = "ALERT: "
+
+
+class NoNode(ConfigurationError):
+    """A gateway that has never run cannot reach its node."""
 
 
 def plan(
@@ -50,12 +59,11 @@ def plan(
     `warn` gets each diagnostic about the forecast of the next plan.
     """
     home = Home(folder / settings.home)
-    ledger = RegionLedger(home, settings.chain)
+    alerts = Alerts()
+    ledger = _current_copy(settings, folder, alerts, is_start=is_start)
     resources, interval = ledger.resources(), next_open(ledger.parameters, time.time())
     rules, lines = ledger.limit_rules, list[str]()
-    feeders = read_region(latest_grid_file(home, settings.chain)).network.feeders if rules else ()
-    limited = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
-    alerts = Alerts()
+    limited = _limited_buses(home, settings.chain, ledger) if rules else set()
     steered = _steering_lines(settings, folder)
     offered = {} if is_start else asyncio.run(_trial(settings, folder, ledger, home, alerts))
     for name, device in settings.devices.items():
@@ -88,6 +96,39 @@ def plan(
         with ledger.view() as view:
             MeterAlerts(alerts).show_start_times(ledger.parameters, reading_rules(view))
     return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]
+
+
+def _current_copy(settings: GatewaySettings, folder: Path, alerts: Alerts, *, is_start: bool) -> RegionCopy:
+    """Return the region's state. A start leaves it in the gateway's folder, and needs no node if it finds one there."""
+    copy = RegionCopy(settings, folder)
+    if copy.is_beside_node:
+        return copy
+    try:
+        asyncio.run(copy.fetch())
+    except CallFailed as error:
+        if not copy.has_state:
+            remedy = "start the node with `gridaccord serve`, or give its address under `nodes`"
+            problem = "no node sends the region's state" if settings.nodes else "there is no ledger yet"
+            raise NoNode(f"{folder / settings.home}: {problem}; {remedy} ({error})") from None
+        problem = f"no node answers, so this check has the state of {when(copy.last_block_s())}"
+        alerts.report(Kind.GATEWAY, "", problem, str(error))
+    if is_start:
+        copy.save()
+    return copy
+
+
+def _limited_buses(home: Home, chain: str, ledger: RegionCopy) -> set[str]:
+    """Return the buses whose connections get limits, under the latest terms."""
+    folder = home.chain_folder(chain)
+    file = folder / GRID
+    if (folder / LATER_TERMS).exists():
+        try:
+            hub = asyncio.run(hub_copy(home, hub_of(home), ledger.node))
+        except CallFailed:  # Devices must get their safe states also while the node is away.
+            return {resource.bus for resource in ledger.resources().values()}
+        with ledger.view() as view:
+            file = grid_file(folder, view, files_of_region(hub, chain, view, FOREVER_S))
+    return {bus for feeder in read_region(file).network.feeders for bus in feeder.bus_ids[1:]}
 
 
 def _steering_lines(settings: GatewaySettings, folder: Path) -> dict[str, list[str]]:

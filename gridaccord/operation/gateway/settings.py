@@ -9,7 +9,7 @@ from pydantic import Field, field_validator, model_validator
 
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from coordinator.interval.statements.connection_limits import LIMIT_MAX_W
-from coordinator.node.setup.home import ChainName
+from coordinator.node.setup.home import ChainName, is_address
 from gridaccord.operation.gateway.adapters.connections import Connection, Control, MeterConnection, ReactiveControl
 from gridaccord.operation.gateway.adapters.sunspec import SunSpecSettings
 from gridaccord.operation.gateway.bidding.keys import BiddingSettings
@@ -109,6 +109,18 @@ class GatewaySettings(Strict):
     connections: dict[_ResourceName, ConnectionSettings] = Field(default_factory=dict)
     """Each key is one of the resources at the connection."""
     plan: PlanSettings | None = None
+    nodes: tuple[str, ...] = ()
+    """HOST:PORT of the organization's node and of its mirror. Default: `listen` in the folder's `node.yaml`."""
+
+    @field_validator("nodes")
+    @classmethod
+    def _check_addresses(cls, nodes: tuple[str, ...]) -> tuple[str, ...]:
+        for address in nodes:
+            if not is_address(address) or nodes.count(address) > 1:
+                raise ValueError(
+                    f"{address!r} is no HOST:PORT, or is listed twice; write it like node.example.org:7101"
+                )
+        return nodes
 
     @model_validator(mode="before")
     @classmethod

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import replace
 
 from coordinator.commitment.model import MILLION
@@ -17,14 +17,16 @@ from coordinator.day_ahead import board, books
 from coordinator.day_ahead.books import DayAhead, DayPlan
 from coordinator.day_ahead.results import binding_sales
 from coordinator.day_ahead.talking import Outcome
-from coordinator.interval.chain import hub_books, region_grids
+from coordinator.interval.chain import region_grids
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region.books import GATE_KEY, PARAMETERS_PREFIX, PREFIX
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PARAMETER, PROTOCOL
 from coordinator.ledger.formats.state_tree import tree_of
+from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
+from coordinator.node.api.excerpt import OF_HUB
 from coordinator.node.network.day_ahead_calls import (
     HubRounds,
     read_day_ahead,
@@ -33,7 +35,7 @@ from coordinator.node.network.day_ahead_calls import (
     sign_result,
     talk_alone,
 )
-from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.network.node_calls import NodeCalls, OwnNode
 from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
@@ -48,12 +50,12 @@ from gridaccord.operation.planning.terms import RegionTerms, Views
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
+from protos.gridaccord.v1 import service_pb2 as pb
 
 OWNERS_WAIT_S = 30
 _OPERATOR_WAIT_S = 1800
 _LOOK_S = 0.5
 _HUB_ANSWER_S = 3.0
-_HUB_PREFIXES = (PROTOCOL, hub_books.PREFIX, board.PREFIX + board.DAY_KEY)
 
 
 def chains_with(home: Home, module: str) -> list[str]:
@@ -77,6 +79,21 @@ def planned_region(home: Home, name: str) -> str:
     raise ConfigurationError(f"--chain: give one of the regions {', '.join(regions)}")
 
 
+async def hub_copy(home: Home, hub: Genesis, node: OwnNode) -> View:
+    """Return the entries of a hub that a plan needs, as the organization's node has them. Raises CallFailed."""
+    if (ledger := home.chain_folder(hub.name) / LEDGER).exists():
+        with open_view(ledger) as view:
+            return View(tree_of(sorted(entry for prefix in OF_HUB for entry in view.items(prefix))))
+    entries: dict[bytes, bytes] = {}
+    request = pb.ExcerptRequest(chain_id=hub.chain_id)
+    async with node.client() as client, aclosing(client.replies("StreamExcerpt", request)) as parts:
+        async for part in parts:
+            entries.update(zip(part.keys, part.values, strict=True))
+            if part.header:
+                return View(tree_of(sorted(entries.items())))
+    raise CallFailed(f"{node.address}: the node has sent no state of {hub.name}; try again", is_transient=True)
+
+
 class Planner:
     """An organization's part in the plans of one region. All methods raise GridAccordError."""
 
@@ -89,7 +106,9 @@ class Planner:
         writable = state_folder(home.path, self.region) if has_gateway_key(home.path) else None
         self._kept = KeptDiagnostics(writable or home.chain_folder(self.region))
         self.calls = calls or NodeCalls(home.path, self.region)
-        self.hub = NodeCalls(home.path, chains_with(home, board.NAME)[0], node_signs=self.calls.node_signs)
+        self.hub = NodeCalls(
+            home.path, chains_with(home, board.NAME)[0], node_signs=self.calls.node_signs, own_node=self.calls.own_node
+        )
 
     async def close(self) -> None:
         """Close the connections."""
@@ -97,15 +116,14 @@ class Planner:
         await self.hub.close()
 
     async def views(self) -> Views:
-        """Read the two chains. If no validator of the hub answers, the copy in the node's folder serves."""
+        """Read the two chains. If no validator of the hub answers, the node's own copy serves."""
         changes = PREFIX + region_grids.PLANNED_KEY
         of_terms = PROTOCOL, PARAMETERS_PREFIX, PARAMETER + FIRST_TERMS.encode()
         region = await self.calls.view(*of_terms, RESOURCES_PREFIX, PREFIX + GATE_KEY, changes)
         with suppress(TimeoutError):
             async with asyncio.timeout(_HUB_ANSWER_S):
-                return Views(region, await self.hub.view(*_HUB_PREFIXES))
-        with open_view(self.home.chain_folder(self.hub.genesis.name) / LEDGER) as copy:
-            return Views(region, View(tree_of(sorted(entry for key in _HUB_PREFIXES for entry in copy.items(key)))))
+                return Views(region, await self.hub.view(*OF_HUB))
+        return Views(region, await hub_copy(self.home, self.hub.genesis, self.calls.own_node))
 
     async def finish(self, planned: DayPlan) -> None:
         """As the operator, repeat the steps that follow a plan, in case they were interrupted."""

@@ -7,10 +7,19 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ExcerptRequest(_message.Message):
-    __slots__ = ("chain_id",)
+    __slots__ = ("chain_id", "history_s")
+    class HistorySEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_S_FIELD_NUMBER: _ClassVar[int]
     chain_id: bytes
-    def __init__(self, chain_id: _Optional[bytes] = ...) -> None: ...
+    history_s: _containers.ScalarMap[str, int]
+    def __init__(self, chain_id: _Optional[bytes] = ..., history_s: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ExcerptPart(_message.Message):
     __slots__ = ("keys", "values", "deleted_keys", "header", "first_height", "public_key")
@@ -29,14 +38,16 @@ class ExcerptPart(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[bytes]] = ..., deleted_keys: _Optional[_Iterable[bytes]] = ..., header: _Optional[bytes] = ..., first_height: _Optional[int] = ..., public_key: _Optional[bytes] = ...) -> None: ...
 
 class ReadingsRequest(_message.Message):
-    __slots__ = ("chain_id", "devices", "starts_s")
+    __slots__ = ("chain_id", "devices", "starts_s", "registers_wh")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICES_FIELD_NUMBER: _ClassVar[int]
     STARTS_S_FIELD_NUMBER: _ClassVar[int]
+    REGISTERS_WH_FIELD_NUMBER: _ClassVar[int]
     chain_id: bytes
     devices: _containers.RepeatedScalarFieldContainer[str]
     starts_s: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, chain_id: _Optional[bytes] = ..., devices: _Optional[_Iterable[str]] = ..., starts_s: _Optional[_Iterable[int]] = ...) -> None: ...
+    registers_wh: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, chain_id: _Optional[bytes] = ..., devices: _Optional[_Iterable[str]] = ..., starts_s: _Optional[_Iterable[int]] = ..., registers_wh: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ReadingsReply(_message.Message):
     __slots__ = ("columns",)

@@ -6,6 +6,7 @@ The hill (alpha) has hydro power at 30. The city (beta) takes 132 MW: 72 over it
 import asyncio
 import json
 import re
+import shutil
 import time
 from pathlib import Path
 
@@ -48,6 +49,21 @@ def _write_region(region, owner, unit, bus, price, demands_mw):
     Path(f"{region}.yaml").write_text(json.dumps({"region": region, "grid": region, "accounts": [account]}))
 
 
+def write_regions():
+    _write_region("hill", "alpha", "hydro", "village", 30, (24, 0))
+    _write_region("city", "beta", "gas", "centre", 80, (0, 132))
+
+
+def give_own_folder(folder, nodes):
+    """Copy only what the city's gateway needs on another machine."""
+    shutil.copytree("beta/gateway-key", folder / "gateway-key")
+    for file in (Path("beta/node.yaml"), *Path("beta").glob("chains/*/genesis.json")):
+        (folder / file.relative_to("beta")).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, folder / file.relative_to("beta"))
+    listed = f"nodes: {json.dumps(nodes)}\n" if nodes else ""
+    (folder / "gateway-city.yaml").write_text(Path(GATEWAYS["city"]).read_text() + listed)
+
+
 def sleep_until(interval, second):
     wait_s = OPENS_S + interval * STEP_S + second - time.time()
     assert wait_s >= 0
@@ -81,8 +97,7 @@ class City:
     """Founds the market in the current folder, and starts its nodes and gateways."""
 
     def __init__(self, chain_keys=_PACE):
-        _write_region("hill", "alpha", "hydro", "village", 30, (24, 0))
-        _write_region("city", "beta", "gas", "centre", 80, (0, 132))
+        write_regions()
         Path("terms.yaml").write_text(_TERMS.replace(_PACE, chain_keys))
         for port, name in enumerate(MEMBERS, 7131):
             succeed("member", "keys", name, "--address", f"127.0.0.1:{port}")

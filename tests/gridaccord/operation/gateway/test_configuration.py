@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from actors.cluster.machines.ports import free_ports
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.store import Store
 from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import write_settings
 from coordinator.node.setup.modules import MODULES
 from gridaccord.locking import locked_folder
 from gridaccord.operation.gateway.adapters import sunspec
@@ -42,6 +44,9 @@ def inverter(monkeypatch):
 
 def initialized(file: Path, folder: Path, region: str) -> Path:
     assert gridaccord("init", file, "-o", folder).code == 0
+    # A gateway that finds no ledger calls its node. No other program may have that port.
+    for path, port in zip(sorted(folder.glob("*/node.yaml")), free_ports(8), strict=False):
+        write_settings(path, Home(path.parent).settings.model_copy(update={"listen": f"127.0.0.1:{port}"}))
     for chain in (region, "hub"):
         home = Home(folder / "beta")
         genesis = home.genesis(chain)
