@@ -45,7 +45,6 @@ from coordinator.node.api.clock_alerts import with_clock_alert
 from coordinator.node.api.exchange_alerts import ExchangeFallbacks
 from coordinator.node.api.feeder_alerts import feeder_alerts, parent_alerts
 from coordinator.node.api.gateway_alerts import gateway_alerts
-from coordinator.node.api.gateway_readings import check_gateway_readings
 from coordinator.node.api.health import Health
 from coordinator.node.api.member_alerts import (
     AbsentPeers,
@@ -63,6 +62,7 @@ from coordinator.node.api.money import money_of
 from coordinator.node.api.own_gateway import gateway_handler
 from coordinator.node.api.own_mirror import OwnMirror, same_member
 from coordinator.node.api.own_nodes import OwnNodeService
+from coordinator.node.api.paid_bills import check_gateway_readings
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
 from coordinator.node.api.standby import RETRY_S, wait_for_token

@@ -34,6 +34,8 @@ EXCEPTIONS = (
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),
     ("guides/keys", "form", "asks for PINs; tests/gridaccord/backup/test_safe_keys.py makes such tokens"),
+    ("guides/mirror", "form", "needs two machines; tests/gridaccord/backup/test_mirror.py makes a mirror"),
+    ("guides/mirror", "form", "needs a lost machine; tests/gridaccord/backup/test_failover.py promotes a mirror"),
     ("guides/experiments", "form", "makes twelve runs; tests/examples/test_validators.py simulates them"),
     ("explanation/measurements", "form", "the whole benchmarks take hours"),
     ("explanation/measurements", "form", "installs ASSUME for a long benchmark"),

@@ -14,7 +14,7 @@ clock_alerts     a clock that contradicts the peers or the ledgers
 batch_intake     receives meter readings from gateways
 recent_results   the results of the latest blocks, for followers
 queries          answers queries about a chain
-gateway_readings keeps a gateway with a key of its own from changing paid bills
+paid_bills       keeps a gateway with a key of its own from changing paid bills
 quorum_guard     refuses a change of seats or keys that would stop the chain
 submitting       queues the transactions of a call, and waits for their outcomes
 snapshots        sends a snapshot to a peer

@@ -65,6 +65,7 @@ class Client:
         self._channel = self._open_channel(credentials)
         self._earlier_channels: list[grpc.aio.Channel] = []
         self._calls: dict[str, Callable[..., Awaitable[Any]]] = {}
+        self._is_closed = False
 
     async def __aenter__(self) -> Self:
         return self
@@ -72,7 +73,7 @@ class Client:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._files = ()  # A renewal must not open a closed client again.
+        self._is_closed = True
         for channel in (self._channel, *self._earlier_channels):
             await channel.close()
 
@@ -81,6 +82,8 @@ class Client:
 
     def _current_channel(self) -> grpc.aio.Channel:
         """Return the channel for a new call. A channel keeps its credentials, so changed files need a new one."""
+        if self._is_closed:  # Tasks share a client, and one may leave for another node between two calls of another.
+            raise CallFailed(f"{self.address}: the connection was closed; try again", is_transient=True)
         stamp = change_stamp(*self._files)
         if not self._files or stamp == self._stamp:
             return self._channel

@@ -223,9 +223,10 @@ def fail_over(hosts, members, seed):
     assert hosts.start(NODE, "serve", "beta").wait(60) == 1
     assert "has taken over" in (hosts.home(NODE) / "beta.log").read_text()
     hosts.do(MIRROR, "member", "rotate", "beta", "--validator")
-    interval = until(lambda: traded_intervals(new, promoted_s))[0]
-    assert gas_mw(hosts, interval.start_s + STEP_S / 2) == pytest.approx(60)
+    intervals = until(lambda: gateway.poll() is not None or traded_intervals(new, promoted_s))
     assert gateway.poll() is None
+    interval = intervals[0]
+    assert gas_mw(hosts, interval.start_s + STEP_S / 2) == pytest.approx(60)
 
     # Money is under way between the regions for a moment in each interval.
     until(lambda: adds_up(new / "chains/city", others / "alpha/chains/hill", others / "alpha/chains/hub"))

@@ -128,6 +128,14 @@ def test_a_gateway_needs_only_its_key_and_the_genesis_files_and_corrects_no_bill
     assert not record(Happened.ROLLED_OVER, end_s + 10, 1).code
     assert len(log_of(read_ledger(Path("beta/chains/city/ledger.sqlite")), METER).entries) == 1
 
+    async def call_after_close():
+        async with Client(Home(Path("beta")).settings.listen, credentials) as client:
+            pass
+        await client.call("GetStatus", pb.StatusRequest())
+
+    with pytest.raises(CallFailed, match="the connection was closed; try again"):
+        asyncio.run(call_after_close())
+
     gateway.terminate()
     assert gateway.wait() == 0
     assert any("the gateway of chain city has been stopped" in text for text in alerts("beta"))
@@ -172,6 +180,6 @@ def test_the_node_gives_the_readings_that_show_a_standstill_and_a_rollover(city)
 
     assert (neighbours(99_000_000), neighbours(99_000_001)) == ([STEP_S], [0, STEP_S])
     Path("field/own.csv").write_text("register_wh\n1200000\n")
-    sleep_until(2, 22)
+    sleep_until(3, 3)  # A held reading is checked again with the next one.
     assert "rollover recorded" in Path("field.log").read_text()
-    assert (-176, False) in bills()
+    assert neighbours(0) == [STEP_S, 2 * STEP_S], "the reading after the rollover is final"
