@@ -272,6 +272,7 @@ class _Coupling:
             heard = yield agent.commit(interval, steps, replace(known.window, reveals_first=True))
             commitments = self._in_order(heard, {name: one.commit(interval) for name, one in absent})
             hub.start(interval, commitments, silent=[one.index for _, one in absent])
+            agent.close_gate(dict(enumerate(commitments)))
             for number in range(1, DEFAULT_ROUND_LIMIT + 1):
                 heard = yield agent.submit()
                 stand_ins = {name: one.submit(interval, number, hub.gates) for name, one in absent}
@@ -286,6 +287,7 @@ class _Coupling:
                 agent.open_round(decision.opening)
                 if decision.agreement:
                     agent.close()
+                    agent.expect_losses(agent.clearing.losses)
                     return Rehearsed.of(self._grid, self._public, agent, agent.clearing)
             for name, vote in heard.items():
                 if not pb.Vote.FromString(vote).intervals[0].accept:

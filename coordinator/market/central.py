@@ -17,6 +17,7 @@ import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
 from coordinator.market.component_balance import ComponentBalance
+from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, PRICE_TOLERANCE, CurvedLosses
 from coordinator.market.earlier_prices import duals_alone
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
@@ -28,6 +29,7 @@ from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramA
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits, public_name
+from coordinator.market.quadratic_program import exact_optimum, quadratic_optimum, with_deviations
 from coordinator.market.sites import (
     component_at_sites,
     converted_steps,
@@ -40,6 +42,9 @@ from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, incidence_matrix
 
 MAXIMUM_ROUNDS = 60
+_PASSES_WITHOUT_CURVATURE = 2
+_LEAST_SHRINKING = 32
+"""Without curvature, the cost of a pass's move must fall by this factor from pass to pass."""
 UNSETTLED = f"outages, losses and voltages have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
 
 
@@ -61,6 +66,8 @@ class CentralSolution:
     outages: OutageLimits = NO_OUTAGE_LIMITS
     losses: Losses | None = None
     others: tuple[Limits, ...] = ()
+    has_curvature: BoolArray | bool = False
+    """True for each line whose losses cost money. Equal offers must not move its flow."""
 
 
 Choice = Callable[[Problem, CentralSolution, FloatArray], tuple[CentralSolution, FloatArray]]
@@ -74,6 +81,7 @@ def solve_central(
     choose: Choice | None = None,
     *,
     prices_last_mw: bool = False,
+    step_curvature: FloatArray | None = None,
 ) -> CentralSolution:
     """Solve the B-theta linear program.
 
@@ -83,17 +91,25 @@ def solve_central(
 
     The program is solved again until it has the rows of all kinds of limits that matter, and produces its losses.
     It begins with the limits in `outages`. Without `prices_last_mw`, the solver chooses among optimal prices.
+    With `step_curvature`, the price of each step rises by so many micro-units per MWh with each accepted W.
     """
     started, needed = time.perf_counter(), NeededRows(problem, outages)
     for number in range(1, MAXIMUM_ROUNDS + 1):
         program, optimum = _solve_angles(problem, needed.limits, algorithm)
+        if needed.is_jumping(optimum.columns) or step_curvature is not None:
+            optimum = program.curved_optimum(needed.series, step_curvature)
         if prices_last_mw:
             optimum = program.with_chosen_prices(optimum)
         solution = program.result(optimum)
         columns = optimum.columns
+        if needed.series is not None:
+            solution = replace(solution, has_curvature=needed.series.of_lines(problem.network.branch_count)[0] > 0)
         if choose is not None:
             solution, columns = choose(problem, solution, columns)
-        if not needed.extend(columns, losses=solution.losses):
+        lmp = optimum.duals[: problem.network.bus_count] * PER_MWH
+        if not needed.extend(columns, solution.losses, lmp):
+            if needed.series is not None and solution.losses is not None:
+                solution = replace(solution, losses=solution.losses.in_slopes(_whole_flow_w(problem.network, columns)))
             return replace(solution, seconds=time.perf_counter() - started, rounds=number)
     raise SolverError(UNSETTLED)
 
@@ -108,12 +124,29 @@ class NeededRows:
             for kind, one in enumerate(self.limits)
             if not any(one is given for given in (problem.losses, *problem.given))
         }
+        first = Losses.first(problem.network) if problem.losses is None and problem.rules.curves_losses else None
+        self.series = None if first is None else CurvedLosses.none_yet(first)
+        """The last pass of Newton's method, if that method finds the losses."""
+        self._moves: list[float] = []
+        self._has_jumped = False
+        self._rounds = 0
 
-    def extend(self, columns: FloatArray, losses: Losses | None = None) -> bool:
+    def is_jumping(self, columns: FloatArray) -> bool:
+        """Return whether the passes need the curvature of losses, given the optimum without it.
+
+        At a corner of the market, tangents alone converge quickly. Otherwise the moves of the flows do not shrink.
+        """
+        if self.series is not None and len(self._moves) >= _PASSES_WITHOUT_CURVATURE:
+            move = self.series.cost_of_move(_whole_flow_w(self._problem.network, columns))
+            self._has_jumped |= move * _LEAST_SHRINKING > self._moves[-1]
+        return self._has_jumped
+
+    def extend(self, columns: FloatArray, losses: Losses | None = None, lmp: FloatArray | None = None) -> bool:
         """Add what a solution of `angle_program` shows to be missing. Return False if the solution is final.
 
-        `losses` are those of the solution.
+        `losses` are those of the solution, and `lmp` its prices in fixed point. Newton's method needs both.
         """
+        self._rounds += 1
         network, steps = self._problem.network, self._problem.steps.count
         for kind, search in self._searches.items():
             if self.limits[kind].follows_dispatch:
@@ -122,10 +155,27 @@ class NeededRows:
                 self.limits[kind] = self.limits[kind].at(operation)
             flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
             known = losses if losses is not None and isinstance(self.limits[kind], Losses) else self.limits[kind]
-            if (better := search(known.beside(self.limits), flow_w)) is not None:
+            known = known.beside(self.limits)
+            if self.series is not None and isinstance(known, Losses) and lmp is not None:
+                better: Limits | None = self._next_losses(self.series, known, to_whole(flow_w), lmp)
+            else:
+                better = search(known, flow_w)
+            if better is not None:
                 self.limits[kind] = better
                 return True
         return False
+
+    def _next_losses(self, series: CurvedLosses, solved: Losses, flow_w: IntArray, lmp: FloatArray) -> Losses | None:
+        must_end = len(self._moves) + 1 >= MOST_PASSES or self._rounds > MAXIMUM_ROUNDS * 3 // 4
+        if (better := series.following(solved, flow_w, lmp, self._problem.rules, must_end=must_end)) is None:
+            return None
+        self._moves.append(series.cost_of_move(flow_w))
+        self.series = better
+        return better.losses
+
+
+def _whole_flow_w(network: DcNetwork, columns: FloatArray) -> IntArray:
+    return to_whole(network.flow_w(columns[: network.bus_count]))
 
 
 def _given_limits(problem: Problem, outages: OutageLimits) -> list[Limits]:
@@ -215,14 +265,23 @@ def _with_withdrawal(arrays: ProgramArrays, problem: Problem, limits: Limits, wi
     own = sp.hstack([-sp.eye(zones), -sp.eye(zones), sp.eye(zones)])
     marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), own])
     low, high = ((limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W for limit_w in limits.bounds_w(network))
+    cost = np.concatenate([arrays.cost, np.zeros(zones), np.full(2 * zones, penalty)])
+    if isinstance(limits, Losses) and limits.toll is not None:
+        cost[:buses] = _cost_of_angles(network, limits)
     return ProgramArrays(
-        cost=np.concatenate([arrays.cost, np.zeros(zones), np.full(2 * zones, penalty)]),
+        cost=cost,
         matrix=sp.csc_matrix(sp.vstack([sp.hstack([arrays.matrix, withdrawn]), marginal])),
         row_lower=np.append(arrays.row_lower, low),
         row_upper=np.append(arrays.row_upper, high),
         column_lower=np.concatenate([arrays.column_lower, -most, np.zeros(2 * zones)]),
         column_upper=np.concatenate([arrays.column_upper, most, np.full(2 * zones, np.inf)]),
     )
+
+
+def _cost_of_angles(network: DcNetwork, losses: Losses) -> FloatArray:
+    """Return the cost of each angle in `angle_program`. A toll is a shadow price, so a positive one pays for flow."""
+    toll_per_mwh = losses.line_toll(network.branch_count) / PER_MWH
+    return np.asarray(-network.incidence.T @ (network.susceptance_w_per_rad / POWER_UNIT_W * toll_per_mwh))
 
 
 def _is_limited(network: DcNetwork) -> BoolArray:
@@ -244,6 +303,33 @@ class _AngleProgram:
         self._limit_rows = slice(buses, buses + len(self._limited) + rows)
         self._arrays = _angle_program(problem, limits, elastic)
         self.program = LinearProgram(*self._arrays, algorithm=algorithm)
+
+    def curved_optimum(self, series: CurvedLosses | None, step_curvature: FloatArray | None) -> Solution:
+        """Return the optimum with the curvature of losses and steps. The program keeps the marginal costs there."""
+        network = self._problem.network
+        arrays = self._arrays
+        buses = network.bus_count
+        curvature = np.zeros(len(arrays.cost))
+        if step_curvature is not None:
+            curvature[buses : buses + len(step_curvature)] = step_curvature * POWER_UNIT_W / MICRO
+        of_lines, centre_w = series.of_lines(network.branch_count) if series else np.zeros((2, network.branch_count))
+        lines = np.flatnonzero(of_lines)
+        centre = (centre_w - network.shift_flow_w)[lines] / POWER_UNIT_W
+        curved = with_deviations(arrays, _flow_per_angle(network)[lines], centre)
+        size_w = max(np.abs(centre_w).max(initial=0), self._problem.steps.withdrawal_w.max(initial=0) / 16, 1000)
+        of_moves = of_lines[lines] * POWER_UNIT_W / PER_MWH
+        guide = quadratic_optimum(curved, np.append(curvature, of_moves), size_w)
+        guide, moves = np.split(guide, [len(arrays.cost)])
+        cost = arrays.cost + curvature * guide
+        if series is not None:
+            move_w = np.zeros(network.branch_count)
+            move_w[lines] = moves * POWER_UNIT_W
+            losses = series.after_move(move_w)
+            self._limits = [losses if isinstance(kind, Losses) else kind for kind in self._limits]
+            cost[:buses] = _cost_of_angles(network, losses)
+        self._arrays = arrays._replace(cost=cost)
+        self.program.set_costs(np.arange(len(cost)), cost)
+        return exact_optimum(self.program, self._arrays, guide, PRICE_TOLERANCE / PER_MWH / 8)
 
     def with_chosen_prices(self, optimum: Solution) -> Solution:
         """Return the optimum with the duals of the price rule. A component is eased at its reference bus."""
@@ -267,7 +353,7 @@ class _AngleProgram:
         )
         if not rules.has_grain:
             return replace(optimum, duals=duals_alone(self.program, market, balance, self._arrays))
-        return replace(optimum, duals=self.program.chosen_duals(market, POWER_UNIT_W))
+        return replace(optimum, duals=self.program.chosen_duals(market, POWER_UNIT_W, optimum=optimum))
 
     def largest_shadow_price(self, solution: Solution) -> float:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
@@ -293,13 +379,15 @@ class _AngleProgram:
             solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), short_w + over_w, withdrawn_w))
             rest_w = rest_w[3 * len(one) :]
         outages, losses, others = by_field(solved)
+        # Tolls only steer the flows. Nobody bears them as a cost.
+        objective = solution.objective - self._arrays.cost[:buses] @ solution.columns[:buses]
         return CentralSolution(
             accepted_w=power_w[buses : buses + steps.count],
             link_w=power_w[buses + steps.count : buses + steps.count + links],
             energy_price=solution.duals[network.references] * MICRO,
             shadow_price=shadow,
             violation_w=violation,
-            objective_micro_per_h=solution.objective * POWER_UNIT_W + steps.offset_micro_per_h,
+            objective_micro_per_h=objective * POWER_UNIT_W + steps.offset_micro_per_h,
             seconds=0.0,
             outages=outages,
             losses=losses,

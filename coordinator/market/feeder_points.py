@@ -18,6 +18,7 @@ import numpy as np
 
 from coordinator.market.central import CentralSolution, rounded_clearing, solve_central
 from coordinator.market.clearing import Clearing, Problem
+from coordinator.market.curved_losses import repriced
 from coordinator.market.direct.fair_shares import shared_in_network
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 from coordinator.market.limits import Limits
@@ -33,6 +34,7 @@ _MOST_SOLVES_WITH_AC = 16
 _NOISE_W = 0.01
 _ANCHOR_PROBE_MICRO = 2
 _MOST_ANCHOR_PROBES = 3
+_MOST_REPRICINGS = 3
 
 
 class Supply(NamedTuple):
@@ -197,6 +199,23 @@ class PointsFeeder:
     def _priced(self, point: _Point, price: int) -> Clearing:
         """Return a point's dispatch with the shadow prices of the optimum at this price, for the point's own rows."""
         own = point.solution
+        # A schedule states no tolls.
+        losses = own.losses and replace(own.losses, toll=None)
+        clearing = self._priced_with(point, losses, price)
+        rules = self._problem.rules
+        # The slopes have the ratios of the point's LMPs, but the parent's price may give other ratios.
+        for _ in range(_MOST_REPRICINGS if rules.curves_losses else 0):
+            if clearing.losses is None:
+                break
+            stated = clearing.losses.beside(clearing.others)
+            flow_w = clearing.flow_w(self._problem.network)
+            if (losses := repriced(stated, flow_w, clearing.price.astype(np.float64), rules)) is None:
+                break
+            clearing = self._priced_with(point, losses, price)
+        return clearing
+
+    def _priced_with(self, point: _Point, losses: Losses | None, price: int) -> Clearing:
+        own = replace(point.solution, losses=losses)
         best = self.best_response(price, own.losses, own.others, own.outages)
         outage_violation_w = np.pad(own.outages.violation_w, (0, len(best.outages) - len(own.outages)))
         solution = replace(

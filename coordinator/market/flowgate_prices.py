@@ -11,6 +11,7 @@ import numpy as np
 from coordinator.market.earlier_prices import displaced_optimum
 from coordinator.market.flowgate_program import BUS_ROW, LOSS_ROW, FlowgateProgram, LazyProgram, Optimum, denoised
 from coordinator.market.last_mw import FAR, Moves, Room, SolvedMarket, Supply, Unpublished, choose_prices, is_penalty
+from coordinator.market.row_costs import CurvedProgram
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 
@@ -38,8 +39,14 @@ def solve_flowgates(
 
     `finished` may share and round the solver's quantities before they are priced.
     """
-    model = LazyProgram(program, likely, first)
-    solved = model.solve_or_relax(np.zeros(len(program.row_names)))
+    toll = np.zeros(len(program.gate_base_w))
+    model: LazyProgram
+    if program.costs.gate.size:
+        model = CurvedProgram(program, likely)
+        solved, toll[program.costs.gate] = model.solve_with_costs()
+    else:
+        model = LazyProgram(program, likely, first)
+        solved = model.solve_or_relax(np.zeros(len(program.row_names)))
     if not (program.last_mw_rules and program.last_mw_rules.has_grain):
         return displaced_optimum(program, model, solved, seed)
     ceiling = program.line_violation_micro_per_mwh
@@ -67,7 +74,7 @@ def solve_flowgates(
         quantity_w=dispatch.quantity_w,
         witness_w=dispatch.quantity_w,
         energy_price=solved.energy_price,
-        shadow_price=denoised(solved.shadow_price, ceiling),
+        shadow_price=denoised(solved.shadow_price, ceiling) + toll,
         violation_w=plain.violation_w * is_penalty(solved.shadow_price, ceiling),
         moves=tuple(moves),
     )

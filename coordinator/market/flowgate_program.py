@@ -24,6 +24,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
@@ -75,6 +76,31 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
     ratio.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
+
+
+class RowCost(NamedTuple):
+    """The cost of a flowgate's flow y, as in the message `CostRows`: price * y + curvature * (y - centre_w)**2 / 2."""
+
+    centre_w: int
+    price: int
+    curvature: int
+
+
+class RowCosts(NamedTuple):
+    """The `RowCost` of several flowgates. `gate` has their places."""
+
+    gate: IntArray
+    centre_w: IntArray
+    price: IntArray
+    curvature: IntArray
+
+    @staticmethod
+    def of(first_gate: int, costs: Sequence[RowCost]) -> RowCosts:
+        return RowCosts(first_gate + np.arange(len(costs)), *np.array(costs, dtype=np.int64).reshape(-1, 3).T)
+
+
+NO_COSTS = RowCosts.of(0, ())
+CURVATURE_BITS = 32
 
 
 class FactorsBySite(ABC):
@@ -134,6 +160,8 @@ class FlowgateProgram:
     """What the accepted offers that stay unpublished supply to each component."""
     anchors: IntArray = field(default_factory=NO_ANCHORS.copy)
     """The columns of steps without width."""
+    costs: RowCosts = NO_COSTS
+    """The flowgates that have a cost instead of limits. With these, the program is quadratic (see `row_costs`)."""
 
     @property
     def component_count(self) -> int:

@@ -224,6 +224,20 @@ class LinearProgram:
         self._sum_rows = self._highs.getNumRow() + np.arange(groups)
         self._highs.addRows(groups, zero, zero, matrix.nnz, matrix.indptr[:-1], matrix.indices, matrix.data)
 
+    @property
+    def arrays(self) -> ProgramArrays:
+        """The program as it is now. It also has the rows of `pool_columns`, so find the others by `solver_rows`."""
+        self._highs.ensureColwise()
+        model = self._highs.getLp()
+        entries = model.a_matrix_
+        matrix = sp.csc_matrix((entries.value_, entries.index_, entries.start_), (model.num_row_, model.num_col_))
+        bounds = model.row_lower_, model.row_upper_, model.col_lower_, model.col_upper_
+        return ProgramArrays(np.array(model.col_cost_), matrix, *map(np.array, bounds))
+
+    def solver_rows(self, rows: IntArray) -> IntArray:
+        """Return the places of these rows in `arrays`."""
+        return self._without_sums(np.arange(self._highs.getNumRow()))[rows]
+
     def start_from(self, other: LinearProgram) -> None:
         """Begin with the basis of a program of the same shape."""
         basis = other._highs.getBasis()
@@ -337,12 +351,14 @@ class LinearProgram:
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
-    def chosen_duals(self, market: SolvedMarket, unit_w: float, intervals: int = 1) -> FloatArray:
-        """Return the duals that the price rule chooses for the last optimum. Raises SolverError.
+    def chosen_duals(
+        self, market: SolvedMarket, unit_w: float, intervals: int = 1, optimum: Solution | None = None
+    ) -> FloatArray:
+        """Return the duals that the price rule chooses for an optimum, by default the last. Raises SolverError.
 
         A column's value of 1 stands for `unit_w`. The program has its own bounds again afterwards.
         """
-        duals = self._solution().duals
+        duals = (optimum or self._solution()).duals
 
         def solve(room: Room) -> Moves | None:
             nonlocal duals
@@ -353,14 +369,14 @@ class LinearProgram:
             duals = moved.duals
             return moved.columns / _MOVE_UNIT, moved.rows / _MOVE_UNIT
 
-        with self.seen_from_optimum() as room:
+        with self.seen_from_optimum(optimum) as room:
             choose_prices(market, Room(room.columns * unit_w, room.rows * unit_w), solve, intervals)
         return duals
 
     @contextmanager
-    def seen_from_optimum(self) -> Iterator[Room]:
-        """Yield the bounds as seen from the last optimum, and restore the program's own bounds afterwards."""
-        optimum = self._solution()
+    def seen_from_optimum(self, optimum: Solution | None = None) -> Iterator[Room]:
+        """Yield the bounds as seen from an optimum, by default the last, and restore the program's own afterwards."""
+        optimum = optimum or self._solution()
         bounds = bounds_in_solver(self._highs)
         of_rows = np.delete(bounds.rows, self._sum_rows, axis=1)
         try:
@@ -372,7 +388,12 @@ class LinearProgram:
         """Replace all bounds, and solve again."""
         self.set_column_bounds(np.arange(self.column_count), *bounds.columns)
         self.set_row_bounds(*bounds.rows)
-        return self.solve()
+        try:
+            return self.solve()
+        except InfeasibleError:
+            raise
+        except SolverError:
+            return self.solve_from_scratch()
 
     def search_whole(self, count: int) -> IntArray | None:
         """Search briefly for integer values of the first `count` columns. Return the best values found, or None."""

@@ -7,12 +7,12 @@ Each zone of buses withdraws its losses, and has one more row in the market:
 A slope is a marginal loss. The row is an equation, so no price can make it pay to invent losses. Its shadow price times
 a slope acts like a shadow price on that line. This gives each LMP its loss component.
 
-A market first clears without losses. It then refines the rows and clears again, until every zone produces its true
-losses within `TOLERANCE_PER_MILLE`, with slopes that fit its flows. The limit makes a row exact at the last flows. The
-slopes move to those flows too, because earlier ones may predate a line's limit. But a linear market can jump between
-extremes. If the flows swing back, the slopes therefore belong to their average. After a few passes only the limit
-changes, and the passes converge. Equally good dispatches could still alternate forever, so the tolerance finally grows
-with each pass.
+A market refines the rows and clears again, until every zone produces its true losses. `curved_losses` does so by
+Newton's method. The certificate demands only `TOLERANCE_PER_MILLE`, so that a market can end when its rounds run out.
+
+Groups, and chains before protocol version 8, have no curvature, and use `following` instead. Their linear market can
+jump between extremes. If the flows swing back, the slopes therefore belong to their average. After a few passes only
+the limit changes. Equally good dispatches could still alternate forever, so the tolerance finally grows with each pass.
 
 The equivalent of a grid, or of a transformer with three windings, can have negative resistances. Their losses count
 with their sign. Tolerances refer to the gross losses, in which no line cancels another.
@@ -44,7 +44,7 @@ from coordinator.market.fixed_point import (
 from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, Withdrawal
 from coordinator.market.offers import MarketRules
 from coordinator.market.voltages import Voltages
-from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
 from topology.dc import RESISTANCE_BITS, UNLIMITED_W, DcNetwork
 
 TOLERANCE_PER_MILLE = 15
@@ -63,6 +63,10 @@ _IDLE_RATIO = 64
 """A zone is idle if its feeders add this many times the losses of its active flows."""
 _RANGE, _LEAST_RANGE_W = 64, 1 << 24
 """A zone's losses may move this many times their size, so that their bounds never matter."""
+MOST_TOLL_PER_PRICE = 64
+"""A zone's row states tolls only up to this multiple of its shadow price."""
+NOISE_PRICE = 100 << PRICE_BITS
+"""A hundredth of a cent per MWh counts as no price."""
 
 
 class LineEnds(NamedTuple):
@@ -103,6 +107,9 @@ class Losses(Limits):
     price, by `violation_w`. This happens if nothing can produce the losses. Only a search has a `swing`.
 
     In a feeder, both flows are those that would have the same effect in the DC model. `beside` gives `of_feeders`.
+
+    `toll` is a further shadow price on the flow of each line end, which Newton's method adds. A finished clearing has
+    it `in_slopes`, so `around_w` is then the flow times the ratio of the end's LMP to the price of the zone's losses.
     """
 
     ends: LineEnds
@@ -116,6 +123,7 @@ class Losses(Limits):
     violation_w: IntArray
     swing: Swing | None = None
     of_feeders: FeederLosses | None = None
+    toll: IntArray | None = None
 
     @staticmethod
     def none_yet(ends: LineEnds, zone: IntArray) -> Losses:
@@ -145,12 +153,43 @@ class Losses(Limits):
         """
         # The certificate has slightly different flows, which must not push the losses out of their tolerance.
         rules = replace(rules, tolerance_w=rules.tolerance_w // 2)
-        zones = self.missed(flow_w, rules) | (self._lacks_supply(flow_w) & ~self.is_dark(flow_w))
+        zones = self.are_unsettled(flow_w, rules)
         is_stale = None
         if rules.renews_slopes:
             is_stale = self._is_stale(flow_w, rules) & moves_slopes
             zones = zones | (is_stale & is_priced)
         return self.refined(flow_w, zones, moves_slopes=moves_slopes, is_stale=is_stale) if zones.any() else None
+
+    def are_unsettled(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
+        """Return True for each zone that misses its losses, or still tries to buy those of its idle feeders."""
+        return self.missed(flow_w, rules) | (self._lacks_supply(flow_w) & ~self.is_dark(flow_w))
+
+    def line_price(self, line_count: int) -> IntArray:
+        return super().line_price(line_count) + self.line_toll(line_count)
+
+    def line_toll(self, line_count: int) -> IntArray:
+        """Return the sum of the tolls on each line."""
+        return np.zeros(line_count, np.int64) if self.toll is None else sums_by(self.ends.line, self.toll, line_count)
+
+    def in_slopes(self, flow_w: IntArray, zones: BoolArray | None = None) -> Losses:
+        """Return rows that give the same prices and losses at these flows, but have the tolls in their slopes.
+
+        Schedules, plans and audits then need no tolls. `toll` keeps what whole watts cannot state. By default, all
+        `zones` take part whose shadow price is large enough for their tolls.
+        """
+        if self.toll is None:
+            return self
+        if zones is None:
+            largest = np.zeros_like(self.shadow_price)
+            np.maximum.at(largest, self.zone_of_end, np.abs(self.toll))
+            zones = can_state_tolls(self.shadow_price, largest)
+        price = self.shadow_price[self.zone_of_end]
+        per_w = np.ldexp(self.ends.resistance * price.astype(np.float64), -RESISTANCE_BITS)
+        more_w = np.divide(self.toll, per_w, out=np.zeros(len(per_w)), where=zones[self.zone_of_end] & (per_w != 0))
+        around_w = self.around_w + to_whole(more_w)
+        steeper = scaled(self.ends.resistance, around_w) - self.slope
+        limit_w = self.limit_w + self._marginal_w(steeper, flow_w[self.ends.line])
+        return replace(self, around_w=around_w, limit_w=limit_w, toll=self.toll - multiply(steeper, price).rounded())
 
     @property
     def terms(self) -> Terms:
@@ -191,6 +230,11 @@ class Losses(Limits):
     @cached_property
     def _weight_w(self) -> IntArray:
         """About twice the losses of each bus at `near_w`. A zone withdraws its losses in these proportions."""
+        return sums_by(self.ends.bus, self.end_weight_w, len(self.zone))
+
+    @cached_property
+    def end_weight_w(self) -> IntArray:
+        """The part of each line end in the weight of its bus."""
         has_row = (self.passes > 0)[self.zone_of_end]
         end_w = self._line_loss_w(self.near_w) + has_row * np.sign(self.ends.resistance)
         net_w = sums_by(self.zone_of_end, end_w, len(self.loss_w))
@@ -199,7 +243,7 @@ class Losses(Limits):
         sign = np.sign(np.where(cancels[self.zone_of_end], end_w, net_w[self.zone_of_end]))
         # Without any resistance, a zone can still have the losses of cores.
         is_bare = has_row & (sums_by(self.zone_of_end, np.abs(end_w), len(net_w)) == 0)[self.zone_of_end]
-        return sums_by(self.ends.bus, sign * end_w + is_bare, len(self.zone))
+        return np.asarray(sign * end_w + is_bare)
 
     @cached_property
     def _zone_weight_w(self) -> IntArray:
@@ -244,6 +288,13 @@ class Losses(Limits):
         dc_w = sums_by(self.zone_of_end, self._line_loss_w(flow_w[self.ends.line]), len(self.loss_w)) // 2
         return dc_w + self.added_by_feeders_w(flow_w)
 
+    def true_at_buses_w(self, flow_w: IntArray) -> FloatArray:
+        """Return the part of `true_w` that arises at each bus."""
+        line_w = self._line_loss_w(flow_w[self.ends.line])
+        if self.of_feeders is not None:
+            line_w = line_w + self.of_feeders.added_w(line_w) * ~self.is_dark(flow_w)[self.zone_of_end]
+        return np.bincount(self.ends.bus, line_w / 2, len(self.zone)).astype(np.float64)
+
     def gross_w(self, flow_w: IntArray) -> IntArray:
         """Return each zone's sum of |resistance| * flow**2, and what its feeders add."""
         return np.asarray(np.abs(self._gross_dc_w(flow_w) + self.added_by_feeders_w(flow_w)))
@@ -274,13 +325,14 @@ class Losses(Limits):
         is_late = self._are_idle(self.passes >= _DARK_PASSES, flow_w)
         return is_late & (2 * self._asked_w(flow_w) < self._beyond_dc_w(flow_w)) if is_late.any() else is_late
 
-    def _marginal_flow_w(self, flow_w: IntArray) -> IntArray:
+    def marginal_flow_w(self, flow_w: IntArray) -> IntArray:
+        """Return the flow at each line end that gives its marginal loss in the DC model."""
         end_w = flow_w[self.ends.line]
         return end_w if self.of_feeders is None else self.of_feeders.marginal_flow_w(end_w)
 
     def true_surplus_w(self, flow_w: IntArray) -> IntArray:
         """Return the `limit_w` of rows whose slopes belong to exactly these flows."""
-        slope = scaled(self.ends.resistance, self._marginal_flow_w(flow_w))
+        slope = scaled(self.ends.resistance, self.marginal_flow_w(flow_w))
         return self._marginal_w(slope, flow_w[self.ends.line]) - self.true_w(flow_w)
 
     def missed(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
@@ -296,6 +348,11 @@ class Losses(Limits):
         return self.swing or Swing(self.near_w, self.passes, np.zeros_like(self.passes))
 
     @property
+    def is_steady(self) -> bool:
+        """True if no flows have swung back, and the slopes may still move."""
+        return not self._swing.width_w.any() and int(self.passes.max(initial=0)) < _SLOPE_PASSES
+
+    @property
     def _last_w(self) -> IntArray:
         return self.near_w if self.swing is None or self.swing.last_w is None else self.swing.last_w
 
@@ -306,7 +363,7 @@ class Losses(Limits):
     def _is_stale(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
         """Return True for each zone whose flows have left those of its slopes, by more than they alternate."""
         allowed_w = self._gross_dc_w(flow_w) // _STALE_RATIO**2 + self._swing.width_w + rules.tolerance_w
-        is_far = self._distance_w(self._marginal_flow_w(flow_w), self.around_w) > allowed_w
+        is_far = self._distance_w(self.marginal_flow_w(flow_w), self.around_w) > allowed_w
         return np.asarray(is_far & (self.passes < _SLOPE_PASSES))
 
     def _next_swing(self, end_w: IntArray, zones: BoolArray, is_stale: BoolArray) -> Swing:
@@ -331,17 +388,8 @@ class Losses(Limits):
         Without `is_stale`, the slopes average all passes, and never begin again.
         """
         passes = self.passes + zones
-        is_lossy = zones[self.zone_of_end] & (self.ends.resistance != 0)
-        end_w = _coarse(flow_w[self.ends.line], is_lossy)
-        sloped_w = _coarse(self._marginal_flow_w(flow_w), is_lossy)
-        line_w = self._line_loss_w(end_w)
-        placed_w = end_w
-        if self.of_feeders is not None:
-            goes_dark = self._lacks_supply(flow_w) & (passes >= _DARK_PASSES)
-            is_ac = (self.of_feeders.halves > 0) & (zones & ~goes_dark)[self.zone_of_end]
-            added_w = self.of_feeders.added_w(self._line_loss_w(flow_w[self.ends.line]))
-            line_w = line_w + _coarse(added_w, is_ac) * is_ac
-            placed_w = np.where(is_ac, _flows_that_lose(line_w, self.ends.resistance), end_w)
+        is_lit = ~(self._lacks_supply(flow_w) & (passes >= _DARK_PASSES))
+        end_w, sloped_w, placed_w, line_w = self._rounded_ends(flow_w, zones, is_lit, _FLOW_BITS)
         is_counted = zones & ((passes == 1) | moves_slopes)
         swing = None if is_stale is None else self._next_swing(sloped_w, is_counted, is_stale)
         count = passes if swing is None else swing.averaged
@@ -356,14 +404,41 @@ class Losses(Limits):
         limit_w = np.where(zones, exact_w, self.limit_w)
         return replace(self, around_w=around_w, near_w=near_w, limit_w=limit_w, passes=passes, swing=swing)
 
+    def tangents(self, flow_w: IntArray, zones: BoolArray, bits: int) -> tuple[Losses, IntArray]:
+        """Return rows that are the tangents of these zones at these flows, and the flow at each end, rounded."""
+        # The tolerance of the certificate must not grow.
+        passes = np.minimum(self.passes + zones, _STRICT_PASSES)
+        is_lit = ~((self._lacks_supply(flow_w) & (passes >= _DARK_PASSES)) | self.is_dark(flow_w))
+        end_w, around_w, near_w, line_w = self._rounded_ends(flow_w, zones, is_lit, bits)
+        limit_w = self._marginal_w(scaled(self.ends.resistance, around_w), end_w)
+        limit_w -= sums_by(self.zone_of_end, line_w, len(passes)) // 2
+        has_row = zones[self.zone_of_end]
+        rows = replace(self, around_w=around_w * has_row, near_w=near_w * has_row, limit_w=limit_w * zones)
+        return replace(rows, passes=passes), end_w
+
+    def _rounded_ends(
+        self, flow_w: IntArray, zones: BoolArray, is_lit: BoolArray, bits: int
+    ) -> tuple[IntArray, IntArray, IntArray, IntArray]:
+        """Return for each end its flow, the flows that give its slope and its losses, and twice these losses."""
+        is_lossy = zones[self.zone_of_end] & (self.ends.resistance != 0)
+        end_w = coarse(flow_w[self.ends.line], is_lossy, bits)
+        sloped_w = coarse(self.marginal_flow_w(flow_w), is_lossy, bits)
+        line_w = self._line_loss_w(end_w)
+        placed_w = end_w
+        if self.of_feeders is not None:
+            is_ac = (self.of_feeders.halves > 0) & (zones & is_lit)[self.zone_of_end]
+            added_w = self.of_feeders.added_w(self._line_loss_w(flow_w[self.ends.line]))
+            line_w = line_w + coarse(added_w, is_ac, bits) * is_ac
+            placed_w = np.where(is_ac, _flows_that_lose(line_w, self.ends.resistance), end_w)
+        return end_w, sloped_w, placed_w, line_w
+
     def on_lines(self, lines: IntArray) -> Losses:
         """Return the losses of a network that has only these lines, in ascending order."""
         kept, (line, bus, resistance) = np.isin(self.ends.line, lines), self.ends
         ends = LineEnds(np.searchsorted(lines, line[kept]), bus[kept], resistance[kept])
         of_feeders = None if self.of_feeders is None else FeederLosses._make(part[kept] for part in self.of_feeders)
-        return replace(
-            self, ends=ends, around_w=self.around_w[kept], near_w=self.near_w[kept], swing=None, of_feeders=of_feeders
-        )
+        rows = replace(self, ends=ends, around_w=self.around_w[kept], near_w=self.near_w[kept], swing=None)
+        return replace(rows, of_feeders=of_feeders, toll=None if self.toll is None else self.toll[kept])
 
     def surplus_exact(self) -> int:
         """Return what prices collect for marginal losses beyond the cost of the losses, in W * fixed-point price."""
@@ -390,11 +465,16 @@ class Losses(Limits):
         return penalty + dot(price, self.bus_w) + dot(self.shadow_price, rest_w) + int(mispriced) + rounding
 
 
-def _coarse(power_w: IntArray, is_counted: BoolArray) -> IntArray:
-    """Round powers, so that the largest of the counted ones keeps `_FLOW_BITS`."""
-    largest_w = int(np.abs(power_w[is_counted]).max(initial=0))
-    step_w = (1 << max(0, largest_w.bit_length() - _FLOW_BITS)) | 1
-    return (power_w + step_w // 2) // step_w * step_w
+def can_state_tolls(shadow_price: IntArray, toll: IntArray) -> BoolArray:
+    """Return True for each zone whose shadow price is large enough to state this toll as a slope."""
+    return np.asarray(np.abs(shadow_price) > np.maximum(NOISE_PRICE, np.abs(toll) // MOST_TOLL_PER_PRICE))
+
+
+def coarse(values: IntArray, is_counted: BoolArray, bits: int) -> IntArray:
+    """Round values, so that the largest of the counted ones keeps so many binary digits."""
+    largest = int(np.abs(values[is_counted]).max(initial=0))
+    step = (1 << max(0, largest.bit_length() - bits)) | 1
+    return (values + step // 2) // step * step
 
 
 def _flows_that_lose(loss_w: IntArray, resistance: IntArray) -> IntArray:

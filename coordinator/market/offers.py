@@ -63,6 +63,7 @@ class MarketRules:
     `allows_rounded_rows` is False without `Rule.ROUNDED_ROWS`. Right prices may then be refused on weak lines.
     `ignores_rounding` is False without `Rule.GRAIN`. A watt that comes from rounding may then set a price.
     `has_anchors` is False without `Rule.ANCHORS`. Stores then set their prices with steps of a few watts.
+    `has_curved_losses` is False without `Rule.CURVED_LOSSES`. Passes then average their slopes, and miss the optimum.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -79,6 +80,7 @@ class MarketRules:
     allows_rounded_rows: bool = True
     ignores_rounding: bool = True
     has_anchors: bool = True
+    has_curved_losses: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh
@@ -157,6 +159,11 @@ class MarketRules:
     def prices_anchors(self) -> bool:
         """True if the price rule follows anchors. It needs the grain."""
         return self.has_grain and self.has_anchors
+
+    @property
+    def curves_losses(self) -> bool:
+        """True if Newton's method finds the losses (see `curved_losses`). It needs the earlier rules."""
+        return self.has_grain and self.renews_slopes and self.has_curved_losses
 
     @property
     def most_grain_w(self) -> int:

@@ -25,6 +25,7 @@ from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.payments import (
     deficits,
     note_deficits,
+    note_loss_error,
     note_loss_prices,
     note_losses,
     note_missing_reserve,
@@ -49,7 +50,9 @@ class RunPayments:
         outcome = self._record.outcomes[interval]
         refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
         if outcome.losses is not None:
-            if all(region.shares_by_demand(interval) for region in regions):
+            if all(region.curves_losses(interval) for region in regions):
+                note_loss_error(monitor, cleared, outcome.losses, outcome.flow_w)
+            elif all(region.shares_by_demand(interval) for region in regions):
                 note_loss_prices(monitor, cleared, outcome.losses, outcome.flow_w)
             else:
                 sold = [day for region in regions for day in _sold_days(region, interval)]

@@ -253,10 +253,11 @@ def _market(
         )
     outages = announced_outages(case.grid, upper_sites, intervals, scenario.shown_case) if on_chains else ()
     is_before_0_6 = bool(choices and choices.is_before_0_6)
+    is_current = not (choices and choices.is_before_0_9)
     clock = _clock(scenario, case, intervals, is_plain=is_before_0_6)
     parameters = replace(
         fleet_parameters(scenario, case, intervals, network, clock, prices_minimum=not is_before_0_6),
-        rules=replace(checked_rules(scenario, case, on_chains), has_anchors=not (choices and choices.is_before_0_9)),
+        rules=replace(checked_rules(scenario, case, on_chains), has_anchors=is_current, has_curved_losses=is_current),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
         on_chains=on_chains,

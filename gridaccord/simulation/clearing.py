@@ -15,6 +15,7 @@ from coordinator.interval.party.dispatch import Offered, scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.session import Outcome, combined_clearing
+from coordinator.market.curved_losses import LOSS_TOLERANCE
 from coordinator.market.direct import clearing as direct
 from coordinator.market.direct.least_shifts import LeastShifts
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
@@ -84,7 +85,8 @@ class Dispatch:
         if (losses := self.losses) is None:
             return 0.0
         flow_w = np.rint(self.flow_w).astype(np.int64)
-        tolerated_w = losses.gross_w(flow_w) * TOLERANCE_PER_MILLE / 1000 + rules.tolerance_w
+        share = LOSS_TOLERANCE if rules.curves_losses else TOLERANCE_PER_MILLE / 1000
+        tolerated_w = losses.gross_w(flow_w) * share + rules.tolerance_w
         doubt_w = np.abs(losses.loss_w - losses.true_w(flow_w)) + tolerated_w
         return float(doubt_w @ np.abs(from_fixed(losses.shadow_price, PRICE_BITS))) / (MICRO * W_PER_MW)
 

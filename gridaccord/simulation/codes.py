@@ -108,6 +108,12 @@ INEXACT_LOSS_PRICE = Code(
     "allow for an error of this amount in the refund of losses",
     ("prices", "payments"),
 )
+LOCAL_LOSS_OPTIMUM = Code(
+    "local-loss-optimum",
+    Kind.EVENT,
+    "negative prices allow several optima with losses; the result is one of them, and may also be the cheapest",
+    "compare with a study without `losses`",
+)
 LOSS_SURPLUS_IN_RENT = Code(
     "loss-surplus-in-rent",
     Kind.INEXACT_RESULT,

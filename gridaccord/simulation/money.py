@@ -67,7 +67,10 @@ def outcome_in_usual_unit(outcome: Outcome, steps: Sequence[StepTable]) -> Outco
 
 
 def _usual_clearing(one: Clearing) -> Clearing:
-    losses = None if one.losses is None else replace(one.losses, shadow_price=_usual(one.losses.shadow_price))
+    losses = one.losses
+    if losses is not None:
+        toll = None if losses.toll is None else _usual(losses.toll)
+        losses = replace(losses, shadow_price=_usual(losses.shadow_price), toll=toll)
     others = tuple(rows.solved(_usual(rows.shadow_price), rows.violation_w) for rows in one.others)
     return replace(one, price=_usual(one.price), shadow_price=_usual(one.shadow_price), losses=losses, others=others)
 

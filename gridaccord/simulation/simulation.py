@@ -52,6 +52,7 @@ from gridaccord.simulation.incidents.nameplates import note_nameplates
 from gridaccord.simulation.incidents.payments import (
     deficits,
     note_deficits,
+    note_loss_error,
     note_loss_prices,
     note_missing_reserve,
     note_uplift,
@@ -634,7 +635,8 @@ class Simulation:
         flow_w = outcome.cleared.flow_w
         note_nameplates(self.monitor, cleared, flow_w, outcome.cleared.voltages)
         if (losses := outcome.cleared.losses) is not None and self._rule is nodal:
-            note_loss_prices(self.monitor, cleared, losses, flow_w)
+            note = note_loss_error if self.monitor.roster.rules.curves_losses else note_loss_prices
+            note(self.monitor, cleared, losses, flow_w)
         if stated := outcome.cleared.voltages:
             note_low_voltages(self.monitor, cleared, stated)
             note_head_limits(self.monitor, cleared, stated)

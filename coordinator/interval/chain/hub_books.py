@@ -42,7 +42,7 @@ from coordinator.interval.statements.topics import Interval, Step, Topic, nettin
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
-from coordinator.market.coupling.wire import topology_without
+from coordinator.market.coupling.wire import lasting_opening, topology_without
 from coordinator.market.offers import MarketRules
 
 NAME = "interval_hub"
@@ -63,6 +63,7 @@ _MARKET_RULES = {
     Rule.ROUNDED_ROWS: b"rounded_rows",
     Rule.GRAIN: b"grain",
     Rule.ANCHORS: b"anchors",
+    Rule.CURVED_LOSSES: b"curved_losses",
 }
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -218,20 +219,21 @@ class HubIntervals:
 
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
-        is_exact, keeps_apart, renews_slopes, prices_last_mw, allows_rounded_rows, ignores_rounding, has_anchors = (
-            self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
+        applies = {
+            rule: self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
             for rule, key in _MARKET_RULES.items()
-        )
+        }
         rules = self.penalties.applied_to(rules)
         return replace(
             rules,
-            is_exact=is_exact,
-            keeps_apart=keeps_apart,
-            renews_slopes=renews_slopes,
-            draws_prices=not prices_last_mw,
-            allows_rounded_rows=allows_rounded_rows,
-            ignores_rounding=ignores_rounding,
-            has_anchors=has_anchors,
+            is_exact=applies[Rule.EXACT_CLEARING],
+            keeps_apart=applies[Rule.FEEDER_CONTROLS],
+            renews_slopes=applies[Rule.RENEWED_LOSS_SLOPES],
+            draws_prices=not applies[Rule.LAST_MW],
+            allows_rounded_rows=applies[Rule.ROUNDED_ROWS],
+            ignores_rounding=applies[Rule.GRAIN],
+            has_anchors=applies[Rule.ANCHORS],
+            has_curved_losses=applies[Rule.CURVED_LOSSES],
         )
 
     @property
@@ -432,6 +434,8 @@ class HubIntervals:
 
     def put_opening(self, topic: Topic, opening: bytes) -> None:
         """Activate the flowgates that a decision announces."""
+        if self.records.get(_MARKET_RULES[Rule.CURVED_LOSSES]) is not None:
+            opening = lasting_opening(opening)
         self.records.put(_opening_key(topic), opening)
 
     def end_interval(self, running: Running, coupled: bool) -> Ended:

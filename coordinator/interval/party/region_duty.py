@@ -212,7 +212,11 @@ class RegionDuty:
         if topic is None or topic.step is not Step.COMMIT or running is None or running.interval != topic.interval:
             return
         if has_passed(topic, running) and self._number not in running.excluded:
-            self._party.close_gate(topic, on_hub.openings(topic))
+            by_chain = self._transcript.region_messages.get(topic, {})
+            chains = on_hub.chains()
+            taking_part = (number for number in on_hub.taking_part(running) if chains[number] in by_chain)
+            committed = {number: by_chain[chains[number]] for number in taking_part}
+            self._party.close_gate(topic, on_hub.openings(topic), committed)
 
     def _begin(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> None:
         interval = attempt.interval
@@ -222,6 +226,7 @@ class RegionDuty:
         before = here.positions(replace(interval, start_s=interval.start_s - interval.duration_s))
         last_prices = {name: position.price for name, position in before.items()}
         silent = silent_power(here, interval) if can_suspend(on_hub, here) and on_hub.tree is None else NOBODY_SILENT
+        window = self.known.window.within(on_hub.parameters.round_limit)
         self._party.begin(
             attempt,
             here.offers(interval),
@@ -232,8 +237,9 @@ class RegionDuty:
             silent,
             is_zero_a_price=prices_every_interval(on_hub, here),
             refunds_micro=here.refunds_micro(interval),
-            reveals_first=self.known.window.within(on_hub.parameters.round_limit).reveals_first
-            or not here.applies(Rule.FIRST_WINDOW, interval),
+            reveals_first=window.reveals_first or not here.applies(Rule.FIRST_WINDOW, interval),
+            last_round=window.last_round,
+            last_losses=here.last_losses,
         )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:

@@ -36,7 +36,7 @@ from coordinator.interval.statements.decisions import (
     NextRound,
     Transfer,
 )
-from coordinator.interval.statements.schedules import Curve, Schedule
+from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledLosses
 from coordinator.interval.statements.shipments import within_int64
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
@@ -45,6 +45,7 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import OfferingRegion, RegionAgent
 from coordinator.market.coupling.rows.stated_rows import with_ties
+from coordinator.market.curved_losses import MOST_PASSES
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, OfferError, ProtocolError, SolverError
 from coordinator.market.fixed_point import PRICE_BITS
@@ -109,6 +110,8 @@ class RegionParty:
         is_zero_a_price: bool = False,
         refunds_micro: Sequence[int] = (),
         reveals_first: bool = False,
+        last_round: int = MOST_PASSES,
+        last_losses: ScheduledLosses | None = None,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -116,7 +119,7 @@ class RegionParty:
         offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
         resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
         The region gives `refunds_micro` for reserve that it cannot deliver. `PublicationWindow` explains
-        `reveals_first`.
+        `reveals_first` and `last_round`. The first round has losses like `last_losses`.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -127,7 +130,10 @@ class RegionParty:
             self._offered = offered(offers, resources, known.grid.network, known.rules)
             self._unoffered = {name: resources[name] for name in unoffered}
             agent.expect_prices(known_prices(last_prices, resources, known.grid.network.site_ids))
-            window = replace(known.window, reveals_first=reveals_first)
+            if isinstance(agent, RegionAgent):
+                agent.use_rules(known.rules)
+                agent.expect_losses(last_losses)
+            window = replace(known.window, reveals_first=reveals_first, last_round=last_round)
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, window)
         except UNUSABLE as error:
             self._abstain(topic, error)
@@ -153,13 +159,18 @@ class RegionParty:
         if (rules := on_hub.market_rules(self._known.rules)) != self._known.rules:
             self._known = replace(self._known, rules=rules)
 
-    def close_gate(self, topic: Topic, openings: Sequence[bytes]) -> None:
-        """Compute the first SUBMIT message, once the COMMIT step is over. `openings` lists the active flowgates."""
+    def close_gate(self, topic: Topic, openings: Sequence[bytes], committed: Mapping[int, bytes] | None = None) -> None:
+        """Compute the first SUBMIT message, once the COMMIT step is over.
+
+        `openings` lists the active flowgates. `committed` has the COMMIT message of each region that takes part.
+        """
         if topic != self._awaits or self._agent is None:
             return
         try:
             self._agent.use_rules(self._known.rules)
             self._agent.resume(openings)
+            commitments = {number: Committed.decode(data).message for number, data in (committed or {}).items()}
+            self._agent.close_gate(commitments)
             self._messages[_at(topic, Step.SUBMIT, 1)] = self._agent.submit()
             self._awaits = _at(topic, Step.RESULT, 1)
         except UNUSABLE as error:

@@ -7,13 +7,14 @@ its own numbers for the later steps of the interval.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from google.protobuf.message import Message
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.conduct.suspects import Suspects
+from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.schedules import Bill, Curve, Schedule
 from coordinator.interval.statements.topics import Step
 from coordinator.market.coupling.wire import HUB, only, parse
@@ -44,6 +45,7 @@ _BLOCKS = 16
 """A validator still signs a bill if the proposer was up to this many blocks behind (see `Bill.readings_height`)."""
 Split = tuple[object, list[tuple[int, list[int]]]]
 """A message in two parts: the data that must match exactly, and lists of numbers, each with a tolerance."""
+_Rows = pb.LossRow | pb.CostRows | pb.StatedRow
 
 
 def is_same(step: Step, own: bytes, other: bytes) -> bool:
@@ -80,6 +82,26 @@ def _are_close(own: tuple[int, list[int]], other: tuple[int, list[int]]) -> bool
     return len(numbers) == len(others) and all(abs(a - b) <= tolerance for a, b in zip(numbers, others, strict=True))
 
 
+def _commitment(message: bytes) -> Split:
+    committed = Committed.decode(message)
+    parsed = parse(pb.OfferCommitment, committed.message, HUB)
+    rows = _without_boundary_rows(_with_costs(only(parsed.intervals, HUB).loss_rows))
+    return (committed.topology, encoded(parsed)), rows
+
+
+def _with_costs(rows: Iterable[pb.LossRow]) -> list[_Rows]:
+    return [part for row in rows for part in ((row, row.cost_rows) if row.HasField("cost_rows") else (row,))]
+
+
+def _without_boundary_rows(rows: Iterable[_Rows]) -> list[tuple[int, list[int]]]:
+    """Take the only floating-point results out of these messages, and return them with their tolerance."""
+    numbers = []
+    for row in rows:
+        numbers.append((UNITS, [*row.row_fine]))
+        row.ClearField("row_fine")
+    return numbers
+
+
 def _submission(message: bytes) -> Split:
     parsed = parse(pb.Submission, message, HUB)
     interval = only(parsed.intervals, HUB)
@@ -114,15 +136,12 @@ def _vote(message: bytes) -> Split:
     computed += [
         (_FACTOR_UNITS, [one for limit in interval.outage_limits for one in (limit.factor, *limit.more_factor)])
     ]
-    own_rows: list[pb.LossRow | pb.StatedRow] = [*interval.loss_rows, *interval.stated_rows]
-    computed += [(UNITS, [*row.row_fine]) for row in own_rows]
+    computed += _without_boundary_rows([*_with_costs(interval.loss_rows), *interval.stated_rows])
     computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
     for gate in interval.flowgates:
         gate.outage_susceptance_fine = int(gate.outage_susceptance_fine != 0)
     for limit in interval.outage_limits:
         limit.factor, limit.more_factor[:] = 0, [0] * len(limit.more_factor)
-    for row in own_rows:
-        row.ClearField("row_fine")
     return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]
 
 
@@ -154,8 +173,9 @@ def _schedule(message: bytes) -> Split:
         exact.append((division.export_w, division.price))
         numbers.append((GAP_UNITS // (MICRO << PRICE_BITS), [division.gap_micro_per_h]))
     if losses := schedule.losses:
-        exact.append(replace(losses, surplus=0, of_positions=0, shadow_price=()))
+        exact.append((losses.around_w, losses.near_w, losses.passes, losses.loss_w, losses.shared_among))
         numbers += [(UNITS, [losses.surplus, losses.of_positions]), (UNITS, [*losses.shadow_price])]
+        numbers.append((UNITS, [*losses.limit_w]))
     if limits := schedule.limits:
         exact.append((limits.rules, [(row.resources, row.is_below_floor) for row in limits.rows]))
         numbers += [
@@ -181,6 +201,7 @@ def _curve(message: bytes) -> Split:
 
 
 _SPLIT = {
+    Step.COMMIT: _commitment,
     Step.CURVE: _curve,
     Step.SUBMIT: _submission,
     Step.INJECT: _injection,

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_per_mwh
+from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_per_mwh, largest
 from coordinator.market.coupling.announcement import Announcement, check_canonical
 from coordinator.market.coupling.earlier_witness import WITNESS_TOLERANCE_FINE
 from coordinator.market.coupling.price_rule import check_round_prices
@@ -26,7 +26,9 @@ from coordinator.market.coupling.round_problem import DisplacedProblem, RoundPro
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import PRICE_BITS, dot, exact_sum, multiply
+from coordinator.market.limits import refuse_first
 from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.row_costs import cost_errors
 from topology.arrays import IntArray
 
 VERIFIER_MARGIN_FINE = 64
@@ -40,6 +42,7 @@ def check_announcement(problem: RoundProblem, announced: Announcement, rules: Ma
         check_canonical(problem, announced)
         tolerance_fine = WITNESS_TOLERANCE_FINE - VERIFIER_MARGIN_FINE
         check_round_prices(problem.displaced, announced.message, tolerance_fine)
+        _check_row_costs(problem.displaced, announced)
         _check_gap(problem.displaced, announced, rules)
     except FixedPointRangeError as error:
         raise CertificateError("range", "the round's result", str(error)) from error
@@ -85,6 +88,22 @@ def _flow_fine(displaced: DisplacedProblem, quantity: IntArray) -> IntArray:
     return displaced.site_factors.exact_flows(quantity << FINE_BITS) + displaced.loading_fine
 
 
+def _check_row_costs(displaced: DisplacedProblem, announced: Announcement) -> None:
+    """Check that each row with a cost has minus its marginal cost as its shadow price.
+
+    The costs are convex. So a dispatch that is optimal at these fixed prices is the optimum of the quadratic program.
+    """
+    costs = displaced.costs
+    shadow_price = announced.shadow_price[costs.gate]
+    # Prices that only call for more offers need not count the rows.
+    if not (shadow_price.any() or (announced.balanced and costs.gate.size)):
+        return
+    flow_w = _flow_fine(displaced, np.append(announced.accepted_w, announced.link_w))[costs.gate] >> FINE_BITS
+    errors = cost_errors(costs, flow_w, shadow_price, largest(announced.energy_price, announced.shadow_price))
+    names = displaced.row_names[len(displaced.base_w) :]
+    refuse_first("price", errors > 1, lambda row: names[costs.gate[row]], "its price is not its marginal cost")
+
+
 def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: MarketRules) -> None:
     """Check that the accepted quantities are optimal at the announced prices, within the gap tolerance."""
     quantity, steps = np.concatenate([announced.accepted_w, announced.link_w]), len(announced.accepted_w)
@@ -96,7 +115,9 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     # Otherwise an extreme price at a converter could make `multiply` overflow.
     terms = multiply(np.where(away_w == 0, 0, reduced), away_w)
     limit = np.where(mu > 0, displaced.gate_min_w, displaced.gate_max_w) << FINE_BITS
-    gates = dot(mu, np.where(mu != 0, _flow_fine(displaced, quantity) - limit, 0)) >> FINE_BITS
+    has_limit = mu != 0
+    has_limit[displaced.costs.gate] = False
+    gates = dot(mu, np.where(has_limit, _flow_fine(displaced, quantity) - limit, 0)) >> FINE_BITS
     gates += (displaced.line_violation_micro_per_mwh << PRICE_BITS) * exact_sum(announced.violation_w)
     cost = dot(np.abs(displaced.price_micro_per_mwh), np.abs(quantity)) // MICRO
     offered, widths = displaced.price_micro_per_mwh[:steps], displaced.upper_w[:steps]

@@ -124,6 +124,8 @@ class Hub:
         parsed = self._parsed(pb.OfferCommitment, commitments)
         self._published = [Published(k, commit.offers_root, commit.offers_size) for k, commit in enumerate(parsed)]
         self._round, self._rows = 0, self._rows.without_losses()
+        if self._rules.curves_losses:
+            self._rows = self._rows.with_first_losses(parsed)
         self._must_publish: set[int] = set()
         self._silent = frozenset(silent)
         self._boundary = None
@@ -220,6 +222,7 @@ class Hub:
         """Return True for the rows for losses, and for those that had a shadow price in the last solution."""
         likely = np.array([name in self._priced for name in self._rows.names], dtype=np.bool_)
         likely[: len(self._public.loss_zones)] = True
+        likely[self._rows.costs.gate] = True
         return likely
 
     def boundary_state(self, injections: Sequence[bytes]) -> bytes:
@@ -421,6 +424,10 @@ class Hub:
             known.add((gate.region, gate.branch))
         opening = pb.IntervalOpening(interval=self._interval, round=self._round + 1, flowgates=flowgates, tie_line=ties)
         proposed_rows(self._rows, votes, opening)
+        if not self._rules.curves_losses:
+            for region, vote in enumerate(votes):
+                has_costs = any(row.HasField("cost_rows") for row in vote.loss_rows)
+                expect(not has_costs, region, "it states the curvature of losses, which these rules lack")
         rows = self._rows.with_flowgates(opening)
         for region, vote in enumerate(votes):
             rows.check_factors(rows.limits_of(vote.outage_limits, region), region)

@@ -10,6 +10,7 @@ import numpy as np
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.public import ActiveFlowgate
+from coordinator.market.curved_losses import MOST_PASSES
 from coordinator.market.offers import StepKind, StepTable
 from coordinator.market.sites import values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -40,10 +41,14 @@ class PublicationWindow:
 
     Chains without `Rule.FIRST_WINDOW` do so. So do the rehearsals of a day, whose offers the plan reveals anyway.
     """
+    last_round: int = MOST_PASSES
+    """From this round on, a region no longer objects only to bring its losses nearer to the optimum."""
 
     def within(self, round_limit: int) -> PublicationWindow:
         """Return the window for a market with so many rounds. A lowered limit leaves none to search for the price."""
-        return replace(self, reveals_first=True) if round_limit < ROUNDS_FOR_FIRST_WINDOW else self
+        if round_limit >= ROUNDS_FOR_FIRST_WINDOW:
+            return self
+        return replace(self, reveals_first=True, last_round=min(self.last_round, round_limit))
 
     def reach(self, steps: StepTable, reference: FloatArray) -> float:
         """Return how far the window extends above and below the last LMP, in micro-units per MWh."""

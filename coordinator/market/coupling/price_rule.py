@@ -79,6 +79,8 @@ def _check_moves(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
     worth = problem.balance.worth(energy) + problem.site_factors.exact_prices(shadow)
     reduced = (problem.price_micro_per_mwh << PRICE_BITS) - worth
     row_price = np.append(energy, shadow)
+    # The price of a row with a cost belongs to its flow, and not to a limit. The columns have it in their LMPs.
+    row_price[len(energy) + problem.costs.gate] = 0
     easings = _stated_easings(problem, result)
     for number, (room, moves) in enumerate(easings, 1):
         tolerance = price_tolerance(row_price) << (_EARLIER_MOVES_BITS if number < len(easings) else 0)

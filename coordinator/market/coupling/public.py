@@ -31,7 +31,7 @@ from coordinator.market.coupling.wire import (
 )
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, from_fixed, multiply, row_dots
-from coordinator.market.flowgate_program import LOSS_ROW
+from coordinator.market.flowgate_program import LOSS_ROW, RowCost
 from coordinator.market.limits import FlowSums
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import Joint, joints_on
@@ -50,6 +50,8 @@ without the margin. In return, up to a third more data is sent.
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
 _SLOPE_LIMIT, _LOSS_LIMIT_W = 1 << (FACTOR_BITS + 10), 1 << 48
+MOST_COST_ROWS = 49
+_COST_LIMIT = 1 << 60
 TIE = -1
 """The value of `ActiveFlowgate.owner` for a tie-line, which belongs to no single region."""
 SHARED = -2
@@ -71,7 +73,7 @@ class ActiveFlowgate:
     outage is not considered. A zone's row for losses is a flowgate too, with the `range_w` and the `tie_slope` of the
     message `LossRow`. Here, `tie_slope` has an entry for every tie-line. A public sum of flows has one too. Its
     `line` is the number of the sum, and its `published_row_fine` covers the boundary buses of all regions. A
-    `StatedRow` has a `tie_slope` too.
+    `StatedRow` has a `tie_slope` too. So has each of a zone's `CostRows`, which has a `cost`. Its `line` is the zone.
     """
 
     owner: int
@@ -88,6 +90,7 @@ class ActiveFlowgate:
     range_w: int | None = None
     tie_slope: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     is_stated: bool = False
+    cost: RowCost | None = None
 
     @property
     def is_for_losses(self) -> bool:
@@ -96,7 +99,7 @@ class ActiveFlowgate:
     @property
     def is_own_sum(self) -> bool:
         """True for a weighted sum that one region states. The region gets its rent on tie-lines."""
-        return self.is_for_losses or self.is_stated
+        return self.is_for_losses or self.is_stated or self.cost is not None
 
     @property
     def is_line(self) -> bool:
@@ -154,6 +157,8 @@ class PublicNetwork:
         self.equivalents = tuple(equivalents)
         self._last_opened: dict[bytes, ActiveFlowgate] = {}
         """The lines of the last opening by their messages. All parties in a process read the same opening in turn."""
+        self._last_losses: dict[int, tuple[bytes, tuple[ActiveFlowgate, ...]]] = {}
+        """The same for the last rows of each zone."""
         parsed = [parse(pb.BoundaryEquivalent, data, region) for region, data in enumerate(equivalents)]
         _check_equivalents(interconnection, parsed)
         self.topology_id = topology_id(equivalents)
@@ -296,6 +301,67 @@ class PublicNetwork:
     def loss_flowgate(self, message: pb.LossRow) -> ActiveFlowgate:
         """Return a zone's row for losses as a flowgate. An empty message gives an empty row. Raises ProtocolError."""
         return self._with_row(self.stated_losses(message))
+
+    def zone_flowgates(self, message: pb.LossRow) -> tuple[ActiveFlowgate, ...]:
+        """Return a zone's row for losses, followed by its rows with a cost. Raises ProtocolError."""
+        data = message.SerializeToString(deterministic=True)
+        last = self._last_losses.get(message.zone)
+        if last is None or last[0] != data:
+            last = data, (self.loss_flowgate(message), *self._cost_flowgates(message.zone, message.cost_rows))
+            self._last_losses[message.zone] = last
+        return last[1]
+
+    def ties_of(self, region: int) -> IntArray:
+        """Return the tie-lines that end in a region."""
+        owner = self.interconnection.boundary_region
+        return np.flatnonzero((owner[self.tie_ends] == region).any(axis=0))
+
+    @cached_property
+    def tie_ends(self) -> IntArray:
+        """The boundary buses at the from-ends of all tie-lines, and those at their to-ends."""
+        return np.stack([self.interconnection.tie_from, self.interconnection.tie_to])
+
+    def _cost_flowgates(self, zone: int, message: pb.CostRows) -> list[ActiveFlowgate]:
+        public = self.interconnection
+        region = self.loss_zones[zone].region
+        block = public.boundary_of(region)
+        ties = self.ties_of(region)
+        count = len(message.centre_w)
+        sizes = len(message.price), len(message.curvature), len(message.row_fine), len(message.tie_weight)
+        is_whole = sizes == (count, count, count * (block.stop - block.start), count * len(ties))
+        expect(is_whole and count <= MOST_COST_ROWS, region, f"state up to {MOST_COST_ROWS} whole rows with a cost")
+        if not count:
+            return []
+        published = integers(message.row_fine, region).reshape(count, -1)
+        weights = np.zeros((count, len(public.tie_ids)), dtype=np.int64)
+        weights[:, ties] = integers(message.tie_weight, region).reshape(count, -1)
+        in_range = largest(published) < LAPLACIAN_LIMIT_FINE and largest(weights) < _SLOPE_LIMIT
+        in_range &= max(map(abs, message.centre_w)) < _LOSS_LIMIT_W
+        in_range &= max(*map(abs, message.price), *message.curvature) < _COST_LIMIT
+        expect(in_range, region, "a row with a cost is out of range")
+        of_ties = from_fixed(weights, FACTOR_BITS)
+        pull = (of_ties * public.tie_susceptance_w_per_rad).T
+        by_angle = np.zeros((len(public.boundary_ids), count))
+        by_angle[block] = from_fine(published).T
+        np.add.at(by_angle, public.tie_from, pull)
+        np.subtract.at(by_angle, public.tie_to, pull)
+        rows = self.impedance.solve(slice(None), by_angle).T
+        bases_w = rows @ self.shift_injection_w + of_ties @ public.tie_shift_flow_w
+        return [
+            ActiveFlowgate(
+                owner=region,
+                branch=f"{LOSS_ROW}{zone}/{place}",
+                line=zone,
+                row=rows[place],
+                flow_min_w=-UNLIMITED_W,
+                flow_max_w=UNLIMITED_W,
+                base_fine=fine(bases_w.item(place)),
+                published_row_fine=published[place],
+                tie_slope=weights[place],
+                cost=cost,
+            )
+            for place, cost in enumerate(map(RowCost, message.centre_w, message.price, message.curvature))
+        ]
 
     def stated_losses(self, message: pb.LossRow) -> ActiveFlowgate:
         """Like `loss_flowgate`, but without `row` and `base_fine`. A tree needs neither."""

@@ -217,7 +217,7 @@ class FactorCache:
             return
         if gate_count > len(self._values) or not self._has(buses):
             all_buses = np.union1d(self._buses, buses)
-            grown = np.full((gate_count, len(all_buses)), _UNKNOWN, dtype=np.int64)
+            grown = np.full((max(gate_count, len(self._values)), len(all_buses)), _UNKNOWN, dtype=np.int64)
             grown[: len(self._values), all_buses.searchsorted(self._buses)] = self._values
             self._values = grown
             self._buses = all_buses

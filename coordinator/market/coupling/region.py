@@ -11,11 +11,13 @@ publishes only the offer steps in its price window: a range around the prices th
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 
 import numpy as np
+import scipy.sparse as sp
 
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree, leaf_hash
 from coordinator.market.certificate import Certificate, certify_region, largest
@@ -38,7 +40,7 @@ from coordinator.market.coupling.public import (
 )
 from coordinator.market.coupling.rows.lines import CommittedLines
 from coordinator.market.coupling.rows.own_factors import OwnFactors
-from coordinator.market.coupling.rows.own_losses import OwnLosses
+from coordinator.market.coupling.rows.own_losses import LastLosses, OwnLosses
 from coordinator.market.coupling.rows.own_rows import own_sums
 from coordinator.market.coupling.rows.screening import Screen
 from coordinator.market.coupling.rows.stated_rows import StatedRows, states_rows
@@ -50,6 +52,7 @@ from coordinator.market.coupling.wire import (
     from_bitmap,
     from_fine,
     integers,
+    lasting_opening,
     overwritten,
     parse_interval,
     runs,
@@ -312,6 +315,7 @@ class RegionAgent(OfferingRegion):
         super().__init__(region, rules, secret, asset)
         self._screen: Screen | None = None
         self._losses: OwnLosses | None = None
+        self._last_losses: LastLosses | None = None
         self._result: RoundResult | None = None
 
     def join(self, public: PublicNetwork) -> None:
@@ -341,6 +345,10 @@ class RegionAgent(OfferingRegion):
     def _rows(self) -> ActiveRows:
         return self._factors.rows
 
+    def expect_losses(self, losses: LastLosses | None) -> None:
+        """Let the next commitment have rows for losses like these. The caller must then also call `close_gate`."""
+        self._last_losses = losses
+
     def commit(self, interval: pb.Interval, steps: StepTable, window: PublicationWindow) -> bytes:
         """Return the commitment to these offer steps, and begin the interval without losses or stated rows."""
         commitment = super().commit(interval, steps, window)
@@ -350,7 +358,38 @@ class RegionAgent(OfferingRegion):
         self._factors.use(self._rows.without_losses())
         if self._last_price is not None and len(self._region.network.markets) > 1:
             self._widen_for_carriers(self._current, self._last_price)
-        return commitment
+        last_losses, self._last_losses = self._last_losses, None
+        # The losses of a feeder follow its voltages, so its earlier rows do not show its flows.
+        if last_losses is None or self._losses is None or not self._rules.curves_losses or self._stated.kinds:
+            return commitment
+        message = pb.OfferCommitment.FromString(commitment)
+        message.intervals[0].loss_rows.extend(self._losses.first_rows(last_losses, self._room_w()))
+        return message.SerializeToString(deterministic=True)
+
+    def close_gate(self, commitments: Mapping[int, bytes]) -> None:
+        """Activate the rows for losses in the commitments of all regions that take part, as the hub does."""
+        if self._losses is None or not self._rules.curves_losses:
+            return
+        parsed = [pb.IntervalCommitment() for _ in range(self._public.interconnection.region_count)]
+        for region, data in commitments.items():
+            # The hub blames the sender of an invalid commitment.
+            with suppress(ProtocolError):
+                parsed[region] = parse_interval(pb.OfferCommitment, data, self._scope, self._current.interval, region)
+        rows = self._rows.with_first_losses(parsed)
+        self._losses.adopt(list(parsed[self.index].loss_rows))
+        self._losses.place(rows)
+        self._factors.use(rows)
+
+    def _room_w(self) -> FloatArray:
+        """Return how far the hub can move the injection at each bus in the next round, by offer steps and links."""
+        state = self._current
+        network = self._region.network
+        width_w = state.steps.width_w * (state.published | self._due(state))
+        site_w = sums_by(state.steps.bus, width_w, len(network.site_ids))
+        room_w = site_w[: network.bus_count].astype(np.float64)
+        np.add.at(room_w, network.conversions.bus, site_w[network.bus_count :][network.conversions.converter])
+        room_w[[end.bus for end in self._region.link_ends]] = np.inf
+        return room_w
 
     def _widen_for_carriers(self, state: IntervalState, reference: FloatArray) -> None:
         """Widen the price window in a grid with several carriers, so that a few more offers are published.
@@ -405,6 +444,9 @@ class RegionAgent(OfferingRegion):
         separately. A restarted node then gets exactly the same factors as a node that kept running. The region's next
         submission publishes all factors again.
         """
+        if self._losses is not None:
+            self._losses.costs.use([], integers(()))
+        self._factors.use(self._rows.without_losses())
         if self._openings != tuple(openings[: len(self._openings)]):
             self._forget_rows()
         for message in openings[len(self._openings) :]:
@@ -416,8 +458,10 @@ class RegionAgent(OfferingRegion):
         rows = self._rows.opened(opening, with_losses=with_losses)
         if with_losses:
             self._stated.adopt(opening.stated_rows, rows)
+            if self._losses is not None:
+                self._losses.place(rows)
         self._factors.use(rows)
-        self._openings = (*self._openings, message)
+        self._openings = (*self._openings, lasting_opening(message) if self._rules.curves_losses else message)
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:
         """Compute the region's factors on new flowgates."""
@@ -426,21 +470,25 @@ class RegionAgent(OfferingRegion):
     def limits(self, *, of_losses: bool = False) -> RegionLimits:
         """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines.
 
-        With `of_losses`, return the row of each loss zone instead.
+        With `of_losses`, return the row of each loss zone instead, as its region's `clearing` states it.
         """
         rows, factors = self._rows, self._factors.values
         fixed_w = self._factors.loading_w(np.zeros(self._region.network.bus_count, dtype=np.int64))
         if self.index == 0:
             fixed_w += from_fine(integers(gate.base_fine for gate in rows.gates))
-        (low_w, high_w), after = rows.bounds_w(), rows.outages.matrix(len(rows.gates))
-        factors, fixed_w = np.vstack([factors, after @ factors]), np.append(fixed_w, after @ fixed_w)
+        (low_w, high_w), count = rows.bounds_w(), len(rows.gates)
         zones = len(self._public.loss_zones)
-        lines = slice(zones) if of_losses else slice(zones, None)
-        gates: list[list[tuple[ActiveFlowgate, float]]] = [[(gate, 1.0)] for gate in rows.gates]
-        for first, end in pairwise(after.indptr):
-            gates.append([(rows.gates[after.indices[at]], after.data.item(at)) for at in range(first, end)])
-        names = tuple(rows.names[lines])
-        return RegionLimits(names, low_w[lines], high_w[lines], factors[lines], fixed_w[lines], gates[lines])
+        lines = np.arange(zones) if of_losses else np.r_[zones : rows.lasting, count : len(rows)]
+        if of_losses and self._result is not None:
+            weights = sp.csr_matrix(rows.stated_losses(self._result.shadow_price))
+        else:
+            weights = sp.csr_matrix(sp.vstack([sp.eye(count), rows.outages.matrix(count)]))[lines]
+        gates = [
+            [(rows.gates[weights.indices[at]], weights.data.item(at)) for at in range(first, end)]
+            for first, end in pairwise(weights.indptr)
+        ]
+        names = tuple(rows.names[line] for line in lines)
+        return RegionLimits(names, low_w[lines], high_w[lines], weights @ factors, weights @ fixed_w, gates)
 
     def submit(self) -> bytes:
         """Return the region's submission for the next round.
@@ -570,8 +618,10 @@ class RegionAgent(OfferingRegion):
         vote = pb.IntervalVote(
             interval=state.interval, accept=not misplaced.any(), misplaced_steps=int(misplaced.sum())
         )
+        if misplaced.any():
+            self._widen(state, price, misplaced)
         if result.balanced:
-            self._add_constraints(vote, angles, boundary)
+            self._add_constraints(vote, angles, boundary, price)
         if vote.accept and result.balanced:
             self.clearing = self._clearing(result, angles, price, boundary)
             self.certificate = self._certify(state.steps, result, boundary)
@@ -579,8 +629,6 @@ class RegionAgent(OfferingRegion):
             vote.gap_exact = str(max(0, self.certificate.gap_exact))
             vote.link_end_price.extend(int(self.clearing.price[end.bus]) for end in self._region.link_ends)
             vote.sum_flow_fine.extend(self._sum_flow_fine(self.clearing).tolist())
-        if misplaced.any():
-            self._widen(state, price, misplaced)
         self._price = price
         return pb.Vote(scope=self._scope, intervals=[vote]).SerializeToString(deterministic=True)
 
@@ -614,7 +662,9 @@ class RegionAgent(OfferingRegion):
         is_overloaded = ((excess_w > self._rules.overload_w(2)) & (excess_w <= grain_w)).any()
         return np.asarray(is_sliver & is_overloaded)
 
-    def _add_constraints(self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues) -> None:
+    def _add_constraints(
+        self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues, price: FloatArray
+    ) -> None:
         """Add the constraints that the result breaks or comes near, and object if it breaks one."""
         network, screen = self._region.network, self._screen
         own_w = network.flow_w(angles)
@@ -630,8 +680,7 @@ class RegionAgent(OfferingRegion):
                     vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round, overload_w, lacks_offers
                 )
             if self._losses is not None:
-                others = [kind.limits for kind in self._stated.kinds]
-                vote.loss_rows.extend(self._losses.proposal(flow_w, self._rules, others))
+                vote.loss_rows.extend(self._loss_rows(self._losses, flow_w, price, bool(vote.misplaced_steps)))
             if not (vote.misplaced_steps and self._stated.needs_all_offers):
                 vote.stated_rows.extend(self._stated.proposal(flow_w, self._rules))
             vote.accept &= not (vote.loss_rows or vote.stated_rows)
@@ -639,6 +688,20 @@ class RegionAgent(OfferingRegion):
         for line, rest_fine in zip(lines, self._lines.outage_susceptances_fine(integers(lines)).tolist(), strict=True):
             splits = screen is not None and screen.splits[line]
             vote.flowgates.append(self._lines.flowgate(line, splits_grid=splits, outage_susceptance_fine=rest_fine))
+
+    def _loss_rows(
+        self, losses: OwnLosses, flow_w: IntArray, price: FloatArray, lacks_offers: bool
+    ) -> list[pb.LossRow]:
+        """Return new rows for losses, unless those of this round are final."""
+        rules = self._rules
+        others = [kind.limits for kind in self._stated.kinds]
+        if not rules.curves_losses:
+            return losses.proposal(flow_w, rules, others)
+        # A price of scarcity mostly calls for further offers, and then says nothing about the cost of losses.
+        is_call = lacks_offers and not rules.are_offers(price).all()
+        lmp = None if is_call else np.ldexp(price[: self._region.network.bus_count], PRICE_BITS)
+        must_end = self._current.round >= self._window.last_round
+        return losses.curved_proposal(flow_w, lmp, rules, others, self._room_w(), must_end=must_end)
 
     def close(self) -> None:
         """End an interval that all regions accepted. Its prices become the centre of the next price window."""
@@ -686,7 +749,8 @@ class RegionAgent(OfferingRegion):
             stated, more = self._stated.certified(flow_w, clearing.price, self._rules)
             if clearing.losses is not None:
                 gap += clearing.losses.beside(stated).certified_gap(flow_w, clearing.price, self._rules)
-            self.clearing, gap = replace(clearing, others=stated), gap + more
+            losses = None if self._losses is None else self._losses.stated(flow_w, rows)
+            self.clearing, gap = replace(clearing, others=stated, losses=losses), gap + more
         for one in self._factors.own_rows:
             added_price += one.line_price(result.shadow_price)[: network.branch_count]
         found = certify_region(Problem(network, steps, self._rules), clearing, ties, result.injection_w, added_price)

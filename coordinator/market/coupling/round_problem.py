@@ -16,7 +16,7 @@ from coordinator.market.coupling.wire import HUB, from_bitmap, from_fine, intege
 from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
 from coordinator.market.earlier_prices import displacements_w, easings_w
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
-from coordinator.market.flowgate_program import FlowgateProgram, Optimum
+from coordinator.market.flowgate_program import NO_COSTS, FlowgateProgram, Optimum, RowCosts
 from coordinator.market.last_mw import NO_ANCHORS
 from coordinator.market.offers import MAGNIFICATION, MarketRules
 from coordinator.market.outages import NO_OUTAGE_LIMITS
@@ -49,6 +49,7 @@ class DisplacedProblem:
     last_mw_rules: MarketRules | None = None
     unpublished_supply_w: IntArray | int = 0
     anchors: IntArray = field(default_factory=NO_ANCHORS.copy)
+    costs: RowCosts = NO_COSTS
 
     @property
     def has_grain(self) -> bool:
@@ -76,6 +77,7 @@ class DisplacedProblem:
             last_mw_rules=self.last_mw_rules,
             unpublished_supply_w=self.unpublished_supply_w,
             anchors=self.anchors,
+            costs=self.costs,
         )
 
     @property
@@ -139,7 +141,10 @@ class RoundProblem:
         on_losses = factors.part(np.arange(zones), factors.site)
         steps = Steps.of(program.price_micro_per_mwh, program.upper_w, quantity_w, balance, on_losses)
         flow_w = program.gate_base_w + factors @ quantity_w
-        room = flow_w - program.gate_min_w, program.gate_max_w - flow_w, optimum.shadow_price != 0
+        is_priced = optimum.shadow_price != 0
+        # A flow with a curvature cannot change for free, although its marginal cost may be 0.
+        is_priced[program.costs.gate] = True
+        room = flow_w - program.gate_min_w, program.gate_max_w - flow_w, is_priced
         return replace(optimum, quantity_w=shared_fairly(steps, Room(Effects.of(factors), *room)))
 
 
@@ -208,6 +213,7 @@ class PublishedMarket:
             firm_micro_per_mwh=self.firm_micro_per_mwh,
             last_mw_rules=self.last_mw_rules,
             anchors=self._anchors(),
+            costs=rows.costs,
         )
 
     def _anchors(self) -> IntArray:

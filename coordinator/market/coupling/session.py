@@ -7,8 +7,8 @@ The coupling always ends. In each round all regions agree, or somebody objects. 
 
 The next round includes the overloaded line or the misjudged offer step. Both stay included for the rest of the
 interval, so neither can cause a second objection. Therefore, rounds <= lines with a limit + offer steps + 1. With
-outages, each pair of lines can add a round, and losses add a few (see `losses`). Every round has a solution, because
-the market can shed demand, curtail fixed injections, and overload lines at a price.
+outages, each pair of lines can add a round, and losses add a few (see `curved_losses`). Every round has a solution,
+because the market can shed demand, curtail fixed injections, and overload lines at a price.
 
 An outcome without objection is optimal for the whole grid. The published offer steps are cleared optimally, no further
 line is overloaded, and the prices confirm the regions' guesses. Each region computes a certificate: numbers that show
@@ -155,6 +155,7 @@ class CouplingSession:
         )
         self._count(traffic, "OfferCommitment", commitments)
         hub.start(interval, commitments, beacon)
+        closure.parallel([partial(r.close_gate, dict(enumerate(commitments))) for r in regions])
         for number in range(1, round_limit + 1):
             submissions = watch.parallel([r.submit for r in regions])
             result = watch.serial(partial(hub.clear, submissions))
@@ -172,6 +173,7 @@ class CouplingSession:
             if decision.agreement:
                 for region in regions:
                     region.close()
+                    region.expect_losses(region.clearing.losses)
                 return self._outcome(decision.agreement, number, watch, closure, traffic, steps, before)
         objecting = [r.name for r, data in zip(regions, votes, strict=True) if not _accepts(data)]
         raise RoundLimitError(

@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError, Message
 
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import FINE_BITS as FINE_BITS
+from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 HUB = -1
@@ -65,6 +66,17 @@ def parse_interval(kind: type[Any], data: bytes, scope: _Scope, interval: Messag
     content = only(message.intervals, sender)
     expect(interval is None or content.interval == interval, sender, "it sent a message for another interval")
     return content
+
+
+def lasting_opening(opening: bytes) -> bytes:
+    """Return a `RoundOpening` without its rows for losses. They are large, and later intervals do not need them."""
+    try:
+        message = pb.RoundOpening.FromString(opening)
+    except DecodeError:
+        return opening
+    for interval in message.intervals:
+        interval.ClearField("loss_rows")
+    return message.SerializeToString(deterministic=True)
 
 
 def expect(condition: bool, sender: int, problem: str) -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED
+from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED, solve_central
 from coordinator.market.clearing import Problem, first_limits, results_of_limits
 from coordinator.market.direct.fair_shares import Effects, Room, Steps, balance_of_sites, shared_fairly
 from coordinator.market.direct.program import Optimum, Rows, StepProgram, limits_w
@@ -168,6 +168,8 @@ class DirectClearing:
         self._review()
         self._program.reserve(site)
         rows = losses or Losses.first(self._network)
+        if rows is not None and losses is None and self._rules.curves_losses:
+            return self._with_true_losses(site, width_w, price_per_mwh, fixed_w)
         for _round in range(MAXIMUM_ROUNDS):
             if rows is not None and rows is not self._losses:
                 self._use_losses(rows)
@@ -179,6 +181,19 @@ class DirectClearing:
                 return optimum, rows
             rows = better
         return None
+
+    def _with_true_losses(
+        self, site: IntArray, width_w: FloatArray, price_per_mwh: FloatArray, fixed_w: FloatArray
+    ) -> tuple[Optimum, Losses | None] | None:
+        """Return the dispatch of `solve_central`. In the linear market with its rows, many dispatches are optimal."""
+        try:
+            central = solve_central(self._problem(site, width_w, price_per_mwh, fixed_w, None))
+        except SolverError:
+            return None
+        assert central.losses is not None, "the network has losses"
+        solved = self.dispatch(site, width_w, price_per_mwh, fixed_w, np.zeros(len(site), np.bool_), central.losses)
+        link_w = np.append(central.link_w, central.losses.loss_w)
+        return solved and (solved[0]._replace(accepted_w=central.accepted_w, link_w=link_w), central.losses)
 
     def _within_limits(
         self,
@@ -270,6 +285,11 @@ class DirectClearing:
         for kind, first in enumerate(first_limits(self._network)):
             if first.follows_dispatch:
                 self._use(kind, first, 0)
+        return self._problem(site, width_w, price, fixed_w, loads)
+
+    def _problem(
+        self, site: IntArray, width_w: FloatArray, price: FloatArray, fixed_w: FloatArray, loads: StepLoads | None
+    ) -> Problem:
         steps = StepTable(
             site, to_whole(width_w), to_whole(price * MICRO), np.zeros_like(site), -to_whole(fixed_w), 0, loads
         )

@@ -253,7 +253,8 @@ def shared_in_network(
         spared = np.zeros_like(zone), 2 * losses.range_w, losses.range_w - losses.loss_w, zone, zone >= 0
         found = Steps._make(map(np.append, found, spared))
     (low_w, high_w), effects = bounds_in(network, limits), effects_in(network, limits, steps.bus, transfer.solve)
-    is_priced = np.concatenate([np.abs(solution.shadow_price) > DUAL_NOISE_MICRO, *map(_is_priced, limits)])
+    is_held = (np.abs(solution.shadow_price) > DUAL_NOISE_MICRO) | solution.has_curvature
+    is_priced = np.concatenate([is_held, *map(_is_priced, limits)])
     fair_w = shared_fairly(found, Room(effects, value_w - low_w, high_w - value_w, is_priced))
     accepted_w, columns = fair_w[: steps.count], columns.copy()
     moved_w = site_matrix(network, steps.bus) @ (accepted_w - solution.accepted_w)

@@ -3,8 +3,9 @@
 `refined` solves the market, moves each unit's narrowest steps to its dispatch, and repeats this until every unit stays
 among its narrowest steps. The previous dispatch always keeps its true cost, so no pass makes the result worse.
 
-With losses or voltages, each pass finds its own rows, and the passes can chase each other in a circle. The rows are
-then kept as they are, which leaves an ordinary linear program.
+With losses, the market is a quadratic program anyway, so it takes the true costs, and needs no passes. With voltages,
+each pass finds its own rows, and the passes can chase each other in a circle. The rows are then kept as they are, which
+leaves an ordinary linear program.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MICRO, MarketRules, Offer, Step, TabulatedBook, build_book, tabulate
+from coordinator.market.offers import MICRO, MarketRules, Offer, Step, StepKind, TabulatedBook, build_book, tabulate
 from coordinator.market.quadratic import QuadraticCost
 from coordinator.market.sites import price_at_sites
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, to_whole
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW, watts
 
@@ -114,6 +115,9 @@ class Refiner:
         if all(offer.true_cost is None for offer in offers):
             return Refined(list(offers), {})
         market = _Market(self.network, offers, demand_w, self._rules)
+        if self.network.resistance is not None and self._rules.curves_losses and not self.network.feeders:
+            power_w = market.true_powers_w()
+            return Refined(market.offers_at(power_w), market.by_unit(power_w))
         centre_w = np.array([(focus_w or {}).get(unit, np.nan) for unit in market.units], dtype=np.float64)
         earlier: list[bytes] = []
         kept = _Rows()
@@ -165,6 +169,25 @@ class _Market:
     def offers_at(self, centre_w: FloatArray) -> list[Offer]:
         focus_w = self.by_unit(centre_w)
         return [focused(offer, self._rules, focus_w.get(offer.id)) for offer in self._offers]
+
+    def true_powers_w(self) -> FloatArray:
+        """Return the optimal powers at the true costs."""
+        width_w, price_per_mwh = self.grid.move_to(np.full(len(self.units), np.nan))
+        used = np.flatnonzero(width_w)
+        others = self._other_steps
+        curvature = self.grid.curvature()[used]
+        # A step has the price of its middle, but its curvature counts from its start.
+        first_price = to_whole(price_per_mwh[used] * MICRO - curvature * width_w[used] / 2)
+        steps = replace(
+            others,
+            bus=np.append(self._site[used], others.bus),
+            width_w=np.append(to_whole(width_w[used]), others.width_w),
+            price_micro_per_mwh=np.append(first_price, others.price_micro_per_mwh),
+            kind=np.append(np.full(len(used), StepKind.OFFER), others.kind),
+        )
+        solution = solve_central(Problem(self._network, steps, self._rules), step_curvature=curvature)
+        accepted_w = np.rint(solution.accepted_w[: len(used)]).clip(0, width_w[used])
+        return np.asarray(self.grid.lowest_w + np.bincount(self.grid.owner[used], accepted_w, len(self.units)))
 
     def solve(self, direct: DirectClearing, centre_w: FloatArray, kept: _Rows) -> tuple[FloatArray, _Rows]:
         """Return the optimal powers if the narrowest steps are at `centre_w`, and the rows of that optimum."""

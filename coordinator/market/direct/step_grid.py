@@ -58,7 +58,12 @@ class StepGrid:
         np.divide(at_knee_per_h, knee_mw, out=price, where=~self._is_curved)
         before_focus = ((cuts_mw < centre_mw.clip(max=self._high_mw)) | (cuts_mw == self._low_mw)).sum(axis=1)
         step = self.owner, (before_focus[self.owner] + self._from_focus).clip(0, price.shape[1] - 1)
+        self._step = step
         return np.diff(self._ends_w)[step], np.rint(price[step] * MICRO) / MICRO
+
+    def curvature(self) -> FloatArray:
+        """Return by how many micro-units per MWh the true price rises with each W of the steps as last placed."""
+        return np.asarray((2 * self._quadratic * self._is_curved)[self._step] * MICRO / W_PER_MW)
 
     def is_among_narrowest(self, power_w: FloatArray, widths: int) -> bool:
         """Return whether each curved step at these powers is at most `widths` times as wide as its cost's narrowest."""

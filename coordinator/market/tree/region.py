@@ -173,7 +173,11 @@ class MemberRegion(OfferingRegion):
         own = self._losses
         if own is None:
             return False
-        if (better := own.following(self._with_ties(np.rint(self._flow_w)), self._rules, self._voltages())) is None:
+        flow_w = self._with_ties(np.rint(self._flow_w))
+        better = own.following(flow_w, self._rules, self._voltages())
+        if better is None and self._current.round < self._window.last_round // 2:
+            better = own.polished(flow_w, self.clearing.price.astype(np.float64), self._rules, self._voltages())
+        if better is None:
             return False
         own.limits = better
         return True

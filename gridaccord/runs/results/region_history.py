@@ -307,6 +307,9 @@ class RegionHistory:
     def shares_by_demand(self, interval: Interval) -> bool:
         return RegionIntervals.of(self.view).applies(Rule.SHARED_BY_DEMAND, interval)
 
+    def curves_losses(self, interval: Interval) -> bool:
+        return RegionIntervals.of(self.view).applies(Rule.CURVED_LOSSES, interval)
+
     def demand_wh(self, interval: Interval, energies_wh: Mapping[str, int], carrier: str) -> dict[str, int]:
         """Return the part of `withdrawn_wh` by which uplift and the surplus of losses are shared."""
         exempt = self.without_demand if self.shares_by_demand(interval) else frozenset()

@@ -54,6 +54,10 @@ class Kind(Enum):
         codes.INEXACT_LOSS_PRICE,
         "the loss part of prices is inexact, which changes the refund of losses by {total} (near bus {names})",
     )
+    LOSS_OPTIMA = (
+        codes.LOCAL_LOSS_OPTIMUM,
+        "with losses, another dispatch may be cheaper, and have other prices (near bus {names})",
+    )
     LOSS_SURPLUS = (
         codes.LOSS_SURPLUS_IN_RENT,
         "congestion_rent includes {total} that prices collect beyond the cost of losses (near bus {names})",

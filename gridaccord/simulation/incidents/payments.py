@@ -10,9 +10,12 @@ import numpy as np
 
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.result import Priced
+from coordinator.market.curved_losses import PER_MWH, loss_error
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
+from coordinator.market.sites import values_at_sites
+from gridaccord.simulation.book import Columns
 from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.facts import ClearedInterval
 from gridaccord.simulation.incidents.log import Kind
@@ -46,8 +49,24 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
     monitor.log.add(Kind.STORE_UPLIFT, cleared.interval, shares, {cause: []})
 
 
+def note_loss_error(monitor: Monitor, cleared: ClearedInterval, losses: Losses, flow_w: FloatArray) -> None:
+    """Note prices that miss the optimum with true losses, or that may belong to one of several optima."""
+    lmp = np.nan_to_num(cleared.lmp[: len(losses.zone)])
+    error = loss_error(losses, np.rint(flow_w).astype(np.int64), lmp * PER_MWH, monitor.roster.rules)
+    bus_ids = cleared.network.bus_ids
+    if error.misses_prices and (amount := error.payment_per_h * cleared.interval.hours) > _CENT:
+        cause = "the market has groups, or has ended before its losses converged"
+        monitor.log.add(Kind.LOSS_PRICE, cleared.interval, {bus_ids[error.bus]: amount}, {cause: []})
+    steps = Columns.of(cleared.offers, monitor.roster.rules)
+    site = cleared.site[steps.owner[steps.width_w > 0]]
+    margin = steps.price_per_mwh[steps.width_w > 0] - values_at_sites(cleared.network, lmp)[site]
+    if error.allows_other_optima(site, margin, len(cleared.network.link_ids), cleared.power_w.clip(min=0).sum()):
+        cause = "losses earn money where prices are negative"
+        monitor.log.add(Kind.LOSS_OPTIMA, cleared.interval, {bus_ids[lmp.argmin()]: abs(lmp.min())}, {cause: []})
+
+
 def note_loss_prices(monitor: Monitor, cleared: ClearedInterval, losses: Losses, flow_w: FloatArray) -> None:
-    """Note the zones whose surplus from losses does not fit their flows."""
+    """Note the zones whose surplus from losses does not fit their flows. Results before protocol version 8 get this."""
     worth_per_w = _loss_prices(losses) / W_PER_MW * cleared.interval.hours
     whole_flow_w = np.rint(flow_w).astype(np.int64)
     cost = worth_per_w * losses.gross_w(whole_flow_w)

@@ -237,6 +237,8 @@ class IntervalResult:
     """The LMP of each unit and end of a link whose outage is secured. It includes the effect of that outage."""
     unpriced_outages: tuple[OutageFlow, ...] = ()
     """The limits after an outage that are full without a shadow price. An equal limit may have that price."""
+    is_local_optimum: bool = False
+    """True if negative prices allow several optima with losses. The `gap` then refers to the nearest of them."""
 
     @property
     def loss_mw(self) -> float:

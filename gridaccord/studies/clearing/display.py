@@ -137,7 +137,13 @@ def _main_figures(report: ClearReport, case: str, asset: str, details: bool) -> 
     result = report.result
     unit = _per_hour(asset)
     pairs = {
-        "result": _verdict(result.gap, unit, is_shed=bool(result.shed), is_violated=bool(result.violations)),
+        "result": _verdict(
+            result.gap,
+            unit,
+            is_shed=bool(result.shed),
+            is_violated=bool(result.violations),
+            is_local=result.is_local_optimum,
+        ),
         "case": f"{case} {result.interval.time}".rstrip(),
     }
     if report.saved:
@@ -151,10 +157,11 @@ def _main_figures(report: ClearReport, case: str, asset: str, details: bool) -> 
     return pairs | {"shed": _powers(result.shed, details), "violated": _powers(result.violations, details)}
 
 
-def _verdict(gap: float, unit: str, *, is_shed: bool, is_violated: bool) -> str:
+def _verdict(gap: float, unit: str, *, is_shed: bool, is_violated: bool, is_local: bool) -> str:
     resorts = ["demand is SHED"] * is_shed + ["limits are VIOLATED"] * is_violated
     served = f"but {' and '.join(resorts)}" if resorts else "and no demand is shed"
-    return f"the dispatch is optimal for its offers within {gap:.6f} {unit}, {served}"
+    optimal = "locally optimal" if is_local else "optimal"
+    return f"the dispatch is {optimal} for its offers within {gap:.6f} {unit}, {served}"
 
 
 def _prices(result: IntervalResult, asset: str) -> dict[str, str]:
@@ -389,7 +396,11 @@ def show_summary(
     """Print the summary of a scenario."""
     diagnostics = [*map(restored, warnings)]
     verdict = _verdict(
-        summary.gap_max, _per_hour(asset), is_shed=bool(summary.shed_mwh), is_violated=bool(summary.violation_mwh)
+        summary.gap_max,
+        _per_hour(asset),
+        is_shed=bool(summary.shed_mwh),
+        is_violated=bool(summary.violation_mwh),
+        is_local=summary.has_local_optimum,
     )
     main = {
         "result": verdict,

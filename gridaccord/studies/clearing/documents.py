@@ -118,7 +118,7 @@ def scenario_json(
     return {
         "folder": folder,
         "case": name,
-        **{key: value for key, value in asdict(summary).items() if key != "real_range"},
+        **{key: value for key, value in asdict(summary).items() if key not in ("real_range", "has_local_optimum")},
         **diagnostics_json([*map(restored, warnings)]),
         "interval_results": intervals,
     }

@@ -16,12 +16,13 @@ from actors.fleet.roles import Identity, Role
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.clearing import Clearing, limits_of, loss_and_voltage_prices
 from coordinator.market.coupling.session import Outcome, combined_clearing
+from coordinator.market.curved_losses import PER_MWH, loss_error
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
 from coordinator.market.last_mw import without_rounding
 from coordinator.market.limits import FlowSums, LimitResult, Limits
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
 from coordinator.market.outages import OutageLimits
-from coordinator.market.sites import injection_at_buses
+from coordinator.market.sites import injection_at_buses, values_at_sites
 from coordinator.settings.security import PriceReference
 from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH, Resources
@@ -94,7 +95,14 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     limits = tuple(_limit_flow(limit) for limit in others if limit.kind not in ("outage", PICKUP))
     binding: tuple[OutageFlow | LimitFlow, ...] = (*outages, *limits)
     broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in binding]
+    gap = outcome.agreement.gap_micro_per_h / MICRO
+    is_local_optimum = False
     if clearing.losses is not None:
+        error = loss_error(clearing.losses, clearing.flow_w(cut.network), price * PER_MWH, coupled.rules)
+        gap += error.cost_per_h
+        margin = steps.price_micro_per_mwh / MICRO - values_at_sites(cut.network, price)[steps.bus]
+        traded_w = float(clearing.accepted_w.sum())
+        is_local_optimum = error.allows_other_optima(steps.bus, margin, len(cut.network.link_ids), traded_w)
         true_w = int(clearing.losses.true_w(flow_w).sum())
         if abs(missing_w := true_w - int(clearing.loss_w.sum())) > clearing.losses.gross_w(flow_w).sum() // 50:
             broken.append(NamedPower("difference from the true losses", abs(missing_w) / W_PER_MW))
@@ -108,7 +116,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         interval=coupled.interval,
         objective=outcome.agreement.objective_micro_per_h / MICRO,
         production_cost=_production_cost(coupled.offers, dispatch),
-        gap=outcome.agreement.gap_micro_per_h / MICRO,
+        gap=gap,
         rounds=outcome.rounds,
         bytes_by_sender=_bytes_by_sender(coupled),
         seconds=outcome.seconds,
@@ -135,6 +143,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         own_lmp={terminal.label: lmp for terminal, lmp in own_lmps if not np.isnan(lmp)},
         extra_buses=extra_buses(cut.network.bus_ids, used),
         loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
+        is_local_optimum=is_local_optimum,
     )
 
 

@@ -90,6 +90,8 @@ class RunSummary:
     real_range: tuple[float, float] = (nan, nan)
     """The lowest and the highest LMP without the buses inside links, for printing."""
     penalties: Penalties = field(default_factory=Penalties)
+    has_local_optimum: bool = False
+    """True if negative prices allow several optima with losses in some interval."""
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
@@ -114,6 +116,7 @@ class _IntervalFigures:
         self.seconds = result.seconds
         self.disclosed_share = result.disclosed_share
         self.gap = result.gap
+        self.is_local_optimum = result.is_local_optimum
         self.gap_relative = result.gap_relative or 0.0
         self.lmp_min = result.lmp_min
         self.lmp_max = result.lmp_max
@@ -177,6 +180,7 @@ def summarize(
         bytes_setup=bytes_setup,
         seconds=sum(one.seconds for one in figures),
         disclosed_share=fmean(one.disclosed_share for one in figures),
+        has_local_optimum=any(one.is_local_optimum for one in figures),
         gap_max=max(one.gap for one in figures),
         gap_relative_max=max(one.gap_relative for one in figures),
         lmp_min=min(one.lmp_min for one in figures),

@@ -91,14 +91,16 @@ class OfferCommitment(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ..., reserve_refunds_micro: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class IntervalCommitment(_message.Message):
-    __slots__ = ("interval", "offers_root", "offers_size")
+    __slots__ = ("interval", "offers_root", "offers_size", "loss_rows")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     OFFERS_ROOT_FIELD_NUMBER: _ClassVar[int]
     OFFERS_SIZE_FIELD_NUMBER: _ClassVar[int]
+    LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     offers_root: bytes
     offers_size: int
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ...) -> None: ...
+    loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ...) -> None: ...
 
 class Flowgate(_message.Message):
     __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid")
@@ -149,20 +151,36 @@ class OutageLimit(_message.Message):
     def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class LossRow(_message.Message):
-    __slots__ = ("zone", "row_fine", "tie_line", "tie_slope", "limit_w", "range_w")
+    __slots__ = ("zone", "row_fine", "tie_line", "tie_slope", "limit_w", "range_w", "cost_rows")
     ZONE_FIELD_NUMBER: _ClassVar[int]
     ROW_FINE_FIELD_NUMBER: _ClassVar[int]
     TIE_LINE_FIELD_NUMBER: _ClassVar[int]
     TIE_SLOPE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_W_FIELD_NUMBER: _ClassVar[int]
     RANGE_W_FIELD_NUMBER: _ClassVar[int]
+    COST_ROWS_FIELD_NUMBER: _ClassVar[int]
     zone: int
     row_fine: _containers.RepeatedScalarFieldContainer[int]
     tie_line: _containers.RepeatedScalarFieldContainer[int]
     tie_slope: _containers.RepeatedScalarFieldContainer[int]
     limit_w: int
     range_w: int
-    def __init__(self, zone: _Optional[int] = ..., row_fine: _Optional[_Iterable[int]] = ..., tie_line: _Optional[_Iterable[int]] = ..., tie_slope: _Optional[_Iterable[int]] = ..., limit_w: _Optional[int] = ..., range_w: _Optional[int] = ...) -> None: ...
+    cost_rows: CostRows
+    def __init__(self, zone: _Optional[int] = ..., row_fine: _Optional[_Iterable[int]] = ..., tie_line: _Optional[_Iterable[int]] = ..., tie_slope: _Optional[_Iterable[int]] = ..., limit_w: _Optional[int] = ..., range_w: _Optional[int] = ..., cost_rows: _Optional[_Union[CostRows, _Mapping]] = ...) -> None: ...
+
+class CostRows(_message.Message):
+    __slots__ = ("row_fine", "tie_weight", "centre_w", "price", "curvature")
+    ROW_FINE_FIELD_NUMBER: _ClassVar[int]
+    TIE_WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    CENTRE_W_FIELD_NUMBER: _ClassVar[int]
+    PRICE_FIELD_NUMBER: _ClassVar[int]
+    CURVATURE_FIELD_NUMBER: _ClassVar[int]
+    row_fine: _containers.RepeatedScalarFieldContainer[int]
+    tie_weight: _containers.RepeatedScalarFieldContainer[int]
+    centre_w: _containers.RepeatedScalarFieldContainer[int]
+    price: _containers.RepeatedScalarFieldContainer[int]
+    curvature: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, row_fine: _Optional[_Iterable[int]] = ..., tie_weight: _Optional[_Iterable[int]] = ..., centre_w: _Optional[_Iterable[int]] = ..., price: _Optional[_Iterable[int]] = ..., curvature: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class StatedRow(_message.Message):
     __slots__ = ("region", "row_fine", "tie_line", "tie_slope", "min_w", "max_w")

@@ -8,6 +8,7 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 for_positions                    ForPositions of the last schedule, if its transfer has such a part
+last_losses                      ScheduledLosses of the last schedule, from protocol version 8 on
 refunds                          Refunds of the last interval in which a holder could not deliver its reserve
 shed                             the demand that the last schedule sheds, in W (16 bytes); only without a stepper
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
@@ -52,6 +53,7 @@ from coordinator.interval.statements.schedules import (
     BillTotals,
     Curve,
     Flows,
+    ScheduledLosses,
     scheduled_wh,
 )
 from coordinator.interval.statements.shipments import Channel
@@ -77,6 +79,7 @@ DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
 GRID_CHANGE, GRID_EVENT = "grid_change", "grid_changed"
 NEW_ENDS = "ties"
 FOR_POSITIONS_KEY = b"for_positions"
+LAST_LOSSES_KEY = b"last_losses"
 REFUNDS_KEY = b"refunds"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
@@ -294,6 +297,11 @@ class RegionIntervals:
     def for_positions(self) -> ForPositions | None:
         """The part of the last schedule's transfer that is due to a day-ahead market, or None."""
         return self.records.find(FOR_POSITIONS_KEY, ForPositions)
+
+    @property
+    def last_losses(self) -> ScheduledLosses | None:
+        """The losses of the last schedule. The next coupling begins with their flows."""
+        return self.records.find(LAST_LOSSES_KEY, ScheduledLosses)
 
     def refunds_micro(self, gate: Interval) -> tuple[int, ...]:
         """Return the refunds for undeliverable reserve that the region gives in the coupling after a gate closure."""

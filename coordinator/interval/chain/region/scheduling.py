@@ -10,6 +10,7 @@ from coordinator.interval.chain.region.books import (
     DISPATCH_EVENT,
     FLOWS_KEY,
     FOR_POSITIONS_KEY,
+    LAST_LOSSES_KEY,
     LIMITS_EVENT,
     LIMITS_KEY,
     LOSS_SURPLUS_KEY,
@@ -130,6 +131,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if schedule.limits is not None:
         _set_limits(books, interval, schedule.limits)
     if (losses := schedule.losses) is not None:
+        if schedule.division is None and Rule.CURVED_LOSSES.applies(books.context.view):
+            books.records.put(LAST_LOSSES_KEY, losses.encode())
         keep_loss_surplus(books, interval, losses.surplus + losses.of_positions, losses.shared_among)
         if not (schedule.rows or schedule.unoffered):
             pool_loss_surplus(books, interval, {})  # No bill will follow.

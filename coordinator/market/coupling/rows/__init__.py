@@ -5,6 +5,7 @@ site_factors  the factors of a round's steps on all rows, stored once for each s
 table         the constraints that are active, which everybody knows
 screening     a region finds the outages that overload lines, although it sees only a part of the grid
 own_rows      a region's part in the rows of one kind of limit
+own_costs     the rows in which a region publishes the tolls and the curvature of its losses
 own_losses    a region's rows for its losses
 stated_rows   a region's rows of the limits that follow the dispatch
 own_factors   the flow that each of a region's sites causes on each flowgate

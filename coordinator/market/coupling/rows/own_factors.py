@@ -43,7 +43,8 @@ class OwnFactors:
         self._replaced: list[OwnRows[Any]] = [one for one in (losses, *stated) if one is not None]
         self._block, network = public.interconnection.boundary_of(region.index), region.network
         self._line_position = {branch: place for place, branch in enumerate(network.branch_ids)}
-        self.own_rows: list[OwnRows[Any]] = [one for one in (losses, sums, *stated) if one is not None]
+        self._costs = None if losses is None else losses.costs
+        self.own_rows: list[OwnRows[Any]] = [one for one in (losses, self._costs, sums, *stated) if one is not None]
         """The region's part in each kind of weighted sum."""
         first, zones = ActiveRows.none(public), len(public.loss_zones)
         self.rows = replace(first, gates=first.gates[:zones])
@@ -56,16 +57,21 @@ class OwnFactors:
 
     def use(self, rows: ActiveRows) -> None:
         """Switch to a table with more flowgates, or with other rows for losses or stated rows."""
-        network, before = self._region.network, self.rows.gates
-        if new := rows.gates[len(self.rows.gates) :]:
+        if rows is self.rows:
+            return
+        network, before = self._region.network, self.rows.gates[: self.rows.lasting]
+        self.values, self._line, self._sent = (kept[: len(before)] for kept in (self.values, self._line, self._sent))
+        if new := rows.gates[len(before) :]:
             factors, me = self._through_boundary(new), self._region.index
             lines = integers(self._line_position[one.branch] if one.owner == me and one.is_line else -1 for one in new)
             if (own := np.flatnonzero(lines >= 0)).size:
                 factors[own] += self._reduction.private_rows(lines[own])
+            if self._costs is not None and len(self._costs.gates):
+                factors[self._costs.gates - len(before)] += self._costs.private_rows()
             factors = values_at_sites(network, factors)
             self.values, self._line = np.vstack([self.values, factors]), np.append(self._line, lines)
             self._sent = np.vstack([self._sent, np.zeros(factors.shape, dtype=np.bool_)])
-        self.rows, sums = rows, integers(place for place, gate in enumerate(rows.gates) if gate.is_own_sum)
+        self.rows, sums = rows, np.flatnonzero([gate.is_own_sum for gate in rows.gates[: rows.lasting]])
         is_changed = np.array([place >= len(before) or rows.gates[place] is not before[place] for place in sums])
         if is_changed.any():
             factors, changed = self._through_boundary([rows.gates[place] for place in sums]), sums[is_changed]

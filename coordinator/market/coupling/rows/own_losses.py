@@ -8,15 +8,20 @@ zone does not lose. The hub treats it like a free offer step at a site that stan
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from typing import Protocol
 
 import numpy as np
 
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.rows.own_costs import OwnCosts, ZoneCosts
 from coordinator.market.coupling.rows.own_rows import OwnRows
+from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import HUB, expect
-from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, to_fixed
+from coordinator.market.curved_losses import CurvedLosses
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, to_fixed
 from coordinator.market.limits import Limits
-from coordinator.market.losses import LineEnds, Losses
+from coordinator.market.losses import NOISE_PRICE, LineEnds, Losses
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -24,8 +29,21 @@ from topology.dc import DcNetwork
 from topology.kron import KronReduction
 from topology.regions import Interconnection, RegionGrid
 
-_NOISE_PRICE = 100 << PRICE_BITS
-"""A hundredth of a cent per MWh counts as no price."""
+_SMALL_FLOW_DIVISOR = 64
+_MOST_POLISHES = 2
+
+
+class LastLosses(Protocol):
+    """The `Losses` of an earlier interval, or the same lists of its schedule."""
+
+    @property
+    def around_w(self) -> Sequence[int] | IntArray: ...
+
+    @property
+    def near_w(self) -> Sequence[int] | IntArray: ...
+
+    @property
+    def shadow_price(self) -> Sequence[int] | IntArray: ...
 
 
 def first_losses(region: RegionGrid, ties: Interconnection) -> Losses:
@@ -43,7 +61,7 @@ def joined_losses(
 ) -> Losses:
     """Return the regions' losses as those of the whole network. A region with None has none."""
     ends, zone, first = LineEnds.of(network), np.zeros(network.bus_count, dtype=np.int64), 0
-    per_end, per_zone = np.zeros((2, len(ends.line)), dtype=np.int64), []
+    per_end, per_zone = np.zeros((3, len(ends.line)), dtype=np.int64), []
     for region, part in zip(regions, parts, strict=True):
         zone[region.buses] = first + region.loss_zone
         first = int(zone[region.buses].max()) + 1
@@ -52,9 +70,11 @@ def joined_losses(
             continue
         line = np.append(region.branches, tie_branches)[part.ends.line]
         is_to_end = region.buses[part.ends.bus] != network.from_bus[line]
-        per_end[:, line + is_to_end * network.branch_count] = part.around_w, part.near_w
+        toll = np.zeros_like(part.near_w) if part.toll is None else part.toll
+        per_end[:, line + is_to_end * network.branch_count] = part.around_w, part.near_w, toll
         per_zone.append(np.stack([part.limit_w, part.passes, part.loss_w, part.shadow_price, part.violation_w]))
-    return Losses(ends, zone, *per_end, *np.hstack(per_zone))
+    has_tolls = any(part is not None and part.toll is not None for part in parts)
+    return replace(Losses(ends, zone, *per_end[:2], *np.hstack(per_zone)), toll=per_end[2] if has_tolls else None)
 
 
 class ZoneLosses(OwnRows[Losses]):
@@ -74,6 +94,7 @@ class ZoneLosses(OwnRows[Losses]):
     def begin(self) -> None:
         """Begin an interval, without losses."""
         self.limits = self._proposed = self._first
+        self._polishes = 0
 
     def columns(self, site_factors: FloatArray, loading_w: FloatArray, rows: IntArray) -> IntArray:
         """Return the factors of the zones' columns, and subtract their ranges from `loading_w`.
@@ -95,8 +116,23 @@ class ZoneLosses(OwnRows[Losses]):
 
     def following(self, flow_w: IntArray, rules: MarketRules, others: Sequence[Limits] = ()) -> Losses | None:
         """Return new rows if a zone misses its true losses at these flows, `beside` the other kinds."""
-        is_priced = np.abs(self.limits.shadow_price) > _NOISE_PRICE
+        is_priced = (np.abs(self.limits.shadow_price) > NOISE_PRICE) & (not self._polishes)
         return self.limits.beside(others).following(flow_w, rules, moves_slopes=self._is_typical, is_priced=is_priced)
+
+    def polished(
+        self, flow_w: IntArray, lmp: FloatArray, rules: MarketRules, others: Sequence[Limits] = ()
+    ) -> Losses | None:
+        """Return the true tangents, after `following` has ended. They lead to the optimum if that is at a corner.
+
+        Return None if the result is near enough, or if the flows have swung, because they would swing again.
+        """
+        solved = self.limits.beside(others)
+        if not rules.curves_losses or self._polishes == _MOST_POLISHES or not solved.is_steady:
+            return None
+        if (series := CurvedLosses.none_yet(solved).following(solved, flow_w, lmp, rules)) is None:
+            return None
+        self._polishes += 1
+        return series.without_tolls(flow_w)
 
     def messages(self, losses: Losses, is_sent: BoolArray, numbers: IntArray, ties: IntArray) -> list[pb.LossRow]:
         """Return the rows of some zones. The receiver knows the zones by `numbers`, and lists these `ties`."""
@@ -119,8 +155,64 @@ class OwnLosses(ZoneLosses):
 
     def __init__(self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork) -> None:
         gates = np.flatnonzero([zone.region == region.index for zone in public.loss_zones])
+        self.costs = OwnCosts(region, reduction, public)
         super().__init__(region, reduction, public.interconnection, gates)
         self._own_zones, self._zones = [public.loss_zones[gate] for gate in gates], len(public.loss_zones)
+
+    def begin(self) -> None:
+        super().begin()
+        self._series = self._proposed_series = CurvedLosses.none_yet(self.limits)
+        self._proposed_costs: list[ZoneCosts] = []
+        self._moves_w: list[IntArray] = []
+        self.costs.use([], np.zeros(0, dtype=np.int64))
+
+    def first_rows(self, last: LastLosses, room_w: FloatArray) -> list[pb.LossRow]:
+        """Return rows at the flows and prices of an earlier interval, or none if its grid had other lines.
+
+        The result does not depend on these rows. They only save rounds.
+        """
+        first = self.limits
+        if (len(last.near_w), len(last.shadow_price)) != (len(first.near_w), len(first)):
+            return []
+        flow_w = np.zeros(self._lines, dtype=np.int64)
+        flow_w[first.ends.line] = last.near_w
+        # `around_w` is the true flow times the end's price ratio. If the flow is small, take a ratio near 1.
+        near_w, around_w = np.array([last.near_w, last.around_w], dtype=np.float64)
+        small = (np.abs(near_w).max(initial=0) / _SMALL_FLOW_DIVISOR) ** 2 + 1
+        price = -np.array(last.shadow_price)[first.zone_of_end] * (around_w * near_w + small) / (near_w**2 + small)
+        return self._proposal(CurvedLosses.at(first, flow_w, price), room_w)
+
+    def curved_proposal(
+        self,
+        flow_w: IntArray,
+        lmp: FloatArray | None,
+        rules: MarketRules,
+        others: Sequence[Limits],
+        room_w: FloatArray,
+        *,
+        must_end: bool,
+    ) -> list[pb.LossRow]:
+        """Return the rows of Newton's next pass, or none if the result is final. `OwnCosts.of` explains `room_w`."""
+        better = self._series.following(self.limits.beside(others), flow_w, lmp, rules, must_end=must_end)
+        if better is None:
+            return []
+        if self.limits.passes.any():
+            self._moves_w.append(better.centre_w - self._series.centre_w)
+        return self._proposal(better, room_w)
+
+    def _proposal(self, series: CurvedLosses, room_w: FloatArray) -> list[pb.LossRow]:
+        self._proposed_series = series
+        self._proposed = series.losses
+        has_row = series.losses.passes > 0
+        rows = self.messages(series.losses, has_row, self.gates, np.arange(self._lines - self._branches))
+        self._proposed_costs = self.costs.of(series, np.flatnonzero(has_row), room_w, self._moves_w)
+        for row, costs in zip(rows, self._proposed_costs, strict=True):
+            row.cost_rows.CopyFrom(self.costs.message(costs))
+        return rows
+
+    def stated(self, flow_w: IntArray, table: ActiveRows) -> Losses:
+        """Return the losses of the agreed round, with the prices of the rows with a cost in their slopes."""
+        return self.limits.in_slopes(flow_w, table.states_tolls(self._shadow_price)[self.gates])
 
     def add_columns(self, site_factors: FloatArray, base_w: IntArray, loading_w: FloatArray) -> pb.FactorBlock:
         """Subtract the range of each zone from a submission's totals, and return the factors of the zones' columns."""
@@ -133,6 +225,9 @@ class OwnLosses(ZoneLosses):
         """Store a round's result. Here, the region also sees whether the rows of other regions are broken."""
         super().settle(spared_w, shadow_price, violation_w)
         self._is_typical = not violation_w[: self._zones].any()
+        self._shadow_price = shadow_price
+        if self.limits.toll is not None:
+            self.limits = replace(self.limits, toll=self.costs.end_price(shadow_price, len(self.limits.near_w)))
 
     def proposal(self, flow_w: IntArray, rules: MarketRules, others: Sequence[Limits] = ()) -> list[pb.LossRow]:
         """Return new rows for the zones that miss their true losses at these flows."""
@@ -141,10 +236,19 @@ class OwnLosses(ZoneLosses):
         self._proposed, ties = losses, np.arange(self._lines - self._branches)
         return self.messages(losses, losses.passes > self.limits.passes, self.gates, ties)
 
+    def place(self, table: ActiveRows) -> None:
+        """Find the places of the region's rows with a cost. Raises ProtocolError if the table has other such rows."""
+        gates = table.with_cost_in(set(self.gates.tolist()))
+        zones = self._proposed_costs if self.limits.toll is not None else []
+        is_same = [table.gates[gate].cost for gate in gates] == [cost for zone in zones for cost in zone.costs]
+        expect(is_same, HUB, "it announced a curvature of losses that this validator did not compute")
+        self.costs.use(zones, gates)
+
     def adopt(self, rows: list[pb.LossRow]) -> None:
         """Use the proposed rows, if the hub has announced them. Raises ProtocolError if it announces others."""
         for row in rows:
             for zone in np.flatnonzero(self.gates == row.zone):
                 self.limits = self._proposed
+                self._series = self._proposed_series
                 is_same = (row.limit_w, row.range_w) == (self.limits.limit_w[zone], self.limits.range_w[zone])
                 expect(is_same, HUB, "it announced a row for losses that this validator did not compute")

@@ -45,7 +45,8 @@ class OwnRows(Generic[_L]):
     def line_price(self, shadow_price: IntArray) -> IntArray:
         """Return the shadow price that the rows put on each line, given the shadow prices of all flowgates."""
         own = shadow_price[self.gates]
-        return self.limits.solved(own, np.zeros_like(own)).line_price(self._lines)
+        # Tolls have rows of their own.
+        return Limits.line_price(self.limits.solved(own, np.zeros_like(own)), self._lines)
 
 
 def own_sums(region: RegionGrid, reduction: KronReduction, first_gate: int = 0) -> OwnRows[FlowSums] | None:

@@ -1,13 +1,15 @@
 """The table of the constraints that the hub enforces. The hub and each region derive it from the hub's openings.
 
 The flowgates come first: one for each zone with losses, one for each public sum of flows, and then the published lines
-and the places for stated rows. Regions state their factors and their loading for these. The limits after outages
+and the places for stated rows. The rows with a cost are the last flowgates, and move when another one is added.
+Regions state their factors and their loading for these. The limits after outages
 follow. Each combines some flowgates, so it needs no more data.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -15,10 +17,13 @@ import numpy as np
 
 from coordinator.market.coupling.public import TIE, ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, integers
+from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply
+from coordinator.market.flowgate_program import RowCosts
+from coordinator.market.losses import can_state_tolls
 from coordinator.market.outages import FACTOR_TOLERANCE, NO_OUTAGE_LIMITS, OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.dc import MOST_FAILING, UNLIMITED_W, Security
 
 LineKey = tuple[int, str]
@@ -56,7 +61,47 @@ class ActiveRows:
         empty = self.public.empty_loss_flowgates
         if not (empty or any(self.public.states_rows)):
             return self
-        return replace(self, gates=(*empty, *map(self._emptied, self.gates[len(empty) :])))
+        return replace(self, gates=(*empty, *map(self._emptied, self.gates[len(empty) : self.lasting])))
+
+    def with_first_losses(self, commitments: Iterable[pb.IntervalCommitment]) -> ActiveRows:
+        """Return the table with the rows for losses in the commitments of all regions, in the order of the regions.
+
+        Invalid rows are left out, because an error here would stop the honest regions before the hub blames anybody.
+        """
+        rows = self
+        for region, commitment in enumerate(commitments):
+            with suppress(ProtocolError):
+                _check_own_zones(self.public, region, commitment.loss_rows)
+                rows = rows.with_flowgates(pb.IntervalOpening(loss_rows=commitment.loss_rows))
+        return rows
+
+    @cached_property
+    def lasting(self) -> int:
+        """The number of flowgates that keep their places. The rows with a cost follow."""
+        return sum(gate.cost is None for gate in self.gates)
+
+    @cached_property
+    def costs(self) -> RowCosts:
+        """The costs of the last flowgates."""
+        return RowCosts.of(self.lasting, [gate.cost for gate in self.gates if gate.cost is not None])
+
+    def with_cost_in(self, zones: Container[int]) -> IntArray:
+        """Return the places of the rows with a cost that belong to these zones."""
+        return np.flatnonzero([gate.cost is not None and gate.line in zones for gate in self.gates])
+
+    def states_tolls(self, shadow_price: IntArray) -> BoolArray:
+        """Return True for each loss zone whose row can also state the prices of its rows with a cost."""
+        zones = len(self.public.loss_zones)
+        zone = integers(gate.line for gate in self.gates[self.lasting :])
+        return can_state_tolls(shadow_price[:zones], sums_by(zone, np.abs(shadow_price[self.costs.gate]), zones))
+
+    def stated_losses(self, shadow_price: IntArray) -> FloatArray:
+        """Return the weight of each flowgate in the row that each zone states (see `Losses.in_slopes`)."""
+        weights = np.eye(len(self.public.loss_zones), len(self.gates))
+        for zone in np.flatnonzero(self.states_tolls(shadow_price)).tolist():
+            gates = self.with_cost_in({zone})
+            weights[zone, gates] = shadow_price[gates] / shadow_price[zone]
+        return weights
 
     def _emptied(self, gate: ActiveFlowgate) -> ActiveFlowgate:
         has_row = gate.is_stated and (gate.flow_min_w, gate.flow_max_w) != (-UNLIMITED_W, UNLIMITED_W)
@@ -123,7 +168,7 @@ class ActiveRows:
         """Return the whole shadow price on each tie-line's flow, including that of weighted sums."""
         found = np.zeros(len(self.public.interconnection.tie_ids), dtype=np.int64)
         for gate, price in zip(self.gates, gate_price.tolist(), strict=True):
-            if not gate.is_line:
+            if price and not gate.is_line:
                 found += tie_loss_price(gate, price)
             elif gate.owner == TIE:
                 found[gate.line] += price
@@ -141,10 +186,12 @@ class ActiveRows:
         loss_rows = opening.loss_rows if with_losses else ()
         if not (opening.flowgates or opening.tie_line or opening.outage_reach_w or loss_rows or opening.stated_rows):
             return self
-        gates = [*self.gates, *self.public.opened_flowgates(opening)]
+        gates = [*self.gates[: self.lasting], *self.public.opened_flowgates(opening)]
+        with_cost = self.gates[self.lasting :]
         for row in loss_rows:
             expect(row.zone < len(self.public.loss_zones), HUB, f"there is no loss zone {row.zone}")
-            gates[row.zone] = self.public.loss_flowgate(row)
+            gates[row.zone], *new = self.public.zone_flowgates(row)
+            with_cost = (*(gate for gate in with_cost if gate.line != row.zone), *new)
         for region in dict.fromkeys(row.region for row in opening.stated_rows):
             expect(region < len(self.public.states_rows), HUB, f"there is no region {region}")
             rows, places = [row for row in opening.stated_rows if row.region == region], self.stated_by(region).tolist()
@@ -156,7 +203,7 @@ class ActiveRows:
                 gates[place : place + 1] = [self.public.stated_flowgate(region, number, stated)]
         reach_w = integers(opening.outage_reach_w) if opening.outage_reach_w else self.reach_w
         expect(len(reach_w) == len(self.reach_w), HUB, "the reach of outages does not cover the boundary buses")
-        return replace(self, gates=tuple(gates), reach_w=reach_w)
+        return replace(self, gates=(*gates, *sorted(with_cost, key=lambda gate: gate.line)), reach_w=reach_w)
 
     def with_limits(self, messages: Sequence[pb.OutageLimit]) -> ActiveRows:
         """Return the table with these further limits after outages. Raises ProtocolError."""
@@ -237,8 +284,7 @@ def proposed_rows(rows: ActiveRows, votes: Iterable[pb.IntervalVote], opening: p
             is_valid = len(stated_w) == len(reach_w[block]) and int(stated_w.max()) <= UNLIMITED_W
             expect(is_valid, region, "the reach of its outages needs a power for each of its boundary buses")
             reach_w[block] = np.maximum(reach_w[block], stated_w)
-        own = {zone for zone, one in enumerate(public.loss_zones) if one.region == region}
-        expect(all(row.zone in own for row in vote.loss_rows), region, "it states the losses of another region")
+        _check_own_zones(public, region, vote.loss_rows)
         opening.loss_rows.extend(vote.loss_rows)
         for row in vote.stated_rows:
             expect(row.region == region, region, "it states a row of another region")
@@ -246,6 +292,11 @@ def proposed_rows(rows: ActiveRows, votes: Iterable[pb.IntervalVote], opening: p
         opening.stated_rows.extend(vote.stated_rows)
     if (reach_w != rows.reach_w).any():
         opening.outage_reach_w.extend(reach_w.tolist())
+
+
+def _check_own_zones(public: PublicNetwork, region: int, rows: Iterable[pb.LossRow]) -> None:
+    zones = {zone for zone, place in enumerate(public.loss_zones) if place.region == region}
+    expect(all(row.zone in zones for row in rows), region, "it states the losses of another region")
 
 
 def _label(limit: pb.OutageLimit) -> str:

@@ -13,6 +13,7 @@ from actors.fleet.roles import Identity, Role
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.grid_check import Blame
 from coordinator.interval.statements.topics import Interval
+from coordinator.market.curved_losses import PER_MWH, loss_error
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import Voltages
 from gridaccord.figures.price_parts import seen_from_load
@@ -57,7 +58,7 @@ from gridaccord.runs.results.tables import (
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord_base.grouping import grouped
 from topology.ac.feeder_flow import ONE_PU
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, to_whole
 from topology.dc import Control, DcNetwork
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
@@ -397,7 +398,8 @@ def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Itera
         money: Row = (None, None)
         if agreement is not None:
             agreed = agreement.agreed
-            money = (agreed.objective_micro_per_h / MICRO, agreed.gap_micro_per_h / MICRO)
+            gap_per_h = agreed.gap_micro_per_h / MICRO + _gap_of_losses_per_h(record, interval)
+            money = (agreed.objective_micro_per_h / MICRO, gap_per_h)
         yield (
             start,
             times.get(start),
@@ -410,6 +412,15 @@ def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Itera
             *_times(record.regions, ended),
             *phases.get(start, nothing),
         )
+
+
+def _gap_of_losses_per_h(record: RunRecord, interval: Interval) -> float:
+    """Return what the true losses add to the gap that the chains have proven for their linear program."""
+    outcome = record.outcomes.get(interval)
+    is_curved = all(region.curves_losses(interval) for region in record.regions)
+    if outcome is None or outcome.losses is None or not is_curved:
+        return 0.0
+    return loss_error(outcome.losses, to_whole(outcome.flow_w), outcome.price * PER_MWH, record.study.rules).cost_per_h
 
 
 def _times(regions: Sequence[RegionHistory], ended: EndedInterval) -> Row:

@@ -10,7 +10,6 @@ from coordinator.market import clearing as clearing_module
 from coordinator.market.central import solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
-from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.session import combined_clearing
 from coordinator.market.errors import TreeMessageError
 from coordinator.market.fixed_point import PRICE_BITS
@@ -202,11 +201,9 @@ def test_random_feeders_give_the_central_optimum(seed):
 
 
 @pytest.mark.slow
-def test_the_losses_of_a_feeder_and_of_its_tie_line_stay_in_its_curve(monkeypatch):
+def test_the_losses_of_a_feeder_and_of_its_tie_line_stay_in_its_curve():
     market = operated(village(lane_kw=500), losses=True, resistance_pu=10.0)
     session = Overheard(market.cut(), market.rules, 4)
-    # With all offers in the first round, both linearize the losses at the same flows.
-    monkeypatch.setattr(PublicationWindow, "within", lambda *_: PublicationWindow(reveals_first=True))
     outcome, (cost, clearing) = session.couple(interval(), steps_of(market)), flat(market)
     assert not any(one.loss_rows for one in session.from_F)
     assert outcome.agreement.objective_micro_per_h == pytest.approx(cost, rel=1e-5)

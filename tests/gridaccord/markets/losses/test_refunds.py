@@ -14,5 +14,6 @@ def test_the_surplus_of_losses_is_refunded_and_is_no_rent(tmp_path):
     market = market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.05)).with_keys(losses=True)
     study, run = in_both_ways(market, tmp_path)
     assert sums(study.regions["congestion_rent"]) == {"N": 0, "S": 0}
-    assert study.totals["loss_refund"] == pytest.approx(646, abs=1)
+    # The line carries 102.63 and 123.83 MW. It loses 5.267 MW at 52.70, and 7.667 MW at 53.30. Prices collect it twice.
+    assert study.totals["loss_refund"] == pytest.approx(5.267 * 52.70 + 7.667 * 53.30, abs=0.1)
     assert not (*study.warnings, *run.warnings)

@@ -12,9 +12,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 @pytest.mark.heavy(keep=["1"])
 @pytest.mark.parametrize("sign", [1, -1])
 def test_a_small_load_beside_the_plant_gets_only_its_share_of_the_losses(sign, tmp_path):
-    """The line loses 9 MW at about 51.5. At negative prices, that surplus is a deficit."""
+    """The line carries 304.64 MW, and loses 9.281 MW at 51.571. At negative prices, that surplus is a deficit."""
     study = simulated(lossy({"demand:a": [3], "demand:b": [300]}, 50 * sign), tmp_path if sign < 0 else None)
-    assert study.payments["load-a"].item() == pytest.approx(sign * (-150 + 464 * 3 / 303), abs=0.02)
+    assert study.payments["load-a"].item() == pytest.approx(sign * (-150 + 478.6 * 3 / 303), abs=0.02)
 
 
 def test_the_refund_is_what_both_stages_have_collected():

@@ -21,12 +21,32 @@ def with_losses(local_cost, north_mw):
     return market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.05)).with_keys(losses=True)
 
 
-@pytest.mark.heavy
-def test_offers_that_differ_by_less_than_the_marginal_losses_get_a_warning(tmp_path):
-    """The true optimum imports 50 MW, but a linear market takes all or nothing."""
-    study, (text,) = in_both_ways(with_losses(52.5, 10), tmp_path)
-    assert text.startswith("the loss part of prices is inexact")
+def test_offers_that_differ_by_less_than_the_marginal_losses_share_the_demand(tmp_path):
+    """50 (1 + k f) = 52.5 (1 - k f) with k = 0.0005, so the line carries 48.78 MW and loses 1.19 MW."""
+    study, texts = in_both_ways(with_losses(52.5, 10), tmp_path)
+    assert study.dispatch["g"].tolist() == pytest.approx([10 + 48.78 + 0.595] * 2, abs=0.02)
+    assert study.lmp.to_numpy().ravel() == pytest.approx([50, 52.5] * 2)
+    assert not texts
+
+
+def test_groups_get_a_warning_for_such_offers():
+    """Without the curvature of losses, the market takes all or nothing."""
+    study = with_losses(52.5, 10).with_keys(groups=2).study().simulate()
+    assert "the loss part of prices is inexact" in raised("inexact-loss-price", study.diagnostics)
+
+
+def test_a_market_that_runs_out_of_rounds_gets_the_warning_too():
+    study = with_losses(90, 10).with_keys(market={"round_limit": 2}).study().simulate()
     assert raised("inexact-loss-price", study.diagnostics)
+
+
+def test_rivals_at_negative_prices_allow_several_optima(tmp_path):
+    """Losses earn money. So if the distant unit runs alone, it stays the cheaper one, and likewise the local unit."""
+    market = with_losses(0, 10)
+    market = market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-50, -53]))
+    study, (text,) = in_both_ways(market, tmp_path)
+    assert text.startswith("with losses, another dispatch may be cheaper")
+    assert not raised("local-loss-optimum", study.diagnostics).kind.casts_doubt
 
 
 def test_an_earlier_region_without_consumers_names_the_surplus_in_its_rent(run_of_version_5):

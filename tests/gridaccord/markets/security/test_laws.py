@@ -58,10 +58,7 @@ def without_own_lmp(figures):
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", range(8))
 def test_outages_that_never_bind_change_no_figure(seed, mode, losses):
-    # Losses are linearized where the rounds lead. With few rounds, regions publish all offers, as if solved centrally.
-    rounds = {"market": {"round_limit": 19}} if losses else {}
-    markets = without_and_with_rows(seed, mode, 100, losses=losses)
-    plain, secured = (simulated(market.with_keys(**rounds)) for market in markets)
+    plain, secured = map(simulated, without_and_with_rows(seed, mode, 100, losses=losses))
     assert without_own_lmp(secured).keys() == plain.keys()
     assert_same(without_own_lmp(secured), plain)
 

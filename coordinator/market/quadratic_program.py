@@ -1,0 +1,111 @@
+"""A thin wrapper around the solver Clarabel, for linear programs in which some columns also have a quadratic cost.
+
+An interior-point method ends near the bounds, but never on them. So its result serves only as a guide: the caller then
+solves a linear program in a small box around it, which gives the exact dispatch and the prices.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.flowgate_program import POWER_UNIT_W
+from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
+from topology.arrays import FloatArray
+from topology.dc import UNLIMITED_W
+
+BOXES_W = tuple(4.0 * 8**power for power in range(9))
+"""The half-widths of the boxes to try, from the smallest. A larger box holds the optimum if the guide is poorer."""
+_TOLERANCE = 1e-11
+_RELATIVE_ERROR = 2.0**-21
+
+
+def quadratic_optimum(arrays: ProgramArrays, curvature: FloatArray, size_w: float) -> FloatArray:
+    """Return the columns that minimize cost @ x + curvature @ x**2 / 2. Raises SolverError.
+
+    Columns are in `POWER_UNIT_W`. The solver works in the unit `size_w`, which is a typical power. So a feeder is as
+    accurate as a continent.
+    """
+    import clarabel  # It loads LAPACK, which only markets with losses need.
+
+    size = size_w / POWER_UNIT_W
+    rows, columns = arrays.matrix.shape
+    entries = arrays.matrix.tocoo()
+    # The bounds of columns become further rows.
+    row = np.append(entries.row, rows + np.arange(columns))
+    column = np.append(entries.col, np.arange(columns))
+    value = np.append(entries.data, np.ones(columns))
+    bounds = np.hstack([[arrays.row_lower, arrays.row_upper], [arrays.column_lower, arrays.column_upper]])
+    lower, upper = np.where(np.abs(bounds) * POWER_UNIT_W < UNLIMITED_W / 2, bounds / size, np.copysign(np.inf, bounds))
+    # Clarabel takes equations first, and then only upper bounds. A lower bound changes its sign.
+    is_equal = lower == upper
+    is_kept = np.concatenate([is_equal, ~is_equal & np.isfinite(upper), ~is_equal & np.isfinite(lower)])
+    copies = np.concatenate([row, row + len(lower), row + 2 * len(lower)])
+    has_entry = is_kept[copies]
+    places = (np.cumsum(is_kept) - 1)[copies[has_entry]], np.tile(column, 3)[has_entry]
+    matrix = sp.csc_matrix((np.concatenate([value, value, -value])[has_entry], places), (int(is_kept.sum()), columns))
+    hessian = sp.csc_matrix((curvature * size, np.arange(columns), np.arange(columns + 1)), (columns, columns))
+    equations = int(is_equal.sum())
+    cones = [clarabel.ZeroConeT(equations), clarabel.NonnegativeConeT(matrix.shape[0] - equations)]
+    settings = clarabel.DefaultSettings()
+    settings.verbose = False
+    settings.direct_solve_method = "qdldl"
+    settings.tol_gap_abs = settings.tol_gap_rel = settings.tol_feas = _TOLERANCE
+    limits = np.concatenate([upper, upper, -lower])[is_kept]
+    solution = clarabel.DefaultSolver(hessian, arrays.cost, matrix, limits, cones, settings).solve()
+    optimum = np.array(solution.x) * size
+    if not np.isfinite(optimum).all():
+        raise SolverError(f"the market with losses has no optimum ({solution.status}); check the data of the lines")
+    return optimum
+
+
+def exact_optimum(program: LinearProgram, arrays: ProgramArrays, guide: FloatArray, tolerance: float) -> Solution:
+    """Return an optimum of a linear program near a guide. `arrays` are the program's. Raises SolverError.
+
+    The costs must be the marginal ones at the guide. No column could then gain more than `tolerance` outside its box.
+    The program's costs lose these last gains, so that the result is exactly optimal for the price rule.
+    """
+    lower, upper = arrays.column_lower, arrays.column_upper
+    boxed = np.flatnonzero(np.isfinite(lower) & np.isfinite(upper))
+    centre = np.clip(guide, lower, upper)[boxed]
+    try:
+        for half_width_w in BOXES_W:
+            least = np.maximum(lower[boxed], centre - half_width_w / POWER_UNIT_W)
+            most = np.minimum(upper[boxed], centre + half_width_w / POWER_UNIT_W)
+            program.set_column_bounds(boxed, least, most)
+            with suppress(InfeasibleError):
+                optimum = program.solve()
+                reduced = (arrays.cost - optimum.duals @ arrays.matrix)[boxed]
+                is_held = np.where(reduced > 0, least > lower[boxed], most < upper[boxed])
+                allowed = tolerance + _RELATIVE_ERROR * np.abs(optimum.duals).max(initial=0)
+                if np.abs(reduced[is_held]).max(initial=0) <= allowed:
+                    program.set_costs(boxed[is_held], arrays.cost[boxed[is_held]] - reduced[is_held])
+                    return optimum
+    finally:
+        program.set_column_bounds(boxed, lower[boxed], upper[boxed])
+    return program.solve()
+
+
+def with_deviations(
+    arrays: ProgramArrays, rows: sp.csr_matrix, centre: FloatArray, price: FloatArray | float = 0.0
+) -> ProgramArrays:
+    """Append a free column for each of these rows, which equals `rows @ x - centre` and costs `price`."""
+    count = len(centre)
+    height, width = arrays.matrix.shape
+    old = arrays.matrix.tocoo()
+    new = rows.tocoo()
+    added = np.arange(count)
+    row = np.concatenate([old.row, height + new.row, height + added])
+    column = np.concatenate([old.col, new.col, width + added])
+    value = np.concatenate([old.data, new.data, -np.ones(count)])
+    return ProgramArrays(
+        cost=np.append(arrays.cost, np.broadcast_to(price, count)),
+        matrix=sp.csc_matrix((value, (row, column)), (height + count, width + count)),
+        row_lower=np.append(arrays.row_lower, centre),
+        row_upper=np.append(arrays.row_upper, centre),
+        column_lower=np.append(arrays.column_lower, np.full(count, -np.inf)),
+        column_upper=np.append(arrays.column_upper, np.full(count, np.inf)),
+    )
