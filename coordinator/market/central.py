@@ -29,7 +29,7 @@ from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramA
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits, public_name
-from coordinator.market.quadratic_program import exact_optimum, quadratic_optimum, with_deviations
+from coordinator.market.quadratic_program import LEAST_SIZE_W, exact_optimum, quadratic_optimum, with_deviations
 from coordinator.market.sites import (
     component_at_sites,
     converted_steps,
@@ -316,9 +316,11 @@ class _AngleProgram:
         lines = np.flatnonzero(of_lines)
         centre = (centre_w - network.shift_flow_w)[lines] / POWER_UNIT_W
         curved = with_deviations(arrays, _flow_per_angle(network)[lines], centre)
-        size_w = max(np.abs(centre_w).max(initial=0), self._problem.steps.withdrawal_w.max(initial=0) / 16, 1000)
+        size_w = max(
+            np.abs(centre_w).max(initial=0), self._problem.steps.withdrawal_w.max(initial=0) / 16, LEAST_SIZE_W
+        )
         of_moves = of_lines[lines] * POWER_UNIT_W / PER_MWH
-        guide = quadratic_optimum(curved, np.append(curvature, of_moves), size_w)
+        guide, _ = quadratic_optimum(curved, sp.csc_matrix(sp.diags(np.append(curvature, of_moves))), size_w)
         guide, moves = np.split(guide, [len(arrays.cost)])
         cost = arrays.cost + curvature * guide
         if series is not None:

@@ -151,9 +151,8 @@ class Limits(ABC):
     def dense_matrix(self, line_count: int) -> FloatArray:
         """Return `matrix` as an array. For a few rows, this is much quicker to build."""
         row, line, weight = self.terms
-        weights = np.zeros((len(self), line_count))
-        np.add.at(weights, (row, line), from_fixed(weight, FACTOR_BITS))
-        return weights
+        weights = np.bincount(row * line_count + line, from_fixed(weight, FACTOR_BITS), len(self) * line_count)
+        return weights.astype(np.float64, copy=False).reshape(len(self), line_count)
 
     def values(self, flows: IntArray) -> IntArray:
         """Return the value of each row, rounded to the unit of the flows."""

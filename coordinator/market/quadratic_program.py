@@ -19,15 +19,16 @@ from topology.dc import UNLIMITED_W
 
 BOXES_W = tuple(4.0 * 8**power for power in range(9))
 """The half-widths of the boxes to try, from the smallest. A larger box holds the optimum if the guide is poorer."""
+LEAST_SIZE_W = 1000
 _TOLERANCE = 1e-11
 _RELATIVE_ERROR = 2.0**-21
 
 
-def quadratic_optimum(arrays: ProgramArrays, curvature: FloatArray, size_w: float) -> FloatArray:
-    """Return the columns that minimize cost @ x + curvature @ x**2 / 2. Raises SolverError.
+def quadratic_optimum(arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: float) -> tuple[FloatArray, FloatArray]:
+    """Return the columns that minimize cost @ x + x @ hessian @ x / 2, and the duals of the rows. Raises SolverError.
 
-    Columns are in `POWER_UNIT_W`. The solver works in the unit `size_w`, which is a typical power. So a feeder is as
-    accurate as a continent.
+    `hessian` has only the upper triangle. Columns are in `POWER_UNIT_W`. The solver works in the unit `size_w`, which
+    is a typical power. So a feeder is as accurate as a continent.
     """
     import clarabel  # It loads LAPACK, which only markets with losses need.
 
@@ -47,7 +48,6 @@ def quadratic_optimum(arrays: ProgramArrays, curvature: FloatArray, size_w: floa
     has_entry = is_kept[copies]
     places = (np.cumsum(is_kept) - 1)[copies[has_entry]], np.tile(column, 3)[has_entry]
     matrix = sp.csc_matrix((np.concatenate([value, value, -value])[has_entry], places), (int(is_kept.sum()), columns))
-    hessian = sp.csc_matrix((curvature * size, np.arange(columns), np.arange(columns + 1)), (columns, columns))
     equations = int(is_equal.sum())
     cones = [clarabel.ZeroConeT(equations), clarabel.NonnegativeConeT(matrix.shape[0] - equations)]
     settings = clarabel.DefaultSettings()
@@ -55,11 +55,14 @@ def quadratic_optimum(arrays: ProgramArrays, curvature: FloatArray, size_w: floa
     settings.direct_solve_method = "qdldl"
     settings.tol_gap_abs = settings.tol_gap_rel = settings.tol_feas = _TOLERANCE
     limits = np.concatenate([upper, upper, -lower])[is_kept]
-    solution = clarabel.DefaultSolver(hessian, arrays.cost, matrix, limits, cones, settings).solve()
+    solution = clarabel.DefaultSolver(hessian * size, arrays.cost, matrix, limits, cones, settings).solve()
     optimum = np.array(solution.x) * size
     if not np.isfinite(optimum).all():
         raise SolverError(f"the market with losses has no optimum ({solution.status}); check the data of the lines")
-    return optimum
+    duals = np.zeros(len(is_kept))
+    duals[is_kept] = solution.z
+    of_equal, of_upper, of_lower = duals.reshape(3, -1)[:, :rows]
+    return optimum, of_lower - of_upper - of_equal
 
 
 def exact_optimum(program: LinearProgram, arrays: ProgramArrays, guide: FloatArray, tolerance: float) -> Solution:
@@ -89,10 +92,8 @@ def exact_optimum(program: LinearProgram, arrays: ProgramArrays, guide: FloatArr
     return program.solve()
 
 
-def with_deviations(
-    arrays: ProgramArrays, rows: sp.csr_matrix, centre: FloatArray, price: FloatArray | float = 0.0
-) -> ProgramArrays:
-    """Append a free column for each of these rows, which equals `rows @ x - centre` and costs `price`."""
+def with_deviations(arrays: ProgramArrays, rows: sp.csr_matrix, centre: FloatArray) -> ProgramArrays:
+    """Append a free column for each of these rows, which equals `rows @ x - centre`."""
     count = len(centre)
     height, width = arrays.matrix.shape
     old = arrays.matrix.tocoo()
@@ -102,7 +103,7 @@ def with_deviations(
     column = np.concatenate([old.col, new.col, width + added])
     value = np.concatenate([old.data, new.data, -np.ones(count)])
     return ProgramArrays(
-        cost=np.append(arrays.cost, np.broadcast_to(price, count)),
+        cost=np.append(arrays.cost, np.zeros(count)),
         matrix=sp.csc_matrix((value, (row, column)), (height + count, width + count)),
         row_lower=np.append(arrays.row_lower, centre),
         row_upper=np.append(arrays.row_upper, centre),

@@ -15,19 +15,23 @@ from coordinator.market.fixed_point import PRICE_BITS, from_fixed, to_fixed_pric
 from coordinator.market.flowgate_program import (
     CURVATURE_BITS,
     POWER_UNIT_W,
+    FactorsBySite,
     FlowgateProgram,
     LazyProgram,
     LazySolution,
     RowCosts,
 )
+from coordinator.market.linear_program import ProgramArrays
 from coordinator.market.offers import MICRO
-from coordinator.market.quadratic_program import BOXES_W, quadratic_optimum, with_deviations
+from coordinator.market.quadratic_program import BOXES_W, LEAST_SIZE_W, quadratic_optimum
 from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 
 _LEAST_TOLERANCE = (MICRO << PRICE_BITS) >> 11
 _RELATIVE_BITS = 22
 _ROUNDED_W = 128
 """A row's price may miss its marginal cost by 0.0005 per MWh, a share of the largest price, and rounding."""
+_FEW_COLUMNS = 150
+_NEAR_PRICE_SHARE = 0.03
 _GOAL = 1 / 16
 """The solver tries to use only this share of the tolerance."""
 
@@ -66,9 +70,8 @@ class CurvedProgram(LazyProgram):
         linear = self.solve_or_relax(self._no_shift)
         if np.rint(linear.imbalance_w).any():
             return linear, np.zeros(len(costs.gate))
-        guide_w = self._guide_w()
-        marginal = from_fixed(costs.price, PRICE_BITS)
-        marginal = marginal + from_fixed(costs.curvature, CURVATURE_BITS) * (guide_w - costs.centre_w)
+        guide_w = self._guide_w(linear)
+        marginal = _marginal_micro(costs, guide_w)
         self._charge(-marginal)
         attempts = []
         for half_width_w in BOXES_W:
@@ -83,26 +86,30 @@ class CurvedProgram(LazyProgram):
         solved.shadow_price[costs.gate] = 0
         return solved, shadow_price
 
-    def _guide_w(self) -> FloatArray:
-        """Return the flows of the rows with a cost at the optimum of the quadratic program."""
+    def _guide_w(self, linear: LazySolution) -> FloatArray:
+        """Return the flows of the rows with a cost at the optimum of the quadratic program.
+
+        Only columns near the margin move from the `linear` optimum. Others join them once they would gain by moving.
+        """
         program = self._plain
         costs = program.costs
-        centre = (costs.centre_w - program.gate_base_w[costs.gate]) / POWER_UNIT_W
-        size_w = max(np.abs(costs.centre_w).max(), np.abs(program.base_w).max() / 16, 1000)
+        start_w = linear.quantity_w
+        near = _NEAR_PRICE_SHARE * np.abs(linear.energy_price).max()
+        is_moving = (np.abs(self._gain_micro(linear)) <= near + 1) & (program.lower_w < program.upper_w)
+        is_moving |= len(start_w) <= _FEW_COLUMNS
         while True:
-            arrays = self._model.arrays
-            rows = self._model.solver_rows(program.component_count + np.flatnonzero(np.isin(self._rows, costs.gate)))
-            arrays = with_deviations(
-                arrays, sp.csr_matrix(arrays.matrix[rows, :]), centre, from_fixed(costs.price, PRICE_BITS) / MICRO
-            )
-            curvature = np.zeros(len(arrays.cost))
-            curvature[-len(centre) :] = from_fixed(costs.curvature, CURVATURE_BITS) * POWER_UNIT_W / MICRO
-            columns = quadratic_optimum(arrays, curvature, size_w)
-            flow_w = program.factors @ (columns[self._places] * POWER_UNIT_W)
-            if not (new := self._violated(flow_w, self._no_shift)).size:
+            solved = _solve_quadratic(program, start_w, np.flatnonzero(is_moving), np.setdiff1d(self._rows, costs.gate))
+            flow_w = program.factors @ solved.quantity_w
+            gain = self._gain_micro(solved)
+            room_w = np.where(gain > 0, program.upper_w - start_w, start_w - program.lower_w)
+            joins = ~is_moving & (np.abs(gain) > 1) & (room_w > 1)
+            new = self._violated(flow_w, self._no_shift)
+            if not (new.size or joins.any()):
                 return np.asarray((program.gate_base_w + flow_w)[costs.gate])
-            self._append(new, self._no_shift)
-            self._rows = np.concatenate([self._rows, new])
+            is_moving |= joins | ((np.abs(gain) <= near) & (program.lower_w < program.upper_w))
+            if new.size:
+                self._append(new, self._no_shift)
+                self._rows = np.concatenate([self._rows, new])
 
     def _charge(self, shadow_price: FloatArray) -> None:
         """Put these shadow prices of the rows with a cost into the prices of the columns."""
@@ -129,3 +136,54 @@ class CurvedProgram(LazyProgram):
         largest_micro = np.abs(np.append(solved.energy_price, np.delete(solved.shadow_price, program.costs.gate))).max()
         largest_price = round(largest_micro * 2**PRICE_BITS)
         return float(cost_errors(program.costs, flow_w, to_fixed_price(shadow_price), largest_price).max())
+
+
+def _solve_quadratic(program: FlowgateProgram, start_w: FloatArray, moving: IntArray, gates: IntArray) -> LazySolution:
+    """Return the optimum if only these columns move from a balanced dispatch, and only these flowgates have limits.
+
+    The variables are the move of each column, the move at each of their sites, and the overloads in both directions.
+    """
+    factors = program.factors
+    assert isinstance(factors, FactorsBySite), "only a hub has rows with a cost"
+    costs = program.costs
+    sites, site = np.unique(factors.site[moving], return_inverse=True)
+    steps, count, limits, balances = len(moving), len(sites), len(gates), program.component_count
+    flow_w = program.gate_base_w + factors @ start_w
+    of_costs = factors.part(costs.gate, sites)
+    curvature = from_fixed(costs.curvature, CURVATURE_BITS)
+    marginal = _marginal_micro(costs, flow_w[costs.gate])
+    hessian = sp.coo_matrix(np.triu(of_costs.T * curvature @ of_costs) * POWER_UNIT_W / MICRO)
+    width = steps + count + 2 * limits
+    matrix = np.zeros((balances + limits + count, count + 2 * limits))
+    matrix[balances : balances + limits] = np.hstack([factors.part(gates, sites), np.eye(limits), -np.eye(limits)])
+    matrix[balances + limits :, :count] = -np.eye(count)
+    of_sites = sp.coo_matrix(matrix)
+    of_steps = program.balance.matrix_with_slacks()[:, moving].tocoo()
+    row = np.concatenate([of_steps.row, balances + limits + site, of_sites.row])
+    column = np.concatenate([of_steps.col, np.arange(steps), steps + of_sites.col])
+    value = np.concatenate([of_steps.data, np.ones(steps), of_sites.data])
+    room_w = np.array([program.gate_min_w, program.gate_max_w])[:, gates] - flow_w[gates]
+    row_bounds_w = np.hstack([np.zeros((2, balances)), room_w, np.zeros((2, count))])
+    of_columns_w = np.array([program.lower_w, program.upper_w])[:, moving] - start_w[moving]
+    bounds_w = np.hstack([of_columns_w, np.tile([[-np.inf], [np.inf]], count), np.tile([[0], [np.inf]], 2 * limits)])
+    penalty = np.full(2 * limits, program.line_violation_micro_per_mwh)
+    arrays = ProgramArrays(
+        np.concatenate([program.price_micro_per_mwh[moving], marginal @ of_costs, penalty]) / MICRO,
+        sp.csc_matrix((value, (row, column)), (len(matrix), width)),
+        *row_bounds_w / POWER_UNIT_W,
+        *bounds_w / POWER_UNIT_W,
+    )
+    size_w = max(np.abs(costs.centre_w).max(), np.abs(program.base_w).max() / 16, LEAST_SIZE_W)
+    placed = sp.csc_matrix((hessian.data, (steps + hessian.row, steps + hessian.col)), (width, width))
+    columns, duals = quadratic_optimum(arrays, placed, size_w)
+    quantity_w = start_w.copy()
+    quantity_w[moving] += columns[:steps] * POWER_UNIT_W
+    shadow_price = np.zeros(len(flow_w))
+    shadow_price[gates] = duals[balances : balances + limits] * MICRO
+    shadow_price[costs.gate] = -marginal - curvature * (of_costs @ columns[steps : steps + count] * POWER_UNIT_W)
+    return LazySolution(quantity_w, duals[:balances] * MICRO, shadow_price, np.zeros(balances), np.zeros(len(flow_w)))
+
+
+def _marginal_micro(costs: RowCosts, flow_w: FloatArray) -> FloatArray:
+    """Return the marginal cost of each row at these flows, in micro-units per MWh."""
+    return from_fixed(costs.price, PRICE_BITS) + from_fixed(costs.curvature, CURVATURE_BITS) * (flow_w - costs.centre_w)

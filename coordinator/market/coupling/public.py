@@ -50,7 +50,7 @@ without the margin. In return, up to a third more data is sent.
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
 _SLOPE_LIMIT, _LOSS_LIMIT_W = 1 << (FACTOR_BITS + 10), 1 << 48
-MOST_COST_ROWS = 49
+MOST_COST_ROWS = 129
 _COST_LIMIT = 1 << 60
 TIE = -1
 """The value of `ActiveFlowgate.owner` for a tie-line, which belongs to no single region."""

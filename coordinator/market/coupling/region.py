@@ -24,6 +24,7 @@ from coordinator.market.certificate import Certificate, certify_region, largest
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.interval_state import (
+    MARGINAL_MICRO,
     BoundaryValues,
     IntervalState,
     PublicationWindow,
@@ -88,6 +89,8 @@ MISPLACED_TOLERANCE_MICRO = 0.5
 A region assumes that cheap unpublished steps are accepted, and that expensive ones are rejected. A step is misplaced if
 its LMP contradicts this assumption. For example, a step priced at 30 was assumed to be rejected, but its LMP is 35.
 """
+_NEAR_PRICE_SHARE = 0.01
+"""Marginal losses change an LMP by about this share from round to round."""
 
 
 class OfferingRegion:
@@ -363,7 +366,7 @@ class RegionAgent(OfferingRegion):
         if last_losses is None or self._losses is None or not self._rules.curves_losses or self._stated.kinds:
             return commitment
         message = pb.OfferCommitment.FromString(commitment)
-        message.intervals[0].loss_rows.extend(self._losses.first_rows(last_losses, self._room_w()))
+        message.intervals[0].loss_rows.extend(self._losses.first_rows(last_losses, self._room_w(None)))
         return message.SerializeToString(deterministic=True)
 
     def close_gate(self, commitments: Mapping[int, bytes]) -> None:
@@ -380,13 +383,19 @@ class RegionAgent(OfferingRegion):
         self._losses.place(rows)
         self._factors.use(rows)
 
-    def _room_w(self) -> FloatArray:
-        """Return how far the hub can move the injection at each bus in the next round, by offer steps and links."""
+    def _room_w(self, price: FloatArray | None) -> FloatArray:
+        """Return how far the hub is likely to move the injection at each bus in the next round, at about these prices.
+
+        A published step counts less the farther its price is from its LMP.
+        """
         state = self._current
         network = self._region.network
         width_w = state.steps.width_w * (state.published | self._due(state))
-        site_w = sums_by(state.steps.bus, width_w, len(network.site_ids))
-        room_w = site_w[: network.bus_count].astype(np.float64)
+        if price is not None:
+            near = _NEAR_PRICE_SHARE * np.abs(price).mean() + MARGINAL_MICRO
+            width_w = width_w / np.hypot(1, (state.steps.price_micro_per_mwh - price[state.steps.bus]) / near) ** 2
+        site_w = np.bincount(state.steps.bus, width_w, len(network.site_ids)).astype(np.float64)
+        room_w = site_w[: network.bus_count]
         np.add.at(room_w, network.conversions.bus, site_w[network.bus_count :][network.conversions.converter])
         room_w[[end.bus for end in self._region.link_ends]] = np.inf
         return room_w
@@ -701,7 +710,9 @@ class RegionAgent(OfferingRegion):
         is_call = lacks_offers and not rules.are_offers(price).all()
         lmp = None if is_call else np.ldexp(price[: self._region.network.bus_count], PRICE_BITS)
         must_end = self._current.round >= self._window.last_round
-        return losses.curved_proposal(flow_w, lmp, rules, others, self._room_w(), must_end=must_end)
+        return losses.curved_proposal(
+            flow_w, lmp, rules, others, self._room_w(None if is_call else price), must_end=must_end
+        )
 
     def close(self) -> None:
         """End an interval that all regions accepted. Its prices become the centre of the next price window."""

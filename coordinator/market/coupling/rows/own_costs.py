@@ -17,7 +17,7 @@ from coordinator.market.coupling.public import MOST_COST_ROWS, PublicNetwork
 from coordinator.market.coupling.rows.own_rows import OwnRows
 from coordinator.market.coupling.wire import to_fine
 from coordinator.market.curved_losses import PRICE_TOLERANCE, CurvedLosses
-from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, multiply, row_dots, to_fixed
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, row_dots, to_fixed
 from coordinator.market.flowgate_program import CURVATURE_BITS, RowCost
 from coordinator.market.limits import FlowSums, Terms
 from coordinator.market.losses import LineEnds
@@ -124,7 +124,7 @@ class OwnCosts(OwnRows[FlowSums]):
         if not self.gates.size:
             return np.zeros(ends, dtype=np.int64)
         weights = np.vstack([zone.weights for zone in self._zones])
-        return np.asarray(multiply(weights, shadow_price[self.gates, None]).rounded().sum(axis=0))
+        return row_dots(weights.T, shadow_price[self.gates])
 
 
 def _zone_costs(series: CurvedLosses, zone: int, directions_w: FloatArray) -> ZoneCosts:
@@ -150,12 +150,16 @@ def _zone_costs(series: CurvedLosses, zone: int, directions_w: FloatArray) -> Zo
 
 def _orthonormal(columns: FloatArray) -> FloatArray:
     """Return orthonormal rows that span the most important of these columns (Gram-Schmidt with pivots)."""
-    rows: list[FloatArray] = []
     squares = np.einsum("ij,ij->j", columns, columns)
     least = _LEAST_SHARE * squares.max(initial=0)
-    while len(rows) < MOST_COST_ROWS - 1 and squares.max(initial=0) > least:
-        pivot = int(np.argmax(squares >= _PIVOT_SHARE * squares.max()))
-        rows.append(columns[:, pivot] / np.sqrt(squares[pivot]))
-        columns = columns - np.outer(rows[-1], rows[-1] @ columns)
-        squares = np.einsum("ij,ij->j", columns, columns)
-    return np.array(rows).reshape(len(rows), len(columns))
+    rows = np.zeros((min(MOST_COST_ROWS - 1, len(squares)), len(columns)))
+    for count in range(len(rows)):
+        if (largest := squares.max()) <= least:
+            return rows[:count]
+        rest = columns[:, np.argmax(squares >= _PIVOT_SHARE * largest)]
+        # The second projection removes the rounding errors of the first.
+        for _ in range(2):
+            rest = rest - (rows[:count] @ rest) @ rows[:count]
+        rows[count] = rest / np.sqrt(rest @ rest)
+        squares -= (rows[count] @ columns) ** 2
+    return rows

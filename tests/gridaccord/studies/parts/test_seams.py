@@ -132,7 +132,10 @@ def test_a_unit_rests_and_ramps_across_seams(keys):
     result = in_parts(towns([0] * 3 + [120] * 15, coal, times=TIMES[:18]), commitment=True, **keys)
     assert result.dispatch["coal"].tolist() == pytest.approx([0] * 10 + [20, 24, 28, 32, 36, 40, 40, 40], abs=0.01)
     assert result.totals.switching_cost == 500
-    assert not result.warnings
+    # The next test explains this bound.
+    assert [diagnostic.code for diagnostic in result.diagnostics if diagnostic in result.warnings] == [
+        "cheaper-optimum"
+    ]
 
 
 @pytest.mark.slow
