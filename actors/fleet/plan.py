@@ -432,6 +432,8 @@ class FleetPlan:
     """The results of each resource with a strategy in its run's rehearsal, if any. Runs before 0.7.0 have no entry."""
     has_anchors: bool = False
     """True if stores state their expected prices as anchors. The chains of runs before 0.9.0 take none."""
+    has_losses: bool = False
+    """True if stores leave room for the tolerance of the market's losses (see `store_offers`)."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)

@@ -34,16 +34,27 @@ _SLIVER_W = 8
 _SLIVER_MICRO_PER_MWH = 2
 """Without anchors, a few watts on both sides of the planned power are this near to the planned price. They set that
 price, and absorb the rounding of the plan, even beyond a limit of the level."""
+_POWER_PER_SLACK = 1000
+_SLACK_MICRO_PER_MWH = 4000
+"""With losses, the market meets a plan only within the tolerance of its losses, which is beyond the grain. So a
+marginal store offers this fraction of its power on both sides of the plan, this near to the planned price."""
 _LADDER = (64, 8)
 """The value of energy changes at distances from the planned level that are these fractions of the `daily_energy`."""
 _HOURS_PER_DAY = 24
 
 
 def offer_from_target(
-    store: PlannedStore, number: int, target: Target, level: int, duration_s: int, rules: MarketRules = _FOR_ANY_CHAIN
+    store: PlannedStore,
+    number: int,
+    target: Target,
+    level: int,
+    duration_s: int,
+    rules: MarketRules = _FOR_ANY_CHAIN,
+    *,
+    has_losses: bool = False,
 ) -> Curve:
     """Return the offer for an interval that begins at `level`. Without `rules`, it is valid on chains of any age."""
-    least_w, bids = _bids(store, number, target, level, duration_s, rules)
+    least_w, bids = _bids(store, number, target, level, duration_s, rules, has_losses)
     limits = store.limits_in(number)
     solar_w = limits.solar_w
     fuel = store.fuel_micro_per_mwh
@@ -116,7 +127,7 @@ def sloped_value(value_micro: int, surplus: int, scale: int) -> int:
 
 
 def _bids(
-    store: PlannedStore, number: int, target: Target, level: int, duration_s: int, rules: MarketRules
+    store: PlannedStore, number: int, target: Target, level: int, duration_s: int, rules: MarketRules, has_losses: bool
 ) -> tuple[int, list[tuple[int, int]]]:
     """Return the least charging power, and the width and the bid of each step above it."""
     limits = store.limits_in(number)
@@ -180,17 +191,24 @@ def _bids(
         # If the store is marginal, the market needs the power of the plan, without the correction of its rounding.
         sliver_from_w = min(planned_w, uncorrected_w) - _SLIVER_W
         sliver_to_w = max(planned_w, uncorrected_w) + _SLIVER_W
+    slack_w = max(limits.charge_w, limits.discharge_w) // _POWER_PER_SLACK
+    is_marginal = slack_w < abs(planned_w) and -limits.discharge_w + slack_w < planned_w < limits.charge_w - slack_w
+    margin = _SLIVER_MICRO_PER_MWH
+    if has_losses and is_marginal:
+        sliver_from_w = planned_w - slack_w
+        sliver_to_w = planned_w + slack_w
+        margin = _SLACK_MICRO_PER_MWH
     cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, sliver_from_w, sliver_to_w, *ladder_w}
 
     def bid_for(low_w: int, high_w: int) -> int:
         if high_w <= reserved_w:
             return rules.price_cap_micro_per_mwh
         if sliver_from_w <= low_w and high_w <= sliver_to_w:
-            return expected + (_SLIVER_MICRO_PER_MWH if low_w < planned_w else -_SLIVER_MICRO_PER_MWH)
+            return expected + (margin if low_w < planned_w else -margin)
         if high_w <= min(planned_w, aimed_w):
-            return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + HELD_MICRO_PER_MWH)
+            return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + max(HELD_MICRO_PER_MWH, margin))
         if low_w >= max(planned_w, aimed_w):
-            return min(worth(target.lowest_micro_per_mwh, low_w, high_w), expected - HELD_MICRO_PER_MWH)
+            return min(worth(target.lowest_micro_per_mwh, low_w, high_w), expected - max(HELD_MICRO_PER_MWH, margin))
         return worth(target.value_micro_per_mwh, low_w, high_w)
 
     def worth(value_micro: int, low_w: int, high_w: int) -> int:

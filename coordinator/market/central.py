@@ -17,7 +17,7 @@ import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
 from coordinator.market.component_balance import ComponentBalance
-from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, PRICE_TOLERANCE, CurvedLosses
+from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
 from coordinator.market.earlier_prices import duals_alone
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
@@ -42,9 +42,6 @@ from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, incidence_matrix
 
 MAXIMUM_ROUNDS = 60
-_PASSES_WITHOUT_CURVATURE = 2
-_LEAST_SHRINKING = 32
-"""Without curvature, the cost of a pass's move must fall by this factor from pass to pass."""
 UNSETTLED = f"outages, losses and voltages have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
 
 
@@ -127,19 +124,14 @@ class NeededRows:
         first = Losses.first(problem.network) if problem.losses is None and problem.rules.curves_losses else None
         self.series = None if first is None else CurvedLosses.none_yet(first)
         """The last pass of Newton's method, if that method finds the losses."""
-        self._moves: list[float] = []
-        self._has_jumped = False
+        self._moves = Moves()
         self._rounds = 0
 
     def is_jumping(self, columns: FloatArray) -> bool:
-        """Return whether the passes need the curvature of losses, given the optimum without it.
-
-        At a corner of the market, tangents alone converge quickly. Otherwise the moves of the flows do not shrink.
-        """
-        if self.series is not None and len(self._moves) >= _PASSES_WITHOUT_CURVATURE:
-            move = self.series.cost_of_move(_whole_flow_w(self._problem.network, columns))
-            self._has_jumped |= move * _LEAST_SHRINKING > self._moves[-1]
-        return self._has_jumped
+        """Return whether the passes need the curvature of losses, given the optimum without it."""
+        if self.series is None:
+            return False
+        return self._moves.need_curvature(self.series.cost_of_move(_whole_flow_w(self._problem.network, columns)))
 
     def extend(self, columns: FloatArray, losses: Losses | None = None, lmp: FloatArray | None = None) -> bool:
         """Add what a solution of `angle_program` shows to be missing. Return False if the solution is final.
@@ -166,10 +158,10 @@ class NeededRows:
         return False
 
     def _next_losses(self, series: CurvedLosses, solved: Losses, flow_w: IntArray, lmp: FloatArray) -> Losses | None:
-        must_end = len(self._moves) + 1 >= MOST_PASSES or self._rounds > MAXIMUM_ROUNDS * 3 // 4
+        must_end = self._moves.count >= MOST_PASSES or self._rounds > MAXIMUM_ROUNDS * 3 // 4
         if (better := series.following(solved, flow_w, lmp, self._problem.rules, must_end=must_end)) is None:
             return None
-        self._moves.append(series.cost_of_move(flow_w))
+        self._moves.add(series.cost_of_move(flow_w))
         self.series = better
         return better.losses
 
@@ -331,7 +323,7 @@ class _AngleProgram:
             cost[:buses] = _cost_of_angles(network, losses)
         self._arrays = arrays._replace(cost=cost)
         self.program.set_costs(np.arange(len(cost)), cost)
-        return exact_optimum(self.program, self._arrays, guide, PRICE_TOLERANCE / PER_MWH / 8)
+        return exact_optimum(self.program, self._arrays, guide, np.arange(len(cost)))
 
     def with_chosen_prices(self, optimum: Solution) -> Solution:
         """Return the optimum with the duals of the price rule. A component is eased at its reference bus."""

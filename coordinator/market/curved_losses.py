@@ -45,6 +45,9 @@ _DAMPED_PASSES = 5
 _LEAST_DAMPING = PER_MWH // 100
 """Free power can alternate between equal paths. After some passes, each move therefore costs losses at this price."""
 _NOTABLE_ERROR_PER_MWH = 0.01
+_PASSES_WITHOUT_CURVATURE = 2
+_LEAST_SHRINKING = 32
+"""Without curvature, the cost of a pass's move must fall by this factor from pass to pass."""
 _COLLAPSE = 8
 """If prices fall by this factor, what remains of them may be only the effect of the last tolls."""
 
@@ -170,6 +173,27 @@ class CurvedLosses:
         if (misplaced_w > _PLACE_TOLERANCE * gross_w + rules.tolerance_w).any():
             return False
         return not _is_mispriced(solved, flow_w, better.price, rules).any()
+
+
+class Moves:
+    """Decides whether the passes of a central program need the curvature, which takes a quadratic solver.
+
+    At a corner of the market, tangents alone converge quickly. Otherwise the moves of the flows do not shrink.
+    """
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._last = 0.0
+        self._has_jumped = False
+
+    def add(self, cost_of_move: float) -> None:
+        self.count += 1
+        self._last = cost_of_move
+
+    def need_curvature(self, cost_of_move: float) -> bool:
+        """Return the decision for this pass and all later ones, given the pass's move without the curvature."""
+        self._has_jumped |= self.count >= _PASSES_WITHOUT_CURVATURE and cost_of_move * _LEAST_SHRINKING > self._last
+        return self._has_jumped
 
 
 def _resistance_per_w(losses: Losses) -> FloatArray:

@@ -224,6 +224,16 @@ class LinearProgram:
         self._sum_rows = self._highs.getNumRow() + np.arange(groups)
         self._highs.addRows(groups, zero, zero, matrix.nnz, matrix.indptr[:-1], matrix.indices, matrix.data)
 
+    @property
+    def arrays(self) -> ProgramArrays:
+        """The program as it is now."""
+        self._highs.ensureColwise()
+        model = self._highs.getLp()
+        entries = model.a_matrix_
+        matrix = sp.csc_matrix((entries.value_, entries.index_, entries.start_), (model.num_row_, model.num_col_))
+        bounds = model.row_lower_, model.row_upper_, model.col_lower_, model.col_upper_
+        return ProgramArrays(np.array(model.col_cost_), matrix, *map(np.array, bounds))
+
     def start_from(self, other: LinearProgram) -> None:
         """Begin with the basis of a program of the same shape."""
         basis = other._highs.getBasis()

@@ -14,25 +14,28 @@ import scipy.sparse as sp
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.flowgate_program import POWER_UNIT_W
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W
 
 BOXES_W = tuple(4.0 * 8**power for power in range(9))
 """The half-widths of the boxes to try, from the smallest. A larger box holds the optimum if the guide is poorer."""
 LEAST_SIZE_W = 1000
 _TOLERANCE = 1e-11
+_LEAST_GAIN_PER_MWH = 2e-4
 _RELATIVE_ERROR = 2.0**-21
 
 
-def quadratic_optimum(arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: float) -> tuple[FloatArray, FloatArray]:
+def quadratic_optimum(
+    arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: float, unit_w: float = POWER_UNIT_W
+) -> tuple[FloatArray, FloatArray]:
     """Return the columns that minimize cost @ x + x @ hessian @ x / 2, and the duals of the rows. Raises SolverError.
 
-    `hessian` has only the upper triangle. Columns are in `POWER_UNIT_W`. The solver works in the unit `size_w`, which
+    `hessian` has only the upper triangle. Columns are in `unit_w`. The solver works in the unit `size_w`, which
     is a typical power. So a feeder is as accurate as a continent.
     """
     import clarabel  # It loads LAPACK, which only markets with losses need.
 
-    size = size_w / POWER_UNIT_W
+    size = size_w / unit_w
     rows, columns = arrays.matrix.shape
     entries = arrays.matrix.tocoo()
     # The bounds of columns become further rows.
@@ -40,7 +43,7 @@ def quadratic_optimum(arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: flo
     column = np.append(entries.col, np.arange(columns))
     value = np.append(entries.data, np.ones(columns))
     bounds = np.hstack([[arrays.row_lower, arrays.row_upper], [arrays.column_lower, arrays.column_upper]])
-    lower, upper = np.where(np.abs(bounds) * POWER_UNIT_W < UNLIMITED_W / 2, bounds / size, np.copysign(np.inf, bounds))
+    lower, upper = np.where(np.abs(bounds) * unit_w < UNLIMITED_W / 2, bounds / size, np.copysign(np.inf, bounds))
     # Clarabel takes equations first, and then only upper bounds. A lower bound changes its sign.
     is_equal = lower == upper
     is_kept = np.concatenate([is_equal, ~is_equal & np.isfinite(upper), ~is_equal & np.isfinite(lower)])
@@ -65,25 +68,28 @@ def quadratic_optimum(arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: flo
     return optimum, of_lower - of_upper - of_equal
 
 
-def exact_optimum(program: LinearProgram, arrays: ProgramArrays, guide: FloatArray, tolerance: float) -> Solution:
-    """Return an optimum of a linear program near a guide. `arrays` are the program's. Raises SolverError.
+def exact_optimum(
+    program: LinearProgram, arrays: ProgramArrays, guide: FloatArray, columns: IntArray, unit_w: float = POWER_UNIT_W
+) -> Solution:
+    """Return an optimum of a linear program whose `columns` are near a guide. `arrays` are the program's.
 
-    The costs must be the marginal ones at the guide. No column could then gain more than `tolerance` outside its box.
+    The costs must be the marginal ones at the guide. No column could then gain much outside its box.
     The program's costs lose these last gains, so that the result is exactly optimal for the price rule.
+    Raises SolverError.
     """
     lower, upper = arrays.column_lower, arrays.column_upper
-    boxed = np.flatnonzero(np.isfinite(lower) & np.isfinite(upper))
+    boxed = columns[np.isfinite(lower[columns]) & np.isfinite(upper[columns])]
     centre = np.clip(guide, lower, upper)[boxed]
     try:
         for half_width_w in BOXES_W:
-            least = np.maximum(lower[boxed], centre - half_width_w / POWER_UNIT_W)
-            most = np.minimum(upper[boxed], centre + half_width_w / POWER_UNIT_W)
+            least = np.maximum(lower[boxed], centre - half_width_w / unit_w)
+            most = np.minimum(upper[boxed], centre + half_width_w / unit_w)
             program.set_column_bounds(boxed, least, most)
             with suppress(InfeasibleError):
                 optimum = program.solve()
                 reduced = (arrays.cost - optimum.duals @ arrays.matrix)[boxed]
                 is_held = np.where(reduced > 0, least > lower[boxed], most < upper[boxed])
-                allowed = tolerance + _RELATIVE_ERROR * np.abs(optimum.duals).max(initial=0)
+                allowed = _LEAST_GAIN_PER_MWH + _RELATIVE_ERROR * np.abs(optimum.duals).max(initial=0)
                 if np.abs(reduced[is_held]).max(initial=0) <= allowed:
                     program.set_costs(boxed[is_held], arrays.cost[boxed[is_held]] - reduced[is_held])
                     return optimum

@@ -301,8 +301,9 @@ class Bidders:
         classes = _with_shared_objects(strategies.classes)
         has_state = bool(classes or market.parameters.stores)
         intervals, seed = case_intervals(without_gaps(market.intervals)) if has_state else (), market.parameters.seed
+        has_losses = market.case.grid.losses and market.parameters.rules.curves_losses
         plans = {
-            region: FleetPlan(region, owner, seed, intervals, (), (), tables.forecasts)
+            region: FleetPlan(region, owner, seed, intervals, (), (), tables.forecasts, has_losses=has_losses)
             for region, owner in market.owners.items()
             if has_state
         }

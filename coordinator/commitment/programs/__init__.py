@@ -11,6 +11,7 @@ grid_rows     the limits of a known grid, which join a program when a solution e
 feasibility   whether a unit or a store can keep its own rules
 day_program   any range of days, on the rows of the grid that regions have disclosed
 clearings     the clearing of each period, as the optimum of a look-ahead has it
+loss_passes   Newton's method for the losses of many periods
 look_ahead    any range of periods, on a known grid
 whole_period  the look-ahead of a whole study, with cycles, budgets and committed units
 """

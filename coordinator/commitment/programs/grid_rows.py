@@ -12,10 +12,12 @@ from typing import NamedTuple
 import numpy as np
 import scipy.sparse as sp
 
+from coordinator.commitment.programs.loss_passes import LossPasses
 from coordinator.commitment.programs.periods import Period
 from coordinator.market.clearing import first_limits
 from coordinator.market.direct.program import limits_w
 from coordinator.market.limits import Limits, Operation
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import public_name
 from coordinator.market.sites import site_matrix
@@ -89,6 +91,9 @@ class GridRows:
         model_of = {key: NetworkModel(network, rules) for key, network in networks.items()}
         self.models = [model_of[id(period.network)] for period in periods]
         self.kinds = [list(first_limits(period.network)) for period in periods]
+        has_passes = rules.curves_losses and periods[0].network.resistance is not None
+        self.passes = LossPasses([period.network for period in periods], rules) if has_passes else None
+        """Newton's method, if it finds the losses."""
         self._has_row = [np.zeros(period.network.branch_count, dtype=np.bool_) for period in periods]
         self._safe_w = np.full((len(periods), periods[0].network.bus_count), np.nan)
 
@@ -130,7 +135,8 @@ class GridRows:
                 if known.follows_dispatch:
                     powers_w = to_whole(accepted_w[period]), to_whole(injection_w[period] + loss_w[period])
                     known = known.at(Operation(self._periods[period].steps, *powers_w))
-                if (refines_losses or not are_losses) and (better := search(known, flow_w)) is not None:
+                is_searched = not are_losses or (refines_losses and self.passes is None)
+                if is_searched and (better := search(known, flow_w)) is not None:
                     kinds[kind] = better
                     if are_losses or known.follows_dispatch:
                         has_changed = True
@@ -138,6 +144,18 @@ class GridRows:
                         added.append(model.rows_of_kind(period, better, len(known)))
                     break
         return None if has_changed else added
+
+    def flows_w(self, injection_w: FloatArray) -> list[FloatArray]:
+        """Return the flows of each period."""
+        return [model.flow_w(bus_w) for model, bus_w in zip(self.models, injection_w, strict=True)]
+
+    def refine_losses(self, injection_w: FloatArray, loss_w: FloatArray, lmp: FloatArray) -> bool:
+        """Make a pass of Newton's method. Return False if the solution is final."""
+        if self.passes is None or not self.passes.refine(self.flows_w(injection_w), loss_w, lmp):
+            return False
+        for kinds, losses in zip(self.kinds, self.passes.losses, strict=True):
+            kinds[:] = [losses if isinstance(kind, Losses) else kind for kind in kinds]
+        return True
 
     def _overloaded_lines(self, period: int, flow_w: FloatArray) -> IntArray:
         network = self._periods[period].network

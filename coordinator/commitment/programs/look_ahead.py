@@ -27,6 +27,7 @@ from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.last_mw import SolvedMarket, Supply
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepKind
+from coordinator.market.quadratic_program import exact_optimum
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.units import W_PER_MW
@@ -44,6 +45,7 @@ _SPARE_W = 0.1
 _OVERDRAWN_W = 6
 _CAUTION = 0.005
 """Rows for losses and voltages are estimates. With them, stores count as taking this share more and giving it less."""
+_CAUTION_WITH_TRUE_LOSSES = 2e-5
 RESERVED_MARGIN = 0.1
 """Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
 _OFFERS_IN_RESERVING = 1e-4
@@ -137,7 +139,9 @@ class LookAhead:
             terminal, self._energy_weight, cap_per_mwh
         )
         is_estimated = any(kind.follows_dispatch or kind.withdrawal for kind in self._grid.kinds[0])
-        self._connect_stores(_CAUTION if is_cautious and is_estimated else 0.0)
+        has_only_true_losses = self._grid.passes and not any(kind.follows_dispatch for kind in self._grid.kinds[0])
+        caution = _CAUTION_WITH_TRUE_LOSSES if has_only_true_losses else _CAUTION
+        self._connect_stores(caution if is_cautious and is_estimated else 0.0)
         self._soft_rows: list[SoftRows] = []
         self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
@@ -216,7 +220,8 @@ class LookAhead:
         return clearings
 
     def _lmp(self, solution: Solution) -> FloatArray:
-        return np.asarray((sp.vstack(self._factors).T @ solution.duals).reshape(-1, self._buses) / self._weight)
+        lmp = (sp.vstack(self._factors).T @ solution.duals).reshape(-1, self._buses) / self._weight
+        return np.asarray(lmp if self._grid.passes is None else lmp + self._grid.passes.toll_per_mwh)
 
     def _injection_w(self, values_w: FloatArray) -> FloatArray:
         return np.asarray(self._feeds @ values_w + self._fixed_mw * W_PER_MW).reshape(-1, self._buses)
@@ -253,7 +258,7 @@ class LookAhead:
             accepted_w=accepted_w,
             most_grain_w=self._rules.most_grain_w,
         )
-        return self._model.chosen_duals(market, self._unit_mw * W_PER_MW, len(self._periods))
+        return self._model.chosen_duals(market, self._unit_mw * W_PER_MW, len(self._periods), solution)
 
     def _plan_of(self, solution: Solution) -> Plan:
         stores = self._stores
@@ -436,6 +441,8 @@ class LookAhead:
             if self._is_long:
                 self._model.expect_long_chains()
                 self._model.perturb_costs(False)
+            if not is_estimate:
+                solution = self._with_curvature(solution)
             if self._add_missing_rows(solution, refines_losses=not is_estimate):
                 continue
             if (
@@ -447,6 +454,32 @@ class LookAhead:
             self._update(closed)
         return self._model.solve()
 
+    def _with_curvature(self, linear: Solution) -> Solution:
+        """Return the optimum with the curvature of losses, if the passes need it."""
+        passes = self._grid.passes
+        if passes is None or not passes.has_curvature.any():
+            return linear
+        unit_w = self._unit_mw * W_PER_MW
+        if not passes.is_jumping(
+            self._grid.flows_w(self._injection_w(linear.columns[: self._feeds.shape[1]] * unit_w))
+        ):
+            return linear
+        passes.without_curvature()
+        self._charge_tolls()
+        guide = passes.guide(self._model.arrays, self._feeds, self._fixed_mw * W_PER_MW, self._weight[:, 0], unit_w)
+        self._charge_tolls()
+        # Elsewhere, the tiny costs of the linear program choose among equal plans.
+        is_curved = np.repeat(passes.has_curvature, self._buses)
+        columns = np.unique(self._feeds[np.flatnonzero(is_curved)].indices).astype(np.int64)
+        return exact_optimum(self._model, self._model.arrays, guide, columns, unit_w)
+
+    def _charge_tolls(self) -> None:
+        """Give the solver the costs of all columns that inject, less what the tolls of losses add to their LMPs."""
+        if (passes := self._grid.passes) is not None:
+            cost = np.append(self._program.variables.cost, self._later_costs[0])
+            cost -= (passes.toll_per_mwh * self._weight).ravel() @ self._feeds
+            self._model.set_costs(np.arange(len(cost)), cost)
+
     def _add_missing_rows(self, solution: Solution, *, refines_losses: bool) -> bool:
         """Add the limits of the grid that a solution exceeds, and return whether there are any."""
         values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
@@ -454,6 +487,9 @@ class LookAhead:
         loss_w = (self._loss_shares @ values_w[self._program.column_count :]).reshape(-1, self._buses)
         accepted_w = [values_w[columns] for columns in self._steps]
         added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=refines_losses)
+        # New limits change the flows, so they come before the losses.
+        if refines_losses and added == [] and self._grid.refine_losses(injection_w, loss_w, self._lmp(solution)):
+            added = None
         if added is None:
             self._load()
         elif added:
@@ -466,6 +502,7 @@ class LookAhead:
             cost, low, high = (part[columns] for part in self._program.variables)
             self._model.set_costs(columns, cost)
             self._model.set_column_bounds(columns, low / self._unit_mw, high / self._unit_mw)
+            self._charge_tolls()
 
     def _load(self) -> None:
         """Give the solver a new program with the rows so far. The losses of each zone get a further column."""
@@ -498,6 +535,7 @@ class LookAhead:
         if self._is_long:
             self._start_in_blocks(arrays)
         self._is_loaded = True
+        self._charge_tolls()
         for rows in self._soft_rows:
             self._add(self._no_factors(len(rows.period)), rows)
         if limits := self._grid.limits():

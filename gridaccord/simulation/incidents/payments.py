@@ -20,7 +20,7 @@ from gridaccord.simulation.commitment import Uplift
 from gridaccord.simulation.incidents.facts import ClearedInterval
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, to_whole
 from topology.dc import RESISTANCE_BITS
 from topology.units import W_PER_MW
 
@@ -51,8 +51,8 @@ def note_uplift(monitor: Monitor, cleared: ClearedInterval, days: Sequence[Uplif
 
 def note_loss_error(monitor: Monitor, cleared: ClearedInterval, losses: Losses, flow_w: FloatArray) -> None:
     """Note prices that miss the optimum with true losses, or that may belong to one of several optima."""
-    lmp = np.nan_to_num(cleared.lmp[: len(losses.zone)])
-    error = loss_error(losses, np.rint(flow_w).astype(np.int64), lmp * PER_MWH, monitor.roster.rules)
+    lmp = np.nan_to_num(cleared.lmp)
+    error = loss_error(losses, to_whole(flow_w), lmp[: len(losses.zone)] * PER_MWH, monitor.roster.rules)
     bus_ids = cleared.network.bus_ids
     if error.misses_prices and (amount := error.payment_per_h * cleared.interval.hours) > _CENT:
         cause = "the market has groups, or has ended before its losses converged"

@@ -237,6 +237,9 @@ class MarketChecks:
             cost += float(voltages.violation_w.sum()) / W_PER_MW * self._violation_per_mwh
             # Slopes are fractions, so no dispatch in whole watts meets a row exactly.
             allowed += ROUNDING_W / W_PER_MW * sum(map(per_mwh, np.abs(voltages.shadow_price).tolist())) / least
+            if part.is_suspended:
+                # The exchange is fixed at its result, so such a fraction can only break its row.
+                allowed += np.count_nonzero(voltages.shadow_price) / W_PER_MW * self._violation_per_mwh / least
         if agreed is not None:
             self.optimum.add_deviation(abs(agreed / MICRO - optimum) / least, outcome.interval, "", part.name, allowed)
         self.cost.add_deviation(abs(cost - optimum) / least, outcome.interval, "", part.name, allowed)

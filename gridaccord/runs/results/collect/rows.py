@@ -24,7 +24,7 @@ from gridaccord.runs.results.collect.figure_rows import RunFigures, figure_rows
 from gridaccord.runs.results.collect.link_rows import link_rows
 from gridaccord.runs.results.collect.own_rows import Identities, TableParts, TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, price_reference, read_run
-from gridaccord.runs.results.collect.with_feeders import with_feeders
+from gridaccord.runs.results.collect.with_feeders import WholeRecord, with_feeders
 from gridaccord.runs.results.economy_rows import (
     position_rows,
 )
@@ -416,6 +416,8 @@ def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Itera
 
 def _gap_of_losses_per_h(record: RunRecord, interval: Interval) -> float:
     """Return what the true losses add to the gap that the chains have proven for their linear program."""
+    # Feeders that bid state gaps of their own.
+    record = record.upper if isinstance(record, WholeRecord) else record
     outcome = record.outcomes.get(interval)
     is_curved = all(region.curves_losses(interval) for region in record.regions)
     if outcome is None or outcome.losses is None or not is_curved:

@@ -36,14 +36,16 @@ def test_groups_get_a_warning_for_such_offers():
 
 
 def test_a_market_that_runs_out_of_rounds_gets_the_warning_too():
-    study = with_losses(90, 10).with_keys(market={"round_limit": 2}).study().simulate()
+    market = with_losses(90, 10)
+    market = market.with_tables(branches=market.tables["branches"].assign(resistance_pu=0.08))
+    study = market.with_keys(market={"round_limit": 2}).study().simulate()
     assert raised("inexact-loss-price", study.diagnostics)
 
 
 def test_rivals_at_negative_prices_allow_several_optima(tmp_path):
     """Losses earn money. So if the distant unit runs alone, it stays the cheaper one, and likewise the local unit."""
     market = with_losses(0, 10)
-    market = market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-50, -53]))
+    market = market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-50, -52]))
     study, (text,) = in_both_ways(market, tmp_path)
     assert text.startswith("with losses, another dispatch may be cheaper")
     assert not raised("local-loss-optimum", study.diagnostics).kind.casts_doubt

@@ -31,9 +31,9 @@ def stages(market, way, folder, strategies=None):
     return [*ahead, (result.prices, result.dispatch)]
 
 
-def check_equilibrium(market, honest):
+def check_equilibrium(market, honest, allowed_per_mwh=0.002):
     # A few dozen watts at the dearest offer, and a fifth of a cent for each MWh of the largest store.
-    allowed = 0.005 + 0.002 * market.tables["stores"].max_mwh.max()
+    allowed = 0.005 + allowed_per_mwh * market.tables["stores"].max_mwh.max()
     for prices, dispatch in honest:
         lost = lost_profits(market, prices, dispatch)
         assert {name: money for name, money in lost.items() if money > allowed} == {}
@@ -76,6 +76,23 @@ def test_nobody_regrets_the_prices_and_a_cent_moves_them_little(seed, tmp_path):
 )
 def test_the_laws_hold_in_rare_ties(seed, way, tmp_path):
     check_laws(seed, way, tmp_path)
+
+
+def check_laws_with_losses(seed, way, folder):
+    """Lines lose 2 % at the size of the market. Prices converge within a cent, so a store may regret that much."""
+    market = store_market(seed)
+    size_mw = market.tables["units"].max_mw["wind"]
+    market = market.with_tables(branches=market.tables["branches"].assign(resistance_pu=2 / size_mw))
+    market = market.with_keys(losses=True)
+    honest = stages(market, way, folder / "honest")
+    check_equilibrium(market, honest, CENT)
+    check_small_moves(honest, stages(market, way, folder / "marked", bidders(seed, market)))
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("seed", SEEDS[:100])
+def test_the_laws_hold_with_losses(seed, tmp_path):
+    check_laws_with_losses(seed, "hub", tmp_path)
 
 
 @pytest.mark.heavy(keep=["16"])

@@ -1,0 +1,132 @@
+"""Newton's method for the losses of a look-ahead, so that stores plan for the prices that the market will find.
+
+Each period has the Taylor series of `curved_losses`. The program has only injections, so a toll on a line becomes a
+price at each bus, and the quadratic program gets the angles as further columns.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
+from coordinator.market.linear_program import ProgramArrays
+from coordinator.market.losses import Losses
+from coordinator.market.offers import MarketRules
+from coordinator.market.quadratic_program import quadratic_optimum
+from topology.arrays import BoolArray, FloatArray, to_whole
+from topology.dc import DcNetwork, PowerTransferFactors
+
+
+class LossPasses:
+    """The passes of all periods. `losses` has the rows of each period, with their tolls."""
+
+    def __init__(self, networks: Sequence[DcNetwork], rules: MarketRules) -> None:
+        self._networks = networks
+        self._rules = rules
+        distinct = {id(network): network for network in networks}
+        transfers = {key: PowerTransferFactors(network) for key, network in distinct.items()}
+        self._transfers = [transfers[id(network)] for network in networks]
+        self.losses = [losses for network in networks if (losses := Losses.first(network)) is not None]
+        self._series = [*map(CurvedLosses.none_yet, self.losses)]
+        self._moves = Moves()
+        self.toll_per_mwh = np.zeros((len(networks), networks[0].bus_count))
+        """What the tolls add to the LMP of each period and bus."""
+
+    def _cost_of_move(self, flows_w: Sequence[FloatArray]) -> float:
+        return sum(series.cost_of_move(to_whole(flow_w)) for series, flow_w in zip(self._series, flows_w, strict=True))
+
+    def is_jumping(self, flows_w: Sequence[FloatArray]) -> bool:
+        """Return whether the passes need the curvature, given the flows of each period without it."""
+        return self._moves.need_curvature(self._cost_of_move(flows_w))
+
+    @property
+    def has_curvature(self) -> BoolArray:
+        """True for each period in which losses cost money."""
+        return np.array([series.curvature.any() for series in self._series])
+
+    def refine(self, flows_w: Sequence[FloatArray], loss_w: FloatArray, lmp: FloatArray) -> bool:
+        """Take new rows for the periods that need them, and return whether there are any.
+
+        `loss_w` and `lmp` are by period and bus.
+        """
+        must_end = self._moves.count >= MOST_PASSES
+        move = self._cost_of_move(flows_w)
+        has_changed = False
+        for period, (rows, flow_w) in enumerate(zip(self.losses, map(to_whole, flows_w), strict=True)):
+            price = lmp[period] * PER_MWH
+            produced_w = to_whole(np.bincount(rows.zone, loss_w[period], len(rows)))
+            missing_w = np.abs(rows.values(flow_w) - rows.limit_w - produced_w)
+            violation_w = missing_w * (missing_w > self._rules.tolerance_w)
+            solved = rows.solved(-to_whole(price @ rows.shares()), violation_w, produced_w)
+            if (
+                better := self._series[period].following(solved, flow_w, price, self._rules, must_end=must_end)
+            ) is None:
+                continue
+            self._series[period] = better
+            self._use(period, better.losses)
+            has_changed = True
+        if has_changed:
+            self._moves.add(move)
+        return has_changed
+
+    def _use(self, period: int, losses: Losses) -> None:
+        self.losses[period] = losses
+        toll = losses.line_toll(self._networks[period].branch_count) / PER_MWH
+        self.toll_per_mwh[period] = self._transfers[period].congestion_prices(toll)
+
+    def without_curvature(self) -> None:
+        """Take the effect of the last moves out of the tolls."""
+        for period, series in enumerate(self._series):
+            self._use(period, series.losses)
+
+    def guide(
+        self, arrays: ProgramArrays, feeds: sp.csr_matrix, fixed_w: FloatArray, weight: FloatArray, unit_w: float
+    ) -> FloatArray:
+        """Return the optimal columns with the curvature, and add the effect of their moves to the tolls.
+
+        The injections of all periods are `fixed_w + feeds @ columns`. The cost of a period counts `weight` times.
+        """
+        periods = np.flatnonzero(self.has_curvature).tolist()
+        by_period = fixed_w.reshape(len(self._networks), -1)
+        buses = by_period.shape[1]
+        laplacians, hessians, costs, balances, sides, flows = [], [], [], [], [], []
+        for period in periods:
+            network = self._networks[period]
+            free = np.delete(np.arange(buses), network.references)
+            # An angle counts in the power that it drives through a typical line.
+            susceptance = network.susceptance_w_per_rad / np.median(np.abs(network.susceptance_w_per_rad))
+            incidence = network.incidence[:, free]
+            flows.append(sp.diags(susceptance) @ incidence)
+            curvature, centre_w = self._series[period].of_lines(network.branch_count)
+            curvature *= weight[period] / PER_MWH
+            laplacians.append(incidence.T @ flows[-1])
+            hessians.append(flows[-1].T @ sp.diags(curvature * unit_w) @ flows[-1])
+            costs.append(flows[-1].T @ (curvature * (network.shift_flow_w - centre_w)))
+            balances.append(period * buses + free)
+            sides.append((by_period[period] + network.shift_injection_w)[free] / unit_w)
+        width = len(arrays.cost)
+        side = np.concatenate(sides)
+        injected = feeds[np.concatenate(balances)]
+        injected.resize(len(side), width)
+        free_angles = np.full(len(side), np.inf)
+        curved = ProgramArrays(
+            np.concatenate([arrays.cost, *costs]),
+            sp.csc_matrix(sp.bmat([[arrays.matrix, None], [-injected, sp.block_diag(laplacians)]])),
+            np.append(arrays.row_lower, side),
+            np.append(arrays.row_upper, side),
+            np.append(arrays.column_lower, -free_angles),
+            np.append(arrays.column_upper, free_angles),
+        )
+        hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((width, width)), *hessians])))
+        size_w = max(np.abs(by_period).max(), unit_w)
+        columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w)
+        angles = np.split(columns[width:], np.cumsum([*map(len, sides)])[:-1])
+        for period, by_angle, angle in zip(periods, flows, angles, strict=True):
+            series = self._series[period]
+            network = self._networks[period]
+            flow_w = by_angle @ angle * unit_w + network.shift_flow_w
+            self._use(period, series.after_move(flow_w - series.of_lines(network.branch_count)[1]))
+        return columns[:width]
