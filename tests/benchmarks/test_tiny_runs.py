@@ -75,6 +75,7 @@ FORKED_RUNS = (
     Run("day --cases 118_ieee", r"118_ieee .*e-1\d"),
     Run("large_clearing --only 'N-1, 2000_goc'", r"N-1, 2000_goc .* 44,584,6\d\d\.\d\d"),
     Run("security --cases 14_ieee --losses", "PASS  losses are produced within 2 %"),
+    Run("losses --hours 2 --repeats 1", "PASS  LMPs are within 0.02", "at most"),
     Run("week --seed 0 --days 1 --no-report", "PASS .*0 of 1 fail"),
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),

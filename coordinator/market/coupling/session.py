@@ -149,7 +149,7 @@ class CouplingSession:
         """
         traffic, closure, watch = Traffic(), _Stopwatch(), _Stopwatch()
         regions, hub = self.regions, self.hub
-        before = len(hub.gates)
+        before = sum(gate.cost is None for gate in hub.gates)
         commitments = closure.parallel(
             [partial(r.commit, interval, s, window.within(round_limit)) for r, s in zip(regions, steps, strict=True)]
         )
@@ -201,7 +201,7 @@ class CouplingSession:
             traffic=traffic,
             disclosed_share=sum(region.published_steps for region in self.regions) / max(1, offers),
             active_flowgates=sum(gate.is_line for gate in public.flowgates),
-            new_flowgates=len(public.flowgates) - flowgates_before,
+            new_flowgates=sum(gate.cost is None for gate in public.flowgates) - flowgates_before,
             clearings=clearings,
             certificates=tuple(region.certificate for region in self.regions),
             congested=congested_lines(self.cut, clearings, public),

@@ -89,14 +89,15 @@ class Screen:
         return np.asarray(np.abs(self._own_rows / rest[:, None]))
 
     def _see(self, rows: ActiveRows) -> _Seen:
-        if self._seen is not None and len(self._seen.line_of_gate) == len(rows.gates):
+        if self._seen is not None and len(self._seen.line_of_gate) == rows.lasting:
             return self._seen
         me, network, ties = self._region.index, self._region.network, self._public.interconnection
         foreign = {key: place for key, place in rows.position.items() if key[0] not in (me, TIE)}
         keys = [*((me, name) for name in network.branch_ids), *((TIE, name) for name in ties.tie_ids), *foreign]
         place_of = {key: place for place, key in enumerate(keys)}
         gates = np.array([*foreign.values()], dtype=np.int64)
-        line_of_gate = np.array([place_of.get((gate.owner, gate.branch), -1) for gate in rows.gates], dtype=np.int64)
+        lasting = rows.gates[: rows.lasting]
+        line_of_gate = np.array([place_of.get((gate.owner, gate.branch), -1) for gate in lasting], dtype=np.int64)
         factors = self._factors(rows, gates)
         if self._seen is not None and self._seen.keys == keys[: len(self._seen.keys)]:
             factors.continue_from(self._seen.factors)

@@ -89,10 +89,16 @@ def check_laws_with_losses(seed, way, folder):
     check_small_moves(honest, stages(market, way, folder / "marked", bidders(seed, market)))
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1, keep=[4, 31])
 @pytest.mark.parametrize("seed", SEEDS[:100])
 def test_the_laws_hold_with_losses(seed, tmp_path):
     check_laws_with_losses(seed, "hub", tmp_path)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("seed", [4, 17])
+def test_the_laws_hold_with_losses_on_chains(seed, tmp_path):
+    check_laws_with_losses(seed, "chains", tmp_path)
 
 
 @pytest.mark.heavy(keep=["16"])

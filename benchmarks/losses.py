@@ -1,0 +1,88 @@
+"""A day with losses: its prices against a cone program, and its rounds and CPU time against averaged slopes.
+
+    python -m benchmarks.losses [--security] [--hours 24] [--repeats 5]
+
+The day is 27 January of RTS-GMLC, in its three areas. The reference holds only while no line has a negative price.
+"""
+
+from __future__ import annotations
+
+import statistics
+import time
+import warnings
+from collections.abc import Sequence
+from typing import Annotated, Any
+from unittest.mock import patch
+
+import numpy as np
+import typer
+
+import gridaccord as ga
+from benchmarks.cases import Criterion, conclude
+from benchmarks.cone_dispatch import cone_optimum
+from benchmarks.processes import ROOT
+from coordinator.market.clearing import Problem
+from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing
+from coordinator.market.curved_losses import PER_MWH
+from coordinator.market.offers import MarketRules, StepTable
+from protos.gridaccord.v1 import coupling_pb2 as pb
+
+_CASE = ROOT / "examples/rts_gmlc/2020-01-27"
+_Coupled = tuple[CouplingSession, Sequence[StepTable], Outcome]
+
+
+def simulated(study: ga.Study, *, is_curved: bool) -> tuple[float, list[_Coupled]]:
+    """Return the CPU seconds of a study, and its couplings."""
+    couplings: list[_Coupled] = []
+    couple = CouplingSession.couple
+
+    def recorded(session: CouplingSession, interval: pb.Interval, steps: Sequence[StepTable], **keys: Any) -> Outcome:
+        couplings.append((session, steps, couple(session, interval, steps, **keys)))
+        return couplings[-1][2]
+
+    started = time.process_time()
+    with patch.object(CouplingSession, "couple", recorded), patch.object(MarketRules, "curves_losses", is_curved):
+        study.simulate()
+    return time.process_time() - started, couplings
+
+
+def price_errors(couplings: Sequence[_Coupled]) -> list[float]:
+    """Return the largest error of an LMP in each convex interval."""
+    errors = []
+    for session, steps, outcome in couplings:
+        table, clearing = combined_clearing(session.cut, outcome, steps)
+        reference = cone_optimum(Problem(session.cut.network, table, session.rules))
+        if reference.burned_mw < 0.01:
+            errors.append(float(np.abs(clearing.price / PER_MWH - reference.price).max()))
+    return errors
+
+
+def main(
+    security: Annotated[bool, typer.Option("--security", help="Survive the outage of each line.")] = False,
+    hours: int = 24,
+    repeats: Annotated[int, typer.Option(min=1, help="The times are the least of so many.")] = 5,
+) -> None:
+    """Simulate the day with both methods in turn."""
+    warnings.simplefilter("ignore")
+    keys: dict[str, Any] = {"security": "n-1"} if security else {}
+    runs = [
+        [simulated(ga.Study(_CASE, hours=hours, losses=True, **keys), is_curved=curved) for curved in (True, False)]
+        for _ in range(repeats)
+    ]
+    curved_s, averaged_s = np.min([[seconds for seconds, _ in pair] for pair in runs], axis=0)
+    curved, averaged = (couplings for _, couplings in runs[0])
+    rounds, earlier_rounds = (statistics.fmean(outcome.rounds for *_, outcome in day) for day in (curved, averaged))
+    errors = price_errors(curved)
+    of_prices = f"{max(errors):.4f} in {len(errors)} convex hours; averaged slopes: {max(price_errors(averaged)):.2f}"
+    of_time = f"{curved_s / averaged_s:.2f} times: {curved_s:.2f} s against {averaged_s:.2f} s"
+    conclude(
+        [
+            Criterion("LMPs are within 0.02 of the cone program's", max(errors) <= 0.02, of_prices),
+            Criterion("at most 3.5 rounds on average", rounds <= 3.5, f"{rounds:.2f} against {earlier_rounds:.2f}"),
+            Criterion("at most 1.2 times the CPU time", curved_s <= 1.2 * averaged_s, of_time),
+        ]
+    )
+
+
+if __name__ == "__main__":
+    typer.run(main)
