@@ -10,7 +10,6 @@ limits             the class of every kind of limit on a weighted sum of flows
 outages            limits that hold after the outage of a line
 last_mw            the rule that chooses among optimal prices
 linear_program     calls the solver HiGHS and checks its answer
-quadratic_program  calls the solver Clarabel, and makes its answer exact
 voltages           the limits on the voltages and currents of feeders
 feeder_losses      the AC losses of the lines in feeders
 losses             the losses of lines, as one more row for each zone
@@ -18,6 +17,7 @@ curved_losses      Newton's method, which finds the optimum with true losses
 clearing           the clearing problem, and its outcome in integers
 component_balance  the constraints that balance supply and demand in each AC component
 flowgate_program   the clearing problem with constraints only for the line limits that matter
+quadratic_program  calls the solver Clarabel, and makes its answer exact
 row_costs          a flowgate program in which some rows have a quadratic cost
 earlier_prices     the price rules of protocol versions up to 6
 flowgate_prices    solves the flowgate program, and chooses its prices

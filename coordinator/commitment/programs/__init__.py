@@ -7,11 +7,11 @@ unit_rows     units: starts, minimum times and ramps
 store_rows    stores: the balance of energy, costs, room for reserve, and terminal values
 reserve_rows  the awards of reserves
 room_rows     room for the largest loss of power
+loss_passes   Newton's method for the losses of many periods
 grid_rows     the limits of a known grid, which join a program when a solution exceeds them
 feasibility   whether a unit or a store can keep its own rules
 day_program   any range of days, on the rows of the grid that regions have disclosed
 clearings     the clearing of each period, as the optimum of a look-ahead has it
-loss_passes   Newton's method for the losses of many periods
 look_ahead    any range of periods, on a known grid
 whole_period  the look-ahead of a whole study, with cycles, budgets and committed units
 """
