@@ -7,6 +7,7 @@ import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from copy import copy
+from dataclasses import replace
 from types import TracebackType
 from typing import Any, Self
 
@@ -25,7 +26,7 @@ from coordinator.node.network.sockets import sockets
 from coordinator.node.setup.credential_files import Stamp, change_stamp, files_of, is_shared, read_renewed
 from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
 from coordinator.node.setup.home import PeerSettings
-from coordinator.node.setup.identity import ANY_NODE, Credentials, read_identity, server_name
+from coordinator.node.setup.identity import ANY_NODE, Credentials, authorities_for, read_identity, server_name
 from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -49,7 +50,9 @@ class Client:
     With credentials from `Home.credentials`, each call uses the folder's current certificate and trusted authorities.
     """
 
-    def __init__(self, address: str, credentials: Credentials, name: str = ANY_NODE) -> None:
+    def __init__(self, address: str, credentials: Credentials, name: str = ANY_NODE, organization: str = "") -> None:
+        """With `organization`, the client trusts only the authorities that are valid for it."""
+        self._organization = organization
         self._options = (
             ("grpc.ssl_target_name_override", name),
             ("grpc.max_receive_message_length", REPLY_BYTES),
@@ -78,6 +81,8 @@ class Client:
             await channel.close()
 
     def _open_channel(self, credentials: Credentials) -> grpc.aio.Channel:
+        if self._organization:
+            credentials = replace(credentials, authority=authorities_for(credentials.authority, self._organization))
         return sockets().channel(self.address, sockets().channel_tls(credentials), self._options)
 
     def _current_channel(self) -> grpc.aio.Channel:
@@ -251,7 +256,7 @@ def correction_bytes(chain_id: bytes, encoded_batch: bytes) -> bytes:
 
 def client_of(peer: PeerSettings, trust: access.Trust) -> Client:
     """Return a node's connection to one of its peers. No other node can answer in that peer's place."""
-    return Client(peer.address, trust.credentials_for(peer.organization), server_name(bytes.fromhex(peer.public_key)))
+    return Client(peer.address, trust.credentials, server_name(bytes.fromhex(peer.public_key)), peer.organization)
 
 
 async def statuses_of(peers: Sequence[PeerSettings], trust: access.Trust) -> dict[bytes, pb.StatusReply]:

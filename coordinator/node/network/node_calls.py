@@ -10,7 +10,6 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -30,10 +29,16 @@ from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
-from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, has_gateway_key, read_credentials
+from coordinator.node.setup.credential_files import (
+    GATEWAY_KEY,
+    GATEWAY_SECRET,
+    change_stamp,
+    files_of,
+    read_credentials,
+)
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.identity import ANY_NODE, authorities_for, server_name
+from coordinator.node.setup.identity import ANY_NODE, server_name
 from coordinator.runtime import runtime
 from coordinator.settings.chains import Pace
 from gridaccord_base.errors import ConfigurationError
@@ -68,7 +73,9 @@ class OwnNode:
     """
 
     def __init__(self, home: Home, addresses: Sequence[str] = ()) -> None:
-        self._home = home
+        has_own_key = (home.path / GATEWAY_KEY).exists()
+        self._key_file = home.path / (GATEWAY_KEY if has_own_key else "tls/gateway.key")
+        self._organization = home.settings.organization
         self._may_move = bool(addresses)
         self._public_key = b""
         self.addresses = tuple(addresses) or (home.settings.listen,)
@@ -89,15 +96,15 @@ class OwnNode:
 
     def client(self, address: str = "") -> Client:
         """Return a new connection. No other member's node can answer in the node's place. Raises CallFailed."""
-        home = self._home
         try:
-            own = (
-                read_credentials(home.path / GATEWAY_KEY) if has_gateway_key(home.path) else home.credentials("gateway")
-            )
-            authority = authorities_for(own.authority, home.settings.organization)
+            return Client(address or self.address, read_credentials(self._key_file), self.name, self._organization)
         except (ConfigurationError, ValueError) as error:  # A renewal may be under way.
             raise CallFailed(str(error)) from None
-        return Client(address or self.address, replace(own, authority=authority), self.name)
+
+    @property
+    def stamp(self) -> object:
+        """A value that changes when a connection from `client` should be replaced: after a move or a renewal."""
+        return self.address, change_stamp(*files_of(self._key_file))
 
     async def find_successor(self) -> bool:
         """Move to another address, if the node there has the remembered key and a later one."""

@@ -202,10 +202,11 @@ class RegionCopy(RegionLedger):
         """Take the node's changes for some hours. Raises CallFailed, and then tries the next node."""
         until_s = time.monotonic() + _FRESH_S
         address = self.node.address
+        stamp = self.node.stamp
         try:
             async with aclosing(self._states()) as states:
                 async for _ in states:
-                    if self.node.address != address or time.monotonic() > until_s:
+                    if self.node.stamp != stamp or time.monotonic() > until_s:
                         return
                     if not self.is_connected:
                         self.is_connected = True
