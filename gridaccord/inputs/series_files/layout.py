@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 from typing import NamedTuple
 
 from gridaccord.inputs.meter_files.words import MISSING, TIME, words_of
@@ -51,8 +52,9 @@ class Download(NamedTuple):
     portal: Portal
 
 
+@lru_cache(1)
 def parse_download(content: bytes, source: str, notation: Notation) -> Download:
-    """Read the content of a file. Raises GridError."""
+    """Read the content of a file. The entries for its many columns share the result. Raises GridError."""
     encoding, warnings = encoding_of(content, source, notation)
     lines = re.split(r"\r\n?|\n", content.decode(encoding))
     lines[0] = _ZONE_WITHOUT_CELLS.sub(r"\1", lines[0])
