@@ -15,6 +15,7 @@ import argparse
 import logging
 import time
 import warnings
+from contextlib import nullcontext
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -23,6 +24,7 @@ import numpy as np
 import pandas as pd
 
 import gridaccord as ga
+from actors.cluster.connection import connected
 from gridaccord.studies.sizing import choosing  # noqa: F401  Imports do not count.
 from topology.pypsa.reading import load_network
 
@@ -109,7 +111,9 @@ def by_cuts(network: Any, years: int, workers: int) -> None:
     study = ga.Study(network, extendable=True)
     reading_s = time.process_time() - began_s
     sizes_mw = network.generators.p_nom.mask(network.generators.p_nom_extendable, 1.0)
-    with TemporaryDirectory() as folder:
+    wall_s = time.monotonic()
+    with TemporaryDirectory() as folder, connected("local", workers) if workers > 1 else nullcontext():
+        ray_s = time.monotonic() - wall_s
         weather = {}
         for year in range(years):
             shares, demand_mw = weather_of(network, year)
@@ -127,16 +131,10 @@ def by_cuts(network: Any, years: int, workers: int) -> None:
         began_s = time.process_time() - reading_s
         wall_s = time.monotonic() - reading_s
         sizing = study.size(weather=weather, workers=workers)
-    print(
-        {
-            name: round(size)
-            for name, size in (sizing.candidates["size"] - sizing.candidates["existing"]).items()
-            if size
-        }
-    )
+        wall_s = time.monotonic() - wall_s
     cpu = f"{time.process_time() - began_s:.1f} s of CPU, " * (workers == 1)
     course = f"{len(sizing.sizes)} candidates, {sizing.rounds.index[-1]} rounds, gap {sizing.gap:.1e}"
-    times = f"{cpu}{time.monotonic() - wall_s:.1f} s"
+    times = f"{cpu}{wall_s:.1f} s" + f", and {ray_s:.1f} s to start Ray" * (workers > 1)
     print(f"cuts, {years} years, {workers} workers: cost {sizing.total_cost:,.0f}, {course}, {times}")
 
 

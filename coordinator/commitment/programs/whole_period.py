@@ -247,6 +247,12 @@ class BudgetProgram(LookAhead):
         self.variables.high[columns] = high
         self._update(columns)
 
+    def set_shed_price(self, price_per_mwh: float) -> None:
+        """Replace the value of lost load for shed demand. All other penalties stay."""
+        shed, _ = self._penalized_steps
+        self.variables.cost[shed] = price_per_mwh * self._weight[self._offer_period[shed], 0]
+        self._update(shed)
+
     def margins(self) -> Margins:
         """Solve the linear program as it is. The solver chooses among optimal prices, and stores may waste energy."""
         solution = self._solve(is_estimate=True)

@@ -32,8 +32,8 @@ def size_rows(sizing: Sizing) -> list[list[str]]:
             "size",
             f"cost ({currency})",
             f"income ({currency})",
-            "cost of each",
-            "income of each",
+            "cost per unit",
+            "income per unit",
         ]
     ]
     for candidate in sorted(sizing.summary()["candidates"], key=lambda candidate: -abs(candidate["cost"])):

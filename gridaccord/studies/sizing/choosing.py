@@ -20,17 +20,15 @@ from gridaccord.studies.sizing.master import Round, Variables
 from gridaccord.studies.sizing.result import Sizing, cost_share, sizing_of
 from gridaccord.studies.sizing.search import Bounds, Search
 from gridaccord.studies.sizing.workers import held_years
-from gridaccord.studies.sizing.year import YearFacts
+from gridaccord.studies.sizing.year import Trial, YearFacts
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.json_text import json_text
 from gridaccord_base.text import count_of
-from topology.arrays import FloatArray
 from topology.grid import Case
 
 SUMMARY = "sizing.json"
 SIZED_SCENARIO = "sized.yaml"
 _PAUSE_S = 5.0
-_SMALL_INTERVALS = 1000
 
 
 def choose_sizes(
@@ -48,10 +46,20 @@ def choose_sizes(
         resumed = f", after {count_of(len(kept), '[round|rounds]')}" * bool(kept)
         years = count_of(len(inputs.years), "weather [year|years]")
         tasks.say(f"sizing {count_of(len(candidates), '[candidate|candidates]')} in {years}{resumed}")
+        course = {bounds.round: bounds for bounds in journal.course} if journal else {}
+        show_progress = _progress(tasks.say, len(inputs.years))
+
+        def show(bounds: Bounds, of_years: int) -> None:
+            show_progress(bounds, of_years)
+            if of_years == len(inputs.years):
+                course[bounds.round] = bounds
+                if journal:
+                    journal.keep_bounds(bounds)
+
         with held_years(inputs.years, tasks) as ask:
 
-            def attempt(variables: FloatArray, numbers: Sequence[int]) -> Round:
-                tried = Round(variables, ask(variables, numbers))
+            def attempt(trial: Trial, numbers: Sequence[int]) -> Round:
+                tried = Round(*trial, ask(trial, numbers))
                 if journal:
                     journal.keep(tried)
                 return tried
@@ -60,10 +68,9 @@ def choose_sizes(
             hours = float(np.dot(inputs.weights, [year.hours for year in facts]))
             costs = [candidate.cost * cost_share(candidate.cost_hours, hours) for candidate in candidates]
             variables = Variables(inputs.expansion, costs)
-            search = Search(variables, inputs.weights, kept, attempt, _progress(tasks.say, len(facts)))
-            is_small = sum(year.intervals for year in facts) * len(candidates) <= _SMALL_INTERVALS
-            outcome = search.run(scenario.sizing_gap, is_small=is_small)
-        sizing = sizing_of(inputs, facts, variables, outcome)
+            search = Search(variables, inputs.weights, facts, kept, attempt, show)
+            outcome = search.run(scenario.sizing_gap)
+        sizing = sizing_of(inputs, facts, variables, outcome, [*course.values()])
         if output:
             _write(sizing, output)
     return sizing
@@ -76,7 +83,7 @@ def _progress(say: Callable[[str], None], years: int) -> Callable[[Bounds, int],
         nonlocal said_s
         if bounds.gap is not None and time.monotonic() - said_s >= _PAUSE_S:
             said_s = time.monotonic()
-            first = ", with a first year" * (of_years < years)
+            first = f", with {of_years} of {years} years" * (of_years < years)
             gap = f"{100 * bounds.gap:.2g} %" if bounds.gap < 0.99 else "over 99 %"
             say(f"round {bounds.round}{first}: the cost is {bounds.cost:,.0f}, and the gap {gap}")
 

@@ -35,7 +35,7 @@ class Inputs(NamedTuple):
         settings = {key: value for key, value in market_identity(self.scenario).items() if key != "sizing_gap"}
         series = (scenario.identity.get("series") for scenario in self.in_weather)
         weather = {year.name: files for year, files in zip(self.years, series, strict=True)}
-        return settings | {"weather": weather, "bounds": repr(self.expansion[:2])}
+        return settings | {"weather": weather, "weights": self.weights, "bounds": repr(self.expansion[:2])}
 
 
 def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> Inputs:

@@ -1,4 +1,4 @@
-"""Keeps the rounds of a search in a file, one JSON line each. The first line says what the rounds were made from."""
+"""Keeps the rounds and bounds of a search in a file, one JSON line each. The first line has what they depend on."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import numpy as np
 
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.studies.sizing.master import Round
+from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import Cut
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
@@ -20,11 +21,10 @@ _FILE = "rounds.jsonl"
 
 
 class Journal:
-    """`rounds` are those of an earlier search. Raises FileExistsError, ConfigurationError."""
+    """`rounds` and `course` are those of an earlier search. Raises FileExistsError, ConfigurationError."""
 
     def __init__(self, folder: Path, made_from: Mapping[str, Any], *, resume: bool) -> None:
         self._file = folder / _FILE
-        self.rounds: list[Round] = []
         made_from = json.loads(json_text({**made_from, "release": VERSION}))
         if any(folder.iterdir()) and not resume:
             raise FileExistsError(f"{folder}: not empty; give a new folder, or --resume to continue its search")
@@ -35,9 +35,10 @@ class Journal:
         # A kill may have cut off the last line.
         content = self._file.read_bytes().rpartition(b"\n")[0]
         try:
-            stored, *rounds = map(json.loads, content.split(b"\n"))
+            stored, *records = map(json.loads, content.split(b"\n"))
             changed = sorted(key for key in {*stored, *made_from} if stored.get(key) != made_from.get(key))
-            self.rounds = [*map(_round, rounds)]
+            self.rounds = [_round(record) for record in records if "cuts" in record]
+            self.course = [Bounds(**record) for record in records if "cuts" not in record]
         except (ValueError, TypeError, AttributeError, KeyError):
             raise ConfigurationError(f"{self._file}: the file is damaged; begin again in a new folder") from None
         if changed:
@@ -47,8 +48,14 @@ class Journal:
 
     def keep(self, tried: Round) -> None:
         cuts = {str(year): cut._asdict() for year, cut in tried.cuts.items()}
+        self._append({"variables": tried.variables, "shed_price": tried.shed_price, "cuts": cuts})
+
+    def keep_bounds(self, bounds: Bounds) -> None:
+        self._append(bounds._asdict())
+
+    def _append(self, record: Mapping[str, Any]) -> None:
         with self._file.open("ab") as stream:
-            stream.write(json_text({"variables": tried.variables, "cuts": cuts}).encode() + b"\n")
+            stream.write(json_text(record).encode() + b"\n")
 
 
 def _round(record: Mapping[str, Any]) -> Round:
@@ -56,4 +63,4 @@ def _round(record: Mapping[str, Any]) -> Round:
         int(year): Cut(**cut | {key: np.array(cut[key], np.float64) for key in ("slopes", "used")})
         for year, cut in record["cuts"].items()
     }
-    return Round(np.array(record["variables"], np.float64), cuts)
+    return Round(np.array(record["variables"], np.float64), float(record["shed_price"]), cuts)

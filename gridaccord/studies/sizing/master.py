@@ -17,7 +17,7 @@ import scipy.sparse as sp
 from scipy.optimize import nnls
 
 from coordinator.market.errors import InfeasibleError, SolverError
-from coordinator.market.linear_program import LinearProgram
+from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from gridaccord.studies.sizing.year import Cut
 from gridaccord_base.errors import ConfigurationError
 from topology.arrays import BoolArray, FloatArray
@@ -34,9 +34,10 @@ _OF_YEARS = 0.03
 
 
 class Round(NamedTuple):
-    """The sizes and switches that were tried, and the cut of each year that has tried them, by its number."""
+    """The values of a `Trial`, and the cut of each year that has taken part in it, by its number."""
 
     variables: FloatArray
+    shed_price: float
     cuts: Mapping[int, Cut]
 
 
@@ -123,16 +124,26 @@ class Master:
             if cut := tried.cuts.get(year):
                 self._places.append(place)
                 self._slopes.append(cut.slopes)
-                self._offsets.append(cut.cost - float(cut.slopes @ tried.variables))
+                self._offsets.append(cut.trial_cost - float(cut.slopes @ tried.variables))
 
     def total_cost(self, tried: Round) -> float:
         investment = self.variables.cost @ (tried.variables - self.variables.existing)
         return float(investment + sum(weight * tried.cuts[year].cost for year, weight in self.weights.items()))
 
+    def shed_mwh(self, tried: Round) -> float:
+        return sum(weight * tried.cuts[year].shed_mwh for year, weight in self.weights.items())
+
+    def cost_at(self, tried: Round, shed_price: float) -> float:
+        """Return the total cost of a round if shed demand costs at most this price."""
+        rebate = sum(
+            weight * (tried.cuts[year].cost - tried.cuts[year].trial_cost) for year, weight in self.weights.items()
+        )
+        return self.total_cost(tried) - max(rebate - self.shed_mwh(tried) * (shed_price - tried.shed_price), 0.0)
+
     def scale(self, tried: Round) -> float:
         """Return the money of which a gap is a share. Savings on retired capacity may cancel the other costs."""
         moved = np.abs(self.variables.cost) @ np.abs(tried.variables - self.variables.existing)
-        return max(abs(self.total_cost(tried)), 0.01 * float(moved), 1e-6)
+        return max(abs(self.cost_at(tried, tried.shed_price)), 0.01 * float(moved), 1e-6)
 
     def optimum(self, centre: Round, *, whole: bool = False, is_held: BoolArray | None = None) -> Optimum:
         """Minimize, with the variables that `is_held` as in the centre. Raises ConfigurationError, SolverError."""
@@ -150,7 +161,7 @@ class Master:
             for end in (variables.low, variables.high)
         )
         free = np.full(len(self._weights), np.inf)
-        program = LinearProgram(
+        arrays = ProgramArrays(
             np.append(variables.cost * step / money, np.ones(len(free))),
             sp.csc_matrix(matrix / norms[:, None]),
             np.full(len(sides), -np.inf),
@@ -159,7 +170,7 @@ class Master:
             np.append(high, free),
         )
         try:
-            solution = program.solve()
+            program, solution = _solved(arrays)
         except InfeasibleError:
             raise self._conflict() from None
         shares = -solution.duals / norms * money
@@ -170,7 +181,7 @@ class Master:
                 raise self._conflict()
             solution, bound = searched
         chosen = self._within_bounds(origin + step * solution.columns[: len(step)])
-        return Optimum(variables.rounded(chosen) if whole else chosen, at_origin + bound * money, incomes)
+        return Optimum(variables.rounded(chosen) if whole else chosen, float(at_origin + bound * money), incomes)
 
     def nearest(self, origin: FloatArray, level: float, is_free: BoolArray) -> FloatArray | None:
         """Return the nearest variables whose cost by all cuts is at most `level`, or None if none are found."""
@@ -209,6 +220,16 @@ class Master:
         if names := ", ".join(self.variables.limit_names):
             return ConfigurationError(f"no sizes keep the limits on expansion ({names}); widen one, or the bounds")
         return SolverError("the master program found no sizes; give the candidates narrower bounds")
+
+
+def _solved(arrays: ProgramArrays) -> tuple[LinearProgram, Solution]:
+    """The rows are scaled already. With cuts that shed demand, the solver's own scaling fails more often than none."""
+    program = LinearProgram(*arrays)
+    try:
+        return program, program.solve_unscaled()
+    except SolverError:
+        program = LinearProgram(*arrays)
+        return program, program.solve()
 
 
 def _shortest(matrix: FloatArray, sides: FloatArray, length: float) -> FloatArray | None:

@@ -15,7 +15,7 @@ from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
 from gridaccord.studies.sizing.inputs import Inputs
 from gridaccord.studies.sizing.master import Variables
-from gridaccord.studies.sizing.search import Outcome
+from gridaccord.studies.sizing.search import Bounds, Outcome
 from gridaccord.studies.sizing.year import YearFacts
 from gridaccord_base.diagnostics import Diagnostic, records
 from topology.budgets import without_budgets
@@ -51,7 +51,8 @@ class Sizing:
     years: pd.DataFrame = field(repr=False)
     """The `weight`, `operating_cost` and `shed_mwh` of each weather year. Without weather, one year has no name."""
     rounds: pd.DataFrame = field(repr=False)
-    """After each round of all years: the least `cost` so far, the `lower_bound` and the `gap`."""
+    """After each round of all years: the least `cost` so far, the `lower_bound` and the `gap`. While a round
+    `is_relaxed`, modules may be fractions."""
     scenario: Scenario = field(repr=False)
     """The scenario with these `sizes`, for any later study."""
     diagnostics: tuple[Diagnostic, ...] = field(repr=False)
@@ -78,7 +79,9 @@ class Sizing:
         }
 
 
-def sizing_of(inputs: Inputs, facts: Sequence[YearFacts], variables: Variables, outcome: Outcome) -> Sizing:
+def sizing_of(
+    inputs: Inputs, facts: Sequence[YearFacts], variables: Variables, outcome: Outcome, course: Sequence[Bounds]
+) -> Sizing:
     scenario = inputs.scenario
     candidates = inputs.expansion.candidates
     count = len(candidates)
@@ -102,7 +105,7 @@ def sizing_of(inputs: Inputs, facts: Sequence[YearFacts], variables: Variables, 
         },
         pd.Index([year.name for year in inputs.years], name="weather_year"),
     )
-    last = outcome.course[-1]
+    last = course[-1]
     assert last.cost is not None and last.gap is not None, "a search ends with allowed sizes"  # noqa: PT018
     hours = float(np.dot(inputs.weights, [year.hours for year in facts]))
     penalty = float(np.dot(inputs.weights, [cut.penalty for cut in cuts]))
@@ -129,7 +132,7 @@ def sizing_of(inputs: Inputs, facts: Sequence[YearFacts], variables: Variables, 
         investment_cost=float(table["cost"].sum()),
         candidates=table,
         years=years,
-        rounds=pd.DataFrame(outcome.course).set_index("round").astype(float),
+        rounds=pd.DataFrame(course).set_index("round").astype({"cost": float, "gap": float}),
         scenario=scenario.model_copy(update={"sizes": sizes}),
         diagnostics=tuple(dict.fromkeys(diagnostics)),
     )

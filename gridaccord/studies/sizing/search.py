@@ -1,22 +1,28 @@
 """The rounds of the search. Plain Benders would try the optimum of the master program, which jumps between extremes.
 
-The level method instead tries the sizes that are nearest to the best ones so far, among those for which the cuts
+The level method instead tries the sizes that are nearest to the last ones, among those for which the cuts
 promise a given saving (Lemarechal, Nemirovskii and Nesterov, 1995). Short steps also let each year reuse its basis.
+
+The value of lost load makes the cost steep wherever sizes do not suffice, and steep cuts say little. So shed demand
+is cheap at first, and its price rises as the gap closes. A cut with a lower price is still a lower bound.
 All that the search knows is in its rounds, so it can continue from stored ones.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from math import ceil
 from typing import NamedTuple
 
 import numpy as np
 
 from gridaccord.studies.sizing.master import Master, Round, Variables
+from gridaccord.studies.sizing.year import Trial, YearFacts
 from topology.arrays import FloatArray
 
 _ROUGH_GAP = 1e-2
-"""One year finds the neighbourhood of the optimum, so that the others need no long steps."""
+_YEARS_PER_FIRST = 10
+"""A few years find the neighbourhood of the optimum, so that the others need no long steps."""
 _RELAXED_GAP = 1e-3
 """Modules may be fractions until this gap, as in Antares-Xpansion. The cuts so far stay valid."""
 _MOST_OF_GAP = 0.5
@@ -24,122 +30,157 @@ _FIRST_SAVING = 2e-3
 _MOST_ROUNDS = 5000
 _EXACT_ROUNDS = 30
 _NO_GAP = 1e-9
+_SMALL = 1000
+"""Rounds cost nearly nothing with this many intervals times candidates. So the search goes on to the very optimum."""
+_PRICE_FACTOR = 8
 
 
 class Bounds(NamedTuple):
-    """After a round: the total cost of the best sizes so far, if any are allowed, and a cost that none are below."""
+    """After a round: the total cost of the best sizes so far, if any are allowed, and a cost that none are below.
+
+    While the search `is_relaxed`, the best sizes may have fractions of modules.
+    """
 
     round: int
     cost: float | None
     lower_bound: float
     gap: float | None
+    is_relaxed: bool
 
 
 class Outcome(NamedTuple):
-    """The best round, the income of each MW there, and the `course` of the rounds that all years have taken part in."""
+    """The best round, and the income of each MW there."""
 
     best: Round
     incomes: FloatArray
-    course: Sequence[Bounds]
 
 
 class Search:
-    """`attempt` returns the round of some years at some variables, and `show` gets the progress."""
+    """`attempt` returns the round of some years in a trial, and `show` gets the bounds of some years."""
 
     def __init__(
         self,
         variables: Variables,
         weights: Sequence[float],
+        years: Sequence[YearFacts],
         rounds: Sequence[Round],
-        attempt: Callable[[FloatArray, Sequence[int]], Round],
+        attempt: Callable[[Trial, Sequence[int]], Round],
         show: Callable[[Bounds, int], None],
     ) -> None:
         self._variables = variables
         self._weights = dict(enumerate(weights))
-        self.rounds = [*rounds]
+        self._rounds = [*rounds]
         self._attempt = attempt
         self._show = show
-        self._course: list[Bounds] = []
+        self._is_small = sum(year.intervals for year in years) * len(variables.cost) <= _SMALL
+        self._lost_load = max(year.lost_load_per_mwh for year in years)
+        # At the first price, a usual MW pays for itself in one interval of shortage.
+        first_price = float(np.median(variables.money)) * years[0].intervals / (years[0].hours or 1.0)
+        self._shed_price = rounds[-1].shed_price if rounds else min(first_price, self._lost_load)
 
-    def run(self, gap: float, *, is_small: bool) -> Outcome:
-        """Search until the gap is reached, or no round brings news. A search that `is_small` goes on to the optimum."""
+    def run(self, gap: float) -> Outcome:
+        """Search until the gap is reached, or no round brings news."""
         variables = self._variables
         start = variables.existing.clip(variables.low, variables.high)
         saving = _MOST_OF_GAP
-        if len(self._weights) > 1 and all(len(tried.cuts) == 1 for tried in self.rounds):
-            likeliest = max(self._weights, key=self._weights.__getitem__)
-            start = self._descend(self._master({likeliest: 1.0}, start), _ROUGH_GAP, saving, whole=False).variables
-        if self.rounds:
+        if len(self._weights) > 1 and all(len(tried.cuts) < len(self._weights) for tried in self._rounds):
+            first = self._master(self._first_years(), start)
+            start = self._descend(first, _ROUGH_GAP, saving, whole=False, is_rough=True).variables
+        if self._rounds:
             saving = _FIRST_SAVING
         master = self._master(self._weights, start)
         whole = bool(variables.is_whole.any())
-        if whole and self._best(master, whole=True) is None:
-            self._descend(master, max(gap, _RELAXED_GAP), saving, whole=False)
-        best = self._descend(master, gap, saving, whole=whole, is_last=True)
-        if is_small:
-            best = self._descend(master, _NO_GAP, None, whole=whole, is_last=True)
-        return Outcome(best, master.optimum(best, is_held=variables.is_whole).incomes, self._course)
+        if whole and not self._allowed(master, whole=True):
+            self._descend(master, max(gap, _RELAXED_GAP), saving, whole=False, is_rough=True)
+        best = self._descend(master, gap, saving, whole=whole)
+        if self._is_small:
+            self._shed_price = self._lost_load
+            best = self._descend(master, _NO_GAP, None, whole=whole)
+        return Outcome(best, master.optimum(best, is_held=variables.is_whole).incomes)
+
+    def _first_years(self) -> dict[int, float]:
+        """Return the likeliest years, with weights that add up to 1."""
+        by_weight = sorted(self._weights, key=self._weights.__getitem__, reverse=True)
+        years = by_weight[: ceil(len(by_weight) / _YEARS_PER_FIRST)]
+        return {year: self._weights[year] / sum(map(self._weights.__getitem__, years)) for year in years}
 
     def _master(self, weights: dict[int, float], start: FloatArray) -> Master:
         """Return a master program in which each year has a cut."""
         master = Master(self._variables, weights)
-        for tried in self.rounds:
+        for tried in self._rounds:
             master.add(tried)
         if not self._complete(master):
             self._try(master, start)
         return master
 
     def _descend(
-        self, master: Master, gap: float, saving: float | None, *, whole: bool, is_last: bool = False
+        self, master: Master, gap: float, saving: float | None, *, whole: bool, is_rough: bool = False
     ) -> Round:
-        """Return the best round. `saving` is the first share to aim at. Without it, try the master's optima."""
+        """Return the best round. If it `is_rough`, the present price of shed demand may stand for the true one.
+
+        `saving` is the first share of the cost to aim at. Without it, each round tries the master's optimum.
+        """
         variables = self._variables
         is_free = (variables.low < variables.high) & ~(variables.is_whole & whole)
-        last_round = len(self.rounds) + (_EXACT_ROUNDS if saving is None else _MOST_ROUNDS)
+        last_round = len(self._rounds) + (_EXACT_ROUNDS if saving is None else _MOST_ROUNDS)
         while True:
-            best = self._best(master, whole=whole)
-            centre = best or min(self._complete(master), key=master.total_cost)
+            allowed = self._allowed(master, whole=whole)
+            best = min(allowed, key=master.total_cost, default=None)
+            centre = min(allowed or self._complete(master), key=lambda tried: master.cost_at(tried, self._shed_price))
             optimum = master.optimum(centre, whole=whole)
-            cost = master.total_cost(centre)
+            bounds = self._bounds(master, best, optimum.bound, whole=whole)
+            self._show(bounds, len(master.weights))
+            if best and ((bounds.gap or 0.0) <= gap or len(self._rounds) >= last_round):
+                return best
+            cost = master.cost_at(centre, self._shed_price)
             scale = master.scale(centre)
             left = max(cost - optimum.bound, 0.0) / scale
-            bounds = Bounds(
-                len(self.rounds),
-                cost if best else None,
-                min(optimum.bound, cost) if best else optimum.bound,
-                left if best else None,
-            )
-            self._show(bounds, len(master.weights))
-            if is_last:
-                self._course = [*(earlier for earlier in self._course if earlier.round < bounds.round), bounds]
-            if best and (left <= gap or len(self.rounds) >= last_round):
-                return best
+            # Shedding is too cheap if the best sizes rely on it for more money than is still in doubt.
+            relies = self._shed_price * master.shed_mwh(centre) > max(left, gap) * scale
+            if best and is_rough and left <= gap and not (relies and self._shed_price < self._lost_load):
+                return centre
+            if best and (relies or left <= _MOST_OF_GAP * gap) and self._raise_price():
+                continue
             trial = None
             if saving is not None:
-                # A saving below the gap would prove nothing that the search needs.
-                saving = max(min(saving, _MOST_OF_GAP * left), _MOST_OF_GAP * gap)
+                # A saving far below the gap would prove nothing that the search needs.
+                saving = max(min(saving, _MOST_OF_GAP * left), _MOST_OF_GAP**2 * gap)
                 level = cost - saving * scale if best else max(optimum.bound + saving * scale, cost)
-                trial = master.nearest(np.where(is_free, centre.variables, optimum.variables), level, is_free)
+                trial = master.nearest(np.where(is_free, self._rounds[-1].variables, optimum.variables), level, is_free)
             if trial is None or self._is_known(master, trial) or not variables.allows(trial, whole=whole):
                 trial = optimum.variables
-                if best and self._is_known(master, trial):
+            if best and self._is_known(master, trial):
+                if not self._raise_price():
                     return best
-            saved = (cost - master.total_cost(self._try(master, trial))) / scale
-            if saving is not None and best:
-                saving *= 2.0 if saved > saving / 2 else 1.0 if saved > 0 else 0.8
+            elif cost - master.cost_at(self._try(master, trial), self._shed_price) > (saving or 0.0) * scale / 2:
+                saving = saving and 2 * saving
+
+    def _bounds(self, master: Master, best: Round | None, lower_bound: float, *, whole: bool) -> Bounds:
+        is_relaxed = bool(self._variables.is_whole.any()) and not whole
+        if best is None:
+            return Bounds(len(self._rounds), None, lower_bound, None, is_relaxed)
+        cost = master.total_cost(best)
+        lower_bound = min(lower_bound, cost)
+        return Bounds(len(self._rounds), cost, lower_bound, (cost - lower_bound) / master.scale(best), is_relaxed)
+
+    def _raise_price(self) -> bool:
+        """Return False if shed demand has its true price already."""
+        was_lower = self._shed_price < self._lost_load
+        self._shed_price = min(_PRICE_FACTOR * self._shed_price, self._lost_load)
+        return was_lower
 
     def _try(self, master: Master, variables: FloatArray) -> Round:
-        tried = self._attempt(variables, [*master.weights])
-        self.rounds.append(tried)
+        tried = self._attempt(Trial(variables, self._shed_price), [*master.weights])
+        self._rounds.append(tried)
         master.add(tried)
         return tried
 
     def _complete(self, master: Master) -> list[Round]:
-        return [tried for tried in self.rounds if tried.cuts.keys() >= master.weights.keys()]
+        return [tried for tried in self._rounds if tried.cuts.keys() >= master.weights.keys()]
 
-    def _best(self, master: Master, *, whole: bool) -> Round | None:
-        cheapest_first = sorted(self._complete(master), key=master.total_cost)
-        return next((tried for tried in cheapest_first if self._variables.allows(tried.variables, whole=whole)), None)
+    def _allowed(self, master: Master, *, whole: bool) -> list[Round]:
+        return [tried for tried in self._complete(master) if self._variables.allows(tried.variables, whole=whole)]
 
     def _is_known(self, master: Master, variables: FloatArray) -> bool:
-        return any(np.array_equal(tried.variables, variables) for tried in self._complete(master))
+        alike = (tried for tried in self._complete(master) if tried.shed_price == self._shed_price)
+        return any(np.array_equal(tried.variables, variables) for tried in alike)

@@ -13,13 +13,12 @@ from contextlib import contextmanager
 from typing import Any
 
 from coordinator.node.setup.errors import ServiceError
-from gridaccord.studies.sizing.year import SizedYear, YearInput
+from gridaccord.studies.sizing.year import SizedYear, Trial, YearInput
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord_base.errors import ConfigurationError, GridAccordError
-from topology.arrays import FloatArray
 
-Ask = Callable[[FloatArray | None, Sequence[int]], dict[int, Any]]
-"""Returns the `Cut` of some years at some variables, by their numbers. Without variables, it returns `YearFacts`."""
+Ask = Callable[[Trial | None, Sequence[int]], dict[int, Any]]
+"""Returns the `Cut` of some years in a trial, by their numbers. Without a trial, it returns `YearFacts`."""
 _TRIES = 3
 
 
@@ -31,7 +30,7 @@ class YearHolder:
         self._programs: dict[int, SizedYear] = {}
 
     def ask(
-        self, variables: FloatArray | None, numbers: Sequence[int], libraries: Mapping[str, str] | None = None
+        self, trial: Trial | None, numbers: Sequence[int], libraries: Mapping[str, str] | None = None
     ) -> dict[int, Any]:
         """An `Ask`. On another machine, the `libraries` must have the versions of the caller."""
         if libraries and not self._programs:
@@ -45,7 +44,7 @@ class YearHolder:
                 if number not in self._programs:
                     self._programs[number] = SizedYear(year)
                 program = self._programs[number]
-                answers[number] = program.facts if variables is None else program.cut(variables)
+                answers[number] = program.facts if trial is None else program.cut(trial)
             except GridAccordError as error:
                 if year.name:
                     error.args = (f"weather year {year.name}: {error}",)
@@ -86,7 +85,7 @@ class _Actors:
         self._say = say
         self.handles = [self._started(place, cpus=1) for place in range(count)]
 
-    def ask(self, variables: FloatArray | None, numbers: Sequence[int]) -> dict[int, Any]:
+    def ask(self, trial: Trial | None, numbers: Sequence[int]) -> dict[int, Any]:
         """An `Ask`. Raises the errors of the years, and ServiceError if an actor is lost again and again."""
         import ray
         from ray.exceptions import RayError, RayTaskError
@@ -95,7 +94,7 @@ class _Actors:
 
         def called(place: int) -> Any:
             held = [number for number in numbers if number % self._count == place]
-            return self.handles[place].ask.remote(variables, held, library_versions())
+            return self.handles[place].ask.remote(trial, held, library_versions())
 
         running = {called(place): place for place in {number % self._count for number in numbers}}
         losses = [0] * self._count

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.market.offers import MICRO
 from gridaccord.scenario.market import market_of
 from gridaccord.simulation.budget_horizon import BudgetHorizon
 from gridaccord.studies.parts.inputs import SentScenario
@@ -30,6 +31,7 @@ from topology.units import W_PER_MW
 from topology.varying import SEALED
 
 _LEEWAY_MW = 1e-5
+_NO_RATING_MW = 1e9
 
 
 class YearInput(NamedTuple):
@@ -46,16 +48,26 @@ class YearFacts(NamedTuple):
 
     hours: float
     intervals: int
+    lost_load_per_mwh: float
     meshed_lines: tuple[str, ...]
     diagnostics: tuple[Diagnostic, ...]
 
 
-class Cut(NamedTuple):
-    """The operating cost of a year, and its slope in each size and switch. `penalty` is for broken limits.
+class Trial(NamedTuple):
+    """The sizes and then the switches to try, and the most that a MWh of shed demand costs meanwhile."""
 
+    variables: FloatArray
+    shed_price: float
+
+
+class Cut(NamedTuple):
+    """The least operating cost of a year in a `Trial`, and its slope in each size and switch.
+
+    `cost` values the same dispatch at the true value of lost load. `penalty` is its part for broken limits.
     The same dispatch would be possible with sizes that are only as large as `used`.
     """
 
+    trial_cost: float
     cost: float
     slopes: FloatArray
     used: FloatArray
@@ -87,6 +99,8 @@ class SizedYear:
         hours = sum(interval.hours for interval in market.intervals)
         self._check(horizon, hours)
         self._program = horizon.program()
+        # The tiny reward for full stores would count from a first energy that belongs to the largest size.
+        self._program.variables.cost[self._program.stores.level] = self._program.stores.holding_cost
         self._place_of_unit = {unit: place for place, unit in enumerate(units)}
         self._place_of_store = {site.store.name: place for place, site in enumerate(horizon.sites)}
         self._bypasses: dict[str, IntArray] = {}
@@ -97,10 +111,18 @@ class SizedYear:
         self._variable = np.concatenate([np.full(len(part.columns), part.variable) for part in bounds])
         self._offsets = np.hstack([np.broadcast_to(part.offsets, (2, len(part.columns))) for part in bounds])
         self._slopes = np.hstack([np.broadcast_to(part.slopes, (2, len(part.columns))) for part in bounds])
-        self.facts = YearFacts(hours, len(market.intervals), self._meshed_lines(), (*case.diagnostics, *market.notes))
+        lost_load_per_mwh = market.parameters.rules.value_of_lost_load_micro_per_mwh / MICRO
+        self._shed_price = lost_load_per_mwh
+        self.facts = YearFacts(
+            hours, len(market.intervals), lost_load_per_mwh, self._meshed_lines(), (*case.diagnostics, *market.notes)
+        )
 
-    def cut(self, variables: FloatArray) -> Cut:
-        """Return the cut at these sizes, which the switches follow in the array. Raises SolverError."""
+    def cut(self, trial: Trial) -> Cut:
+        """Raises SolverError."""
+        variables = trial.variables
+        if (shed_price := min(trial.shed_price, self.facts.lost_load_per_mwh)) != self._shed_price:
+            self._shed_price = shed_price
+            self._program.set_shed_price(shed_price)
         low, high = self._offsets + self._slopes * variables[self._variable]
         self._program.set_bounds(self._columns, np.minimum(low, high), high)
         margins = self._program.margins()
@@ -110,7 +132,8 @@ class SizedYear:
         needed = (margins.values[self._columns] - self._offsets) / np.where(widens, self._slopes, np.inf)
         used = np.zeros(len(variables))
         np.maximum.at(used, self._variable, needed.max(axis=0))
-        return Cut(margins.cost, np.asarray(slopes, np.float64), used, margins.shed_mwh, margins.penalty)
+        cost = margins.cost + margins.shed_mwh * (self.facts.lost_load_per_mwh - shed_price)
+        return Cut(margins.cost, cost, np.asarray(slopes, np.float64), used, margins.shed_mwh, margins.penalty)
 
     def _check(self, horizon: BudgetHorizon, hours: float) -> None:
         market = self._market
@@ -173,7 +196,8 @@ class SizedYear:
                 for interval, usual_mw in zip(intervals, forward_mw, strict=True)
             ]
             columns = self._program.add_flow_columns(line.id, self._bypasses.get(line.id))
-            yield columns, np.zeros((2, 1)), np.array([reverse_mw, forward_mw], np.float64) * [[-1], [1]]
+            ratings_mw = np.nan_to_num(np.array([reverse_mw, forward_mw], np.float64), nan=_NO_RATING_MW)
+            yield columns, np.zeros((2, 1)), ratings_mw * [[-1], [1]]
 
     def _of_store(self, candidate: Candidate, name: str) -> Iterator[tuple[IntArray, FloatArray, FloatArray]]:
         """Levels count from the first energy. That energy, the inflow and the levels that are set do not scale."""

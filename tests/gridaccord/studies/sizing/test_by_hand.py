@@ -150,13 +150,13 @@ def test_a_killed_search_resumes_with_its_cuts(tmp_path, monkeypatch):
     solved = []
     cut = SizedYear.cut
 
-    def counted(year, variables, last=None):
+    def counted(year, trial, last=None):
         if len(solved) == last:
             raise KeyboardInterrupt
-        solved.append(tuple(variables))
-        return cut(year, variables)
+        solved.append(tuple(trial.variables))
+        return cut(year, trial)
 
-    monkeypatch.setattr(SizedYear, "cut", lambda year, variables: counted(year, variables, last=12))
+    monkeypatch.setattr(SizedYear, "cut", lambda year, trial: counted(year, trial, last=12))
     with pytest.raises(KeyboardInterrupt):
         study.size(weather=YEARS, output=tmp_path, workers=1)
     journal = tmp_path / "rounds.jsonl"
@@ -167,11 +167,12 @@ def test_a_killed_search_resumes_with_its_cuts(tmp_path, monkeypatch):
         study.size(weather=YEARS, output=tmp_path, workers=1)
     with pytest.raises(ga.GridAccordError, match=r"other inputs \(co2_price\)"):
         ga.Study(PLAN, co2_price=9).size(weather=YEARS, output=tmp_path, resume=True, workers=1)
-    assert study.size(weather=YEARS, output=tmp_path, resume=True, workers=1).sizes == pytest.approx(BEST)
+    sizing = study.size(weather=YEARS, output=tmp_path, resume=True, workers=1)
+    assert sizing.sizes == pytest.approx(BEST)
     assert journal.read_bytes().startswith(kept)
     assert solved[0] not in solved[12:]
     solved.clear()
-    assert study.size(weather=YEARS, output=tmp_path, resume=True, workers=1).sizes == pytest.approx(BEST)
+    assert study.size(weather=YEARS, output=tmp_path, resume=True, workers=1).summary() == sizing.summary()
     assert not solved
 
 

@@ -68,13 +68,37 @@ def random_network(seed):
     return network
 
 
-@pytest.mark.sample(2, keep=[0])
+@pytest.mark.sample(1, keep=[0, 15])
 @pytest.mark.parametrize("seed", range(30))
 def test_the_least_cost_is_that_of_pypsa(seed):
     network = random_network(seed)
     sizing = ga.Study(network, extendable=True, sizing_gap=1e-6).size()
-    assert sizing.total_cost == pytest.approx(optimized(network), rel=1e-5)
+    assert sizing.total_cost == pytest.approx(optimized(network), rel=3e-6)
     assert sizing.gap <= 1e-6
+
+
+@pytest.mark.heavy
+def test_fifty_candidates_converge():
+    draw = np.random.default_rng(1)
+    network = town(0, periods=24)
+    buses = [f"bus {number}" for number in range(10)]
+    network.add("Bus", buses)
+    for bus, neighbour in zip(buses, [*buses[1:], buses[0]], strict=True):
+        network.add("Load", bus, bus=bus, p_set=draw.uniform(50, 150, 24))
+        for kind, name, cost, attributes in (
+            ("Generator", "wind", 400, {"bus": bus, "p_max_pu": draw.uniform(0, 1, 24) ** 2}),
+            ("Generator", "base", 900, {"bus": bus, "marginal_cost": 20}),
+            ("Generator", "peak", 200, {"bus": bus, "marginal_cost": 120}),
+            ("StorageUnit", "battery", 150, {"bus": bus, "max_hours": 4, "cyclic_state_of_charge": True}),
+            ("Link", "cable", 60, {"bus0": bus, "bus1": neighbour, "p_min_pu": -1}),
+        ):
+            cost_per_mw = cost * draw.uniform(0.7, 1.3)
+            network.add(kind, f"{name} {bus}", p_nom_extendable=True, capital_cost=cost_per_mw, **attributes)
+    sizing = ga.Study(network, extendable=True).size()
+    expected = optimized(network)
+    assert len(sizing.sizes) == 50
+    assert sizing.gap <= 1e-4
+    assert sizing.lower_bound - 0.1 <= expected <= sizing.total_cost + 0.1
 
 
 def with_plant(**attributes):

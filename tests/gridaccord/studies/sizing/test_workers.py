@@ -16,11 +16,11 @@ def test_a_search_survives_a_lost_worker(monkeypatch):
     ask = workers._Actors.ask
     asked = []
 
-    def with_a_kill(actors, variables, numbers):
+    def with_a_kill(actors, trial, numbers):
         asked.append(len(actors.handles))
         if len(asked) == 4:
             ray.kill(actors.handles[1])
-        return ask(actors, variables, numbers)
+        return ask(actors, trial, numbers)
 
     monkeypatch.setattr(workers._Actors, "ask", with_a_kill)
     study = ga.Study(PLAN)
