@@ -24,7 +24,8 @@ def cone_optimum(problem: Problem) -> Reference:
     network = problem.network
     lines = network.branch_count
     rows = sp.csr_matrix(sp.eye(lines))
-    low_w, high_w = network.flow_min_w, network.flow_max_w
+    low_w = network.flow_min_w.astype(np.float64)
+    high_w = network.flow_max_w.astype(np.float64)
     if network.security is None:
         return _solve(problem, rows, low_w, high_w)
     outages, factors = outage_factors(network)
@@ -64,7 +65,7 @@ def _solve(problem: Problem, rows: sp.csr_matrix, low_w: FloatArray, high_w: Flo
         [None, None, None, powers, None],
         [None, None, None, -powers, None],
         # flow**2 <= square is the cone |(square - 1, 2 flow)| <= square + 1.
-        [sp.kron(lossy, [[0], [0], [-2]]), sp.kron(squares, [[-1], [-1], [0]]), None, None, None],
+        [sp.kron(lossy, np.c_[[0, 0, -2]]), sp.kron(squares, np.c_[[-1, -1, 0]]), None, None, None],
     ]
     equal_w = np.concatenate([-steps.withdrawal_w, network.shift_flow_w, 0 * network.references])
     below_w = [limit_w[limit_w < UNLIMITED_W], np.zeros(limited.shape[0])]

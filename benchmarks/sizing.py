@@ -114,14 +114,14 @@ def by_cuts(network: Any, years: int, workers: int) -> None:
     wall_s = time.monotonic()
     with TemporaryDirectory() as folder, connected("local", workers) if workers > 1 else nullcontext():
         ray_s = time.monotonic() - wall_s
-        weather = {}
+        weather: dict[str, list[dict[str, object]]] = {}
         for year in range(years):
             shares, demand_mw = weather_of(network, year)
             tables = {
                 "available": shares * sizes_mw[shares.columns],
                 "demand": demand_mw.T.groupby(network.loads.bus).sum().T,
             }
-            weather[f"year {year:02}"] = entries = []
+            entries = weather.setdefault(f"year {year:02}", [])
             for element, table in tables.items():
                 file = Path(folder) / f"{element}-{year}.csv"
                 table.tz_localize("UTC").to_csv(file, index_label="time")

@@ -374,7 +374,7 @@ class _AngleProgram:
             rest_w = rest_w[3 * len(one) :]
         outages, losses, others = by_field(solved)
         # Tolls only steer the flows. Nobody bears them as a cost.
-        objective = solution.objective - self._arrays.cost[:buses] @ solution.columns[:buses]
+        objective = solution.objective - float(self._arrays.cost[:buses] @ solution.columns[:buses])
         return CentralSolution(
             accepted_w=power_w[buses : buses + steps.count],
             link_w=power_w[buses + steps.count : buses + steps.count + links],

@@ -426,7 +426,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
             np.array([*stated.values()])[:, is_shown], index[[*stated]], pd.Index(buses, name="bus")
         )
         voltages = voltages.reindex(index).dropna(axis="columns", how="all")
-    of_stages = {}
+    of_stages: dict[str, Any] = {}
     if sold := history.sold:
         of_stages = {
             name: frame(np.array([getattr(one, key) for one in sold]), resources) for name, key in _SOLD.items()
@@ -497,7 +497,7 @@ def _interval_frame(intervals: Sequence[MarketInterval], index: pd.Index) -> pd.
     return table if intervals and DISCOUNT in intervals[0].changes else table.drop(columns="discount_factor")
 
 
-def _zonal_frames(results: Sequence[ZonalResult], index: pd.Index, branches: Sequence[str]) -> dict[str, pd.DataFrame]:
+def _zonal_frames(results: Sequence[ZonalResult], index: pd.Index, branches: Sequence[str]) -> dict[str, Any]:
     zones = pd.Index(results[0].zones, name="zone")
     sides = pd.MultiIndex.from_product([("forward", "reverse"), branches], names=("direction", "line"))
     margins = pd.DataFrame(np.array([one.margins_mw[:, : len(branches)].ravel() for one in results]), index, sides)

@@ -57,7 +57,7 @@ class LossPasses:
         has_changed = False
         for period, (rows, flow_w) in enumerate(zip(self.losses, map(to_whole, flows_w), strict=True)):
             price = lmp[period] * PER_MWH
-            produced_w = to_whole(np.bincount(rows.zone, loss_w[period], len(rows)))
+            produced_w = to_whole(np.bincount(rows.zone, loss_w[period], len(rows)).astype(np.float64))
             missing_w = np.abs(rows.values(flow_w) - rows.limit_w - produced_w)
             violation_w = missing_w * (missing_w > self._rules.tolerance_w)
             solved = rows.solved(-to_whole(price @ rows.shares()), violation_w, produced_w)
@@ -110,7 +110,7 @@ class LossPasses:
         width = len(arrays.cost)
         side = np.concatenate(sides)
         injected = feeds[np.concatenate(balances)]
-        injected.resize(len(side), width)
+        injected = sp.csr_matrix((injected.data, injected.indices, injected.indptr), shape=(len(side), width))
         free_angles = np.full(len(side), np.inf)
         curved = ProgramArrays(
             np.concatenate([arrays.cost, *costs]),

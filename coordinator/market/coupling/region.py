@@ -497,7 +497,8 @@ class RegionAgent(OfferingRegion):
             for first, end in pairwise(weights.indptr)
         ]
         names = tuple(rows.names[line] for line in lines)
-        return RegionLimits(names, low_w[lines], high_w[lines], weights @ factors, weights @ fixed_w, gates)
+        row_factors = np.asarray(weights @ factors)
+        return RegionLimits(names, low_w[lines], high_w[lines], row_factors, np.asarray(weights @ fixed_w), gates)
 
     def submit(self) -> bytes:
         """Return the region's submission for the next round.

@@ -192,7 +192,7 @@ class DirectClearing:
             return None
         assert central.losses is not None, "the network has losses"
         solved = self.dispatch(site, width_w, price_per_mwh, fixed_w, np.zeros(len(site), np.bool_), central.losses)
-        link_w = np.append(central.link_w, central.losses.loss_w)
+        link_w = np.append(central.link_w, central.losses.loss_w).astype(np.float64)
         return solved and (solved[0]._replace(accepted_w=central.accepted_w, link_w=link_w), central.losses)
 
     def _within_limits(

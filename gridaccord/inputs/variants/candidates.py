@@ -20,7 +20,7 @@ from gridaccord_base.text import suggestion
 from topology.composites import circuits_named
 from topology.errors import GridError
 from topology.expansion import Candidate, Expansion
-from topology.grid import Case
+from topology.grid import Branch, Case
 
 KEY = "candidates"
 _SIZE_KEYS = {
@@ -175,10 +175,11 @@ def with_sizes(case: Case, entries: Mapping[int, CandidateEntry], sizes: Mapping
 def _candidate(case: Case, entry: CandidateEntry) -> Candidate:
     """Return the candidate with the size that it has in the case of a search. Raises GridError."""
     grid = case.grid
-    parts = (entry.id,)
+    parts: tuple[str, ...] = (entry.id,)
     existing_mw = 0.0
     if entry.kind == "line":
-        circuits = circuits_named(grid, entry.id) or [original_of(grid.branches, entry)]
+        circuits: Sequence[Branch | None] = circuits_named(grid, entry.id)
+        circuits = circuits or [original_of(grid.branches, entry)]
         lines = [line for line in circuits if line and line.in_service]
         existing_mw = fsum(line.ratings.normal_mw or 0.0 for line in lines)
     elif entry.kind == "link":

@@ -95,7 +95,7 @@ def clear_json(report: ClearReport, case: str) -> Json:
     return document
 
 
-def ac_records(report: ClearReport, table: str) -> list[Json]:
+def ac_records(report: ClearReport, table: str) -> list[Record]:
     """Return the rows of a table of the AC check as dictionaries by column."""
     return [dict(zip(check.COLUMNS[table], row, strict=True)) for row in report.ac_rows[table]]
 

@@ -73,7 +73,7 @@ class Variables:
         self.money = np.where(self.cost == 0, _OF_FREE_SIZE * usual_cost, np.abs(self.cost))
         """Distances count in money. A switch counts as much as its line at the largest size."""
         self.money[len(candidates) :] = self.money[optional] * np.maximum(self.high[optional], 1)
-        rows = []
+        rows: list[FloatArray] = []
         for limit in expansion.limits:
             weights = np.append([limit.weights.get(candidate.id, 0.0) for candidate in candidates], zeros)
             rows += (np.append(weights, limit.highest), -np.append(weights, limit.lowest))

@@ -128,7 +128,7 @@ def sizing_of(
         total_cost=last.cost,
         gap=last.gap,
         lower_bound=last.lower_bound,
-        operating_cost=float(years["weight"] @ years["operating_cost"]),
+        operating_cost=float((years["weight"] * years["operating_cost"]).sum()),
         investment_cost=float(table["cost"].sum()),
         candidates=table,
         years=years,
@@ -160,7 +160,7 @@ def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame, h
     if lines := facts[0].meshed_lines:
         problem = "[line keeps its|lines keep their] reactance at any size, although more circuits would lower it"
         yield codes.FIXED_REACTANCE.counted(problem, lines)
-    if (shed_mwh := float(years["weight"] @ years["shed_mwh"])) >= _LEAST_MWH:
+    if (shed_mwh := float((years["weight"] * years["shed_mwh"]).sum())) >= _LEAST_MWH:
         problem = f"the sizes leave {shed_mwh:,.2f} MWh of demand unserved, at the value of lost load"
         yield codes.SIZES_SHED_DEMAND(problem, remedy=codes.SIZES_SHED_DEMAND.remedy)
     lengths_h = [year.hours for year in facts]

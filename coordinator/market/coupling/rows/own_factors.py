@@ -60,7 +60,9 @@ class OwnFactors:
         if rows is self.rows:
             return
         network, before = self._region.network, self.rows.gates[: self.rows.lasting]
-        self.values, self._line, self._sent = (kept[: len(before)] for kept in (self.values, self._line, self._sent))
+        self.values = self.values[: len(before)]
+        self._line = self._line[: len(before)]
+        self._sent = self._sent[: len(before)]
         if new := rows.gates[len(before) :]:
             factors, me = self._through_boundary(new), self._region.index
             lines = integers(self._line_position[one.branch] if one.owner == me and one.is_line else -1 for one in new)
