@@ -4,7 +4,7 @@
     python -m benchmarks.seasonal NETWORK.nc ... [--fixed --step 3]
 
 The networks have reservoirs, batteries and hydrogen caverns of a country's size.
-With `--fixed`, an hourly file keeps its existing capacities, and gets the means of `--step` hours.
+With `--fixed`, a file keeps its existing capacities, and gets the means of `--step` hours.
 Both programs read the same file, with one thread, and their CPU time includes reading. Each runs in a fork of this
 process, after a tiny network that causes all imports. PyPSA runs by its defaults, and with `io_api="direct"`.
 The growth compares the study with that of a file that has only the first tenth of the hours.
@@ -178,7 +178,7 @@ def _in_fork(solve: Callable[[Path], Solved], file: Path, folder: Path) -> Solve
 def _write_fixed(file: Path, step_h: int, target: Path) -> None:
     network: Any = pypsa.Network(file)
     series = [(kind.dynamic, name, frame) for kind in network.components for name, frame in kind.dynamic.items()]
-    network.set_snapshots(network.snapshots[::step_h])
+    network.set_snapshots(network.snapshots.floor(f"{step_h}h").unique())
     network.snapshot_weightings.loc[:, :] = step_h
     for frames, name, hourly in series:
         if hourly.size:

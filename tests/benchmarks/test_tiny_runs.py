@@ -63,6 +63,7 @@ FORKED_RUNS = (
     Run("contingencies --cases 14_ieee", "PASS  both find the same overloads", "CPU time"),
     Run("contingencies --secured --cases 39_epri", "PASS  each of its overloads is listed"),
     Run("seasonal --days 14 --step 12 --buses 3", "the cost differs by .*: met", "times"),
+    Run("seasonal {pypsa_network} --fixed --step 12", "the cost differs by .*: met", "times"),
     Run("security --cases 14_ieee,30_ieee,57_ieee", "PASS  the cost is within 1e-6 of the central program"),
     Run("benefit --cases 1", "within the stated error in 1 of 1 cases: met"),
     Run("sweep_memory --hours 3 --short-hours 2", "PASS  memory grows"),
