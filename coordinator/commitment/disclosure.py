@@ -30,7 +30,8 @@ from coordinator.commitment.reserves import Requirement, Reserves
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
 from coordinator.market.offers import Offer
-from topology.arrays import FloatArray
+from gridaccord_base.grouping import grouped
+from topology.arrays import FloatArray, IntArray
 
 FACTOR_ONE = 1 << 30
 _Asset = TypeVar("_Asset", Unit, Store)
@@ -120,10 +121,11 @@ class Disclosure(Record):
     `worths` has an entry for each store, or none if what is left in them has no value. `reserves` is there if the
     day is to get prices. Its holders are numbered: the units, the stores, and then the sites, with all their steps.
     `anchors` has the site of some stores, and the price that each expects in each interval of the day.
+    `rehearsed` has the sites that share a bus, and their power in each interval when the marginal losses were taken.
     """
 
     MAGIC = b"disclosure"
-    ADDED = 5
+    ADDED = 6
     region: str
     assets: Assets
     site_count: Uint32
@@ -135,17 +137,25 @@ class Disclosure(Record):
     reserves: Reserves | None = None
     infeeds: tuple[Infeed, ...] = ()
     anchors: tuple[tuple[Uint32, tuple[Int64, ...]], ...] = ()
+    rehearsed: tuple[tuple[tuple[Uint32, ...], tuple[Int64, ...]], ...] = ()
 
     @property
     def spans(self) -> tuple[Disclosure | Ahead, ...]:
         """The day, and then its look-ahead, if any."""
         return (self, self.ahead) if self.ahead else (self,)
 
+    @property
+    def has_unplanned_holders(self) -> bool:
+        """True if a resource without a plan may hold reserve. Such holders are numbered after the units and stores."""
+        planned = {*map(str, range(len(self.sites)))}
+        return self.reserves is not None and any(holder.name not in planned for holder in self.reserves.holders)
+
     def check(self) -> None:
         periods = [period for span in self.spans for period in span.periods]
         sites = [*self.sites, *(step[0] for period in periods for step in period.steps)]
         sites += [site for infeed in self.infeeds for site in (*dict(infeed.sites), *infeed.responders)]
         sites += [site for site, _ in self.anchors]
+        sites += [site for at_bus, _ in self.rehearsed for site in at_bus]
         if not (
             len(self.sites) == len(self.assets.units) + len(self.assets.stores)
             and len({(one.assets.duration_s, len(one.assets.units), len(one.assets.stores)) for one in self.spans}) == 1
@@ -154,7 +164,7 @@ class Disclosure(Record):
                 not self.ahead or all(len(one.required_w) == self.ahead.assets.count for one in self.ahead.requirements)
             )
             and all(len(infeed.fixed_w) == len(periods) for infeed in self.infeeds)
-            and all(len(prices) == self.assets.count for _, prices in self.anchors)
+            and all(len(series) == self.assets.count for _, series in (*self.anchors, *self.rehearsed))
             and len(self.worths) in (0, len(self.assets.stores))
             and all(width_wh > 0 for worth in self.worths for width_wh, _ in worth.steps)
             and all(site < self.site_count for site in sites)
@@ -270,10 +280,11 @@ class PrivateRows:
 
 
 class GridState(NamedTuple):
-    """A region's grid in an interval: the position of its rows, and the loss at each bus."""
+    """A region's grid in an interval: the position of its rows, the loss at each bus, and any rehearsed injections."""
 
     network: int
     loss_w: FloatArray
+    site_w: IntArray | None = None
 
 
 LOSS_DOUBT = 0.05
@@ -313,7 +324,25 @@ def disclosure_of(day: RegionDay, networks: Sequence[PrivateRows], states: Seque
         day.reserves and _numbered(day.reserves, [*names, *(holder for _, holder in alias)]),
         tuple(_infeeds(day, [site for site, _ in alias])) if day.infeeds else (),
         tuple(sorted((alias[bus, ""], prices) for bus, prices in day.anchors)),
+        () if states[0].site_w is None else _rehearsed(day, alias, networks, states),
     )
+
+
+def _rehearsed(
+    day: RegionDay, alias: Mapping[tuple[str, str], int], networks: Sequence[PrivateRows], states: Sequence[GridState]
+) -> tuple[tuple[tuple[int, ...], tuple[int, ...]], ...]:
+    """Return the sites of each bus, and their rehearsed power. Offers count from their least power."""
+    sites_at = grouped((bus, site) for (bus, _), site in alias.items())
+    powers_w: dict[str, list[int]] = {bus: [] for bus in sites_at}
+    for offers, state in zip(day.offers, states, strict=False):
+        assert state.site_w is not None, "all intervals of a day are rehearsed together"
+        position = networks[state.network].site_position
+        fixed_w = Counter[str]()
+        for offer in offers:
+            fixed_w[offer.bus] += offer.fixed_w
+        for bus, power_w in powers_w.items():
+            power_w.append(state.site_w.item(position[bus]) - fixed_w[bus] if bus in position else 0)
+    return tuple((tuple(sites), tuple(powers_w[bus])) for bus, sites in sites_at.items())
 
 
 def _infeeds(day: RegionDay, sites: Sequence[str]) -> Iterator[Infeed]:

@@ -26,9 +26,9 @@ from coordinator.commitment.pricing.refinement import (
     refine_plans,
     with_focus,
 )
-from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
+from coordinator.commitment.pricing.result import LossFlow, Position, Priced, with_positions
 from coordinator.commitment.pricing.sharing import Sharing, planned_uplift_micro
-from coordinator.commitment.pricing.sold_losses import sold_losses
+from coordinator.commitment.pricing.sold_losses import loss_price_error_per_mwh, sold_losses
 from coordinator.commitment.pricing.step import Grid, bids_of, price_day
 from coordinator.commitment.programs.day_program import LIMIT_DOUBT, is_in_doubt
 from coordinator.commitment.programs.feasibility import check_possible, is_possible
@@ -82,6 +82,8 @@ class Planned(NamedTuple):
     sharing: Sharing | None = None
     for_market: Turn | None = None
     """With losses, the last turn with the cost and bound that hold for the market. `turn` judges the search."""
+    loss_price_error_per_mwh: float = 0.0
+    """How far the marginal losses in day-ahead prices miss those of the positions, on one of the region's lines."""
 
     @property
     def misses(self) -> bool:
@@ -130,18 +132,26 @@ def region_stage(
     turn = yield from _turns(day, order, disclosures, None, rules, say, is_plain, checks)
     # Other losses need another bound. In one process, only the last one matters, unless it must keep a gap.
     defers_bound = checks.are_shared and day.effort.gap is None and checks.run(is_in_doubt, disclosures)
+    follows_losses = rules.curves_losses and prices_losses and not is_plain and known.has_losses
     focus_w: Focus | None = None
     for _ in range(MOST_REHEARSALS - 1):
         if refines and day.reserves is None:
             turn, focus_w = yield PlanRefinement(day, (known.networks, known.states), turn)
         plan = own_plan(day, turn)
+        awards: Sequence[Position] = ()
+        if follows_losses and any(region.has_unplanned_holders for region in disclosures):
+            # The plan does not say which bids hold reserve, but their awards change the flows, and so the losses.
+            grid = known.with_marginal_losses(order, with_dispatch=True)
+            with_losses = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
+            sold, _ = yield from price_day(day, order[0], with_losses, turn.plans, grid, rules, checks)
+            awards = sold.positions
         if has_feeders and day.reserves is not None:
             # Positions may differ from the plan, and a tangent is true only near what has been rehearsed.
             sold, _ = yield from price_day(
                 day, order[0], disclosures, turn.plans, (known.networks, known.states), rules, checks
             )
             plan = with_positions(plan, sold.positions)
-        known.learn((yield rehearsal(with_focus(day, focus_w, rules), plan)))
+        known.learn((yield rehearsal(with_focus(day, focus_w, rules), plan, awards)))
         has_new_tangents = has_feeders and known.feeders.receive(
             (yield known.feeders.message(day.horizon)), day.horizon
         )
@@ -165,9 +175,18 @@ def region_stage(
         if turn.missing_w > before.missing_w or is_dearer or has_lost_gap:
             turn = yield from _turns(day, order, disclosures, turn, rules, say, is_plain, checks)
     has_loss_margins = not is_plain and checks.run(is_in_doubt, disclosures)
+
+    def turn_for_market(day: RegionDay, turn: Turn) -> Generator[bytes, Any, Turn]:
+        """Other units would have other losses. Tangents lie below the true losses, so a bound with them holds."""
+        of_market = disclosures
+        if follows_losses:
+            messages = yield disclose(day, *known.with_marginal_losses(order))
+            of_market = checks.run(read_disclosures, messages, day.region, rules)
+        return checks.run(without_loss_margins, turn, of_market, rules, day.effort)
+
     for_market = None
     if has_loss_margins and not refines:
-        for_market = checks.run(without_loss_margins, turn, disclosures, rules, day.effort)
+        for_market = yield from turn_for_market(day, turn)
     if defers_bound and turn.bound_micro is None:
         is_small = checks.run(effort_for, disclosures, day.effort).gap is not None
         if for_market and not is_small and not misses_gap(for_market, day.effort._replace(gap=LARGE_GAP)):
@@ -179,7 +198,9 @@ def region_stage(
         grids[day.region] = known.networks, known.states
     leader = order[0]
     has_loss_rows = day.reserves is not None and prices_losses and known.has_losses
-    grid = known.with_marginal_losses(order) if has_loss_rows else (known.networks, known.states)
+    grid = known.networks, known.states
+    if has_loss_rows:
+        grid = known.with_marginal_losses(order, with_dispatch=follows_losses)
     if refines:
         if day.reserves is not None:
             focus_w = yield Refinement(day, grid, turn.plans[sorted(order).index(day.region)])
@@ -194,7 +215,7 @@ def region_stage(
         again = checks.run(Turn.decode, heard[leader])
         turn = replace(turn, cost_micro=again.cost_micro, bound_micro=again.bound_micro)
         if has_loss_margins:
-            for_market = checks.run(without_loss_margins, turn, disclosures, rules, day.effort)
+            for_market = yield from turn_for_market(day, turn)
     planned = planned._replace(for_market=for_market)
     if day.reserves is None:
         return planned._replace(turn=turn, sharing=checks.run(_sharing_without_prices, disclosures, turn.plans))
@@ -215,6 +236,8 @@ def region_stage(
         priced = yield from with_borders(priced, known, leader, checks, may_store=day.may_store_borders)
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     losses = sold_losses(priced, known.latest) if has_loss_rows else None
+    if losses and follows_losses:
+        planned = planned._replace(loss_price_error_per_mwh=loss_price_error_per_mwh(priced, losses, known.latest))
     sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses)
     plan = with_positions(planned.plan, priced.positions)
     return planned._replace(plan=plan, turn=turn, priced=priced, sharing=sharing)

@@ -44,7 +44,7 @@ _LARGEST_TOLL = MOST_TOLL_PER_PRICE // 2
 _DAMPED_PASSES = 5
 _LEAST_DAMPING = PER_MWH // 100
 """Free power can alternate between equal paths. After some passes, each move therefore costs losses at this price."""
-_NOTABLE_ERROR_PER_MWH = 0.01
+NOTABLE_ERROR_PER_MWH = 0.01
 _PASSES_WITHOUT_CURVATURE = 2
 _LEAST_SHRINKING = 32
 """Without curvature, the cost of a pass's move must fall by this factor from pass to pass."""
@@ -70,7 +70,7 @@ class LossError(NamedTuple):
     @property
     def misses_prices(self) -> bool:
         """True if an LMP may be off by more than a cent or two per MWh."""
-        return self.price_per_mwh > _NOTABLE_ERROR_PER_MWH
+        return self.price_per_mwh > NOTABLE_ERROR_PER_MWH
 
     def allows_other_optima(self, site: IntArray, margin_per_mwh: FloatArray, links: int, traded_w: float) -> bool:
         """Return whether a distant dispatch may be cheaper, given the site of each step and its price less its LMP.
@@ -243,6 +243,9 @@ def loss_error(losses: Losses, flow_w: IntArray, lmp: FloatArray, rules: MarketR
     By weak duality, the true optimum is below the linear one by at most two terms. One is the worth of the losses that
     are missing or misplaced. The other is what each line could gain by another flow: error**2 / (2 * curvature).
     """
+    # A negative resistance is part of an equivalent whose losses are convex as a whole. Idle lines count too.
+    bending = np.bincount(losses.ends.line, lmp[losses.ends.bus] * _resistance_per_w(losses).clip(min=0))
+    concavity = -bending.clip(max=0).sum()
     # A zone without a row has negligible losses, or belongs to a region that takes no part.
     lmp = lmp * (losses.passes > 0)[losses.zone]
     price = lmp[losses.ends.bus]
@@ -254,8 +257,6 @@ def loss_error(losses: Losses, flow_w: IntArray, lmp: FloatArray, rules: MarketR
     move_w = np.minimum(np.divide(error, 2 * curvature, out=np.full(lines, np.inf), where=curvature > 0), farthest_w)
     missing = np.abs(np.bincount(losses.zone, lmp * (losses.true_at_buses_w(flow_w) - losses.bus_w))).sum()
     notable = np.bincount(losses.ends.line, _beyond_rounding(losses, flow_w, price, rules), lines)[losses.ends.line]
-    # A negative resistance is part of an equivalent whose losses are convex as a whole.
-    concavity = -np.bincount(losses.ends.line, price * _resistance_per_w(losses).clip(min=0), lines).clip(max=0).sum()
     return LossError(
         cost_per_h=float(missing + error @ move_w) / (PER_MWH * MICRO),
         price_per_mwh=float(notable.max(initial=0)) / PER_MWH,

@@ -158,6 +158,13 @@ PLAN_NOT_SETTLED = Code(
     "check the day's dispatch for overloads and shed demand, which a better plan might avoid",
     MARKET,
 )
+DAY_AHEAD_LOSS_PRICE = Code(
+    "day-ahead-loss-price",
+    Kind.INEXACT_RESULT,
+    "stores or ramps move day-ahead positions away from the rehearsed flows, at which the marginal losses were taken",
+    "allow for this error in day-ahead prices; for stores, compare with a study without `day_ahead` and `commitment`",
+    MARKET,
+)
 STORE_OUTSIDE_PLAN = Code(
     "store-outside-plan",
     Kind.INEXACT_RESULT,

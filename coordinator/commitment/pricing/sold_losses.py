@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from math import ldexp
 
 import numpy as np
 from scipy import sparse
 from scipy.sparse.linalg import spsolve
 
+from coordinator.commitment.model import MILLION
 from coordinator.commitment.pricing.borders import sold_injection_w, sold_loss_w
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.sharing import SoldLosses
 from coordinator.commitment.rehearsal import Rehearsed
 from topology.arrays import FloatArray
-from topology.dc import component_labels
+from topology.dc import RESISTANCE_BITS, component_labels
 
 
 def sold_losses(priced: Priced, intervals: Sequence[Rehearsed]) -> SoldLosses:
@@ -43,6 +45,30 @@ def sold_losses(priced: Priced, intervals: Sequence[Rehearsed]) -> SoldLosses:
         tuple((line, tuple(flow_w)) for line, flow_w in flows_w.items()),
         tuple((bus, tuple(loss_w)) for bus, loss_w in losses_w.items()),
     )
+
+
+def loss_price_error_per_mwh(priced: Priced, sold: SoldLosses, intervals: Sequence[Rehearsed]) -> float:
+    """Return the largest error in the marginal cost of a line's losses: 2 * price * resistance * change of the flow.
+
+    Feeders do not count, because their losses follow their voltages.
+    """
+    flows_w = dict(sold.flows_w)
+    errors = [0.0]
+    for number, (cleared, rehearsed) in enumerate(zip(priced.terms.intervals, intervals, strict=False)):
+        losses = rehearsed.losses
+        assert losses is not None, "all intervals of a day have losses, or none"
+        network = rehearsed.grid.network
+        rows = zip(priced.terms.networks[cleared.network].rows, cleared.row_prices, strict=True)
+        price_of = {row.name: price / MILLION for row, price in rows}
+        names = rehearsed.own_loss_rows
+        lines = (*network.branch_ids, *rehearsed.public.interconnection.tie_ids)
+        counted = flows_w.keys() - {line for feeder in network.feeders for line in feeder.branch_ids}
+        for end in np.flatnonzero(np.isin(losses.zone_of_end, rehearsed.own_zones)).tolist():
+            if (line := lines[losses.ends.line[end]]) in counted:
+                moved_w = flows_w[line][number] - losses.near_w.item(end)
+                resistance = ldexp(losses.ends.resistance.item(end), -RESISTANCE_BITS)
+                errors.append(abs(2 * price_of[names[losses.zone_of_end[end]]] * resistance * moved_w))
+    return max(errors)
 
 
 def _own_flows_w(rehearsed: Rehearsed, bus_w: FloatArray, tie_flows_w: Mapping[str, int]) -> dict[str, int]:

@@ -36,7 +36,8 @@ _PASSES_MAX = 1000
 class Region(NamedTuple):
     """What all know of a region. `planned` has the plan's powers as positions, and zeros for the bids.
 
-    `water_values` has what a MWh is worth in some stores as the day ends, by name. `anchors` are as disclosed.
+    `water_values` has what a MWh is worth in some stores as the day ends, by name. `anchors` and `rehearsed`
+    are as disclosed.
     """
 
     assets: Assets
@@ -45,6 +46,7 @@ class Region(NamedTuple):
     planned: tuple[Position, ...]
     water_values: tuple[tuple[str, int], ...] = ()
     anchors: tuple[tuple[str, tuple[int, ...]], ...] = ()
+    rehearsed: tuple[tuple[tuple[str, ...], tuple[int, ...]], ...] = ()
 
 
 class _Placed(NamedTuple):
@@ -183,10 +185,15 @@ class Market:
             for column, sign in (*times(-1, placed.expression(solar)), *placed.expression(spill)):
                 program.add_cost(column, sign * _KEEPING_PER_MWH)
         for choice, planned_w in zip(placed.block.choices, placed.block.position.power_w, strict=True):
-            self._releases.append(program.column(0, 0))
-            away = [(program.column(0, np.inf, _TIE_PER_MWH), sign) for sign in (1.0, -1.0)]
-            planned_mw = planned_w / MILLION
-            program.row([*placed.expression(choice.power), *away, (self._releases[-1], 1)], planned_mw, planned_mw)
+            self._prefer(placed.expression(choice.power), planned_w)
+
+    def _prefer(self, power: Expression, preferred_w: int) -> None:
+        """Break ties towards this power. The preference is released before prices are chosen."""
+        program = self.program
+        self._releases.append(program.column(0, 0))
+        away = [(program.column(0, np.inf, _TIE_PER_MWH), sign) for sign in (1.0, -1.0)]
+        preferred_mw = preferred_w / MILLION
+        program.row([*power, *away, (self._releases[-1], 1)], preferred_mw, preferred_mw)
 
     def _add_interval(self, number: int) -> _Shared:
         program, place = self.program, self._terms.intervals[number].network
@@ -258,6 +265,9 @@ class Market:
             terms[site].append((self._anchors[-1], -1))
         for site in sites:
             self.program.row(terms[site], fixed_w[site] / MILLION, fixed_w[site] / MILLION)
+        # Marginal losses make distant offers tie with near ones, but only at the flows for which they were taken.
+        for at_bus, power_w in region.rehearsed:
+            self._prefer([(feeds[site], 1) for site in at_bus], power_w[number])
         return list(feeds.values())
 
     def _stop_waste(self) -> bool:

@@ -196,6 +196,7 @@ def _region(disclosure: Disclosure, plan: Plan) -> Region:
             for place, (site, (power_w, unused)) in placed
         ),
         anchors=tuple((str(site), prices) for site, prices in disclosure.anchors),
+        rehearsed=tuple((tuple(map(str, at_bus)), power_w) for at_bus, power_w in disclosure.rehearsed),
     )
 
 

@@ -8,9 +8,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.commitment.bands import Band, within
 from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Plan, Unit
+from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.storage import power_range_w
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits
@@ -35,7 +37,10 @@ class Rehearsal(NamedTuple):
 
 @dataclass(frozen=True)
 class Rehearsed:
-    """What a region knows after the coupling of an interval. `loss_w` has an entry for each of its buses."""
+    """What a region knows after the coupling of an interval. `loss_w` has an entry for each of its buses.
+
+    `site_w` is the net injection of the accepted offers at each site.
+    """
 
     grid: RegionGrid
     public: PublicNetwork
@@ -44,12 +49,14 @@ class Rehearsed:
     loss_rows: RegionLimits | None = None
     losses: Losses | None = None
     voltages: Voltages | None = None
+    site_w: IntArray | None = None
 
     @staticmethod
     def of(grid: RegionGrid, public: PublicNetwork, agent: RegionAgent, clearing: Clearing) -> Rehearsed:
         loss_rows = None if clearing.losses is None else agent.limits(of_losses=True)
         loss_w = clearing.loss_w.astype(np.float64)
-        return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, clearing.losses, clearing.voltages)
+        site_w = agent.injection_w(clearing.accepted_w)
+        return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, clearing.losses, clearing.voltages, site_w)
 
     def part_of(self, member: RegionGrid) -> Rehearsed:
         """Return the part of one of the joined regions. The first of them counts all phase shifters."""
@@ -100,10 +107,10 @@ def planned_outputs(day: RegionDay, plan: Plan) -> dict[str, list[Output]]:
     return found | {store.name: [*map(Output, power_w)] for store, power_w in stores}
 
 
-def rehearsal(day: RegionDay, plan: Plan | None) -> Rehearsal:
-    """Return a region's offers under a plan.
+def rehearsal(day: RegionDay, plan: Plan | None, positions: Sequence[Position] = ()) -> Rehearsal:
+    """Return a region's offers under a plan. Other resources keep room for the awards in their `positions`.
 
-    Without one, units may run below their minimum, stores are idle, and the look-ahead is rehearsed too.
+    Without a plan, units may run below their minimum, stores are idle, and the look-ahead is rehearsed too.
     """
     if plan is None:
         outputs = {
@@ -111,11 +118,21 @@ def rehearsal(day: RegionDay, plan: Plan | None) -> Rehearsal:
         }
     else:
         outputs = planned_outputs(day, plan)
+    holders = {sold.name: sold for sold in positions if any(sold.up_w) or any(sold.down_w)}
     offers = [
-        [*others, *(own[number].offer(name, day.site_of[name]) for name, own in outputs.items())]
+        [
+            *(_holding(offer, holders[offer.id], number) if offer.id in holders else offer for offer in others),
+            *(own[number].offer(name, day.site_of[name]) for name, own in outputs.items()),
+        ]
         for number, others in enumerate(day.offers)
     ]
     return Rehearsal([*offers, *(rehearsal(day.ahead, None).offers if day.ahead and plan is None else ())])
+
+
+def _holding(offer: Offer, sold: Position, number: int) -> Offer:
+    output = Output.of(offer)
+    low_w = min(output.min_w + sold.down_w[number], output.max_w)
+    return within(output, Band(low_w, max(output.max_w - sold.up_w[number], low_w))).offer(offer.id, offer.bus)
 
 
 def extreme_rehearsal(day: RegionDay, stores: Container[str], price: int) -> Rehearsal:
@@ -148,11 +165,11 @@ def _relaxed(unit: Unit, number: int) -> Output:
 
 def step_table(offers: Sequence[Offer], grid: RegionGrid, rules: MarketRules) -> StepTable:
     """Return the steps of a rehearsal. Prices beyond the floor or the cap count as these."""
-    within = [
+    capped = [
         Offer(one.id, one.bus, one.fixed_w, tuple(Step(width, rules.capped(price)) for width, price in one.steps))
         for one in offers
     ]
-    return tabulate(build_book(within, {}, site_position(grid), rules), rules).steps
+    return tabulate(build_book(capped, {}, site_position(grid), rules), rules).steps
 
 
 def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal]) -> list[list[Rehearsed]]:

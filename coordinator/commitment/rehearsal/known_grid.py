@@ -85,13 +85,18 @@ class KnownGrid:
     def has_losses(self) -> bool:
         return any(rehearsed.losses is not None for rehearsed in self.latest)
 
-    def with_marginal_losses(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:
-        """Return networks and states in which the losses of these regions follow the flows, as last rehearsed."""
+    def with_marginal_losses(
+        self, regions: Sequence[str], *, with_dispatch: bool = False
+    ) -> tuple[list[PrivateRows], list[GridState]]:
+        """Return networks and states in which the losses of these regions follow the flows, as last rehearsed.
+
+        `with_dispatch`, the states also have the injections of that rehearsal.
+        """
         networks = self.networks
         states = list(self.states)
         for number, rehearsed in enumerate(self.latest):
             networks.append(_with_loss_rows(networks[states[number].network], rehearsed, regions))
-            states[number] = GridState(len(networks) - 1, rehearsed.loss_w)
+            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, rehearsed.site_w if with_dispatch else None)
         return networks, states
 
     def loss_flows_w(self) -> dict[tuple[str, str], list[int]]:

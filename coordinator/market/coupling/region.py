@@ -226,6 +226,10 @@ class OfferingRegion:
         state = self._current
         return int(np.count_nonzero(state.steps.kind[state.order] == StepKind.OFFER))
 
+    def injection_w(self, accepted_w: IntArray) -> IntArray:
+        """Return the net injection of the committed offers at each site, if these quantities are accepted."""
+        return self._current.steps.injection_w(accepted_w)
+
     def _opened_steps(self, chosen: IntArray, base_w: IntArray, loading_w: FloatArray) -> pb.IntervalSubmission:
         """Return a submission without factors. It proves the `chosen` steps, which are in the order of their leaves."""
         state = self._current

@@ -39,7 +39,7 @@ from gridaccord.operation.planning.trade import expected_trades
 from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
-from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning, given_stores_warning
+from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning, given_stores_warning, loss_price_warning
 from gridaccord.scenario.day_ahead.reserves import counted_for, shortfall
 from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
@@ -382,6 +382,8 @@ class DayInPlanning:
             yield given_stores_warning(stores)
         if not outcome.planned.is_settled:
             yield PLAN_NOT_SETTLED("limits or losses still changed in the last rehearsal", [self._region])
+        if mispriced := loss_price_warning([outcome.planned]):
+            yield mispriced
         if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):
             problem = "the plan has no reserve, because the regions that took part cannot hold it"
             yield codes.PLAN_WITHOUT_RESERVE(problem, [self._region])

@@ -29,13 +29,14 @@ from coordinator.commitment.pricing.ramps import Anchor, ramp_anchors
 from coordinator.commitment.pricing.refinement import with_focus, with_true_cost
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
-from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
+from coordinator.commitment.stage import MOST_REHEARSALS, Planned, Say, Stage, plan_day, quiet
 from coordinator.commitment.turn import headed
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, SidePayment
 from coordinator.day_ahead.uplift import day_lines
 from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.curved_losses import NOTABLE_ERROR_PER_MWH
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario import codes
@@ -114,6 +115,14 @@ def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) ->
         return None
     remedy = "give `plan_gap` and enough `plan_nodes`" if day.effort.gap is None else "raise `plan_nodes` or `plan_gap`"
     return codes.PLAN_GAP(f"the plan has a gap of {gap:.2%}, and misses that of {100 * wanted:g}%", remedy=remedy)
+
+
+def loss_price_warning(planned: Iterable[Planned]) -> Diagnostic | None:
+    """Return a warning if the day-ahead prices of these regions miss the marginal losses of the positions."""
+    error_per_mwh = max(region.loss_price_error_per_mwh for region in planned)
+    if error_per_mwh <= NOTABLE_ERROR_PER_MWH:
+        return None
+    return codes.DAY_AHEAD_LOSS_PRICE(f"day-ahead prices miss a line's marginal losses by {error_per_mwh:.2f} per MWh")
 
 
 def given_stores_warning(stores: Sequence[str]) -> Diagnostic:
@@ -358,6 +367,9 @@ def plan_warnings(planned: Sequence[PlannedDay], priced_ramps_s: Container[int] 
     if unsettled := [day for day in planned if not next(iter(day.stage.planned.values())).is_settled]:
         problem = f"limits or losses still changed after {MOST_REHEARSALS} rehearsals"
         yield line(unsettled, codes.PLAN_NOT_SETTLED(problem))
+    mispriced = [(day, warning) for day in planned if (warning := loss_price_warning(day.stage.planned.values()))]
+    if mispriced:
+        yield line([day for day, _ in mispriced], mispriced[0][1])
     if (wide := [day for day in planned if day.missed_gap]) and (first_gap := wide[0].missed_gap):
         yield line(wide, first_gap)
     if stores := next((day.given_stores for day in planned if day.given_stores and any(day.units)), ()):

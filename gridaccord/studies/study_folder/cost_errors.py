@@ -133,9 +133,10 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
     """Return the setting that narrows an error."""
     if source == "plans":
         gap = settings.get("plan_gap")
+        of_losses = "; a part remains, because plans choose units for fixed losses" if settings.get("losses") else ""
         if gap is None:
-            return "set `plan_gap: 0.0001`, and raise `plan_nodes`"
-        return "lower `plan_gap`, and raise `plan_nodes`" if gap else "raise `plan_nodes`"
+            return f"set `plan_gap: 0.0001`, and raise `plan_nodes`{of_losses}"
+        return ("lower `plan_gap`, and raise `plan_nodes`" if gap else "raise `plan_nodes`") + of_losses
     if source == "pickup":
         return "give fewer units a `pickup_share`"
     if source in ("feeders", "losses"):

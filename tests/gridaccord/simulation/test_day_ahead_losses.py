@@ -1,10 +1,12 @@
 """Day-ahead prices include marginal losses, so loads pay for what the lines lose."""
 
+import pandas as pd
 import pytest
 
 import gridaccord as ga
 from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas
+from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 
@@ -36,6 +38,47 @@ def test_a_dearer_unit_sells_ahead_if_it_saves_losses():
     result = far_coal(COAL | {"gas": ("south", 0, 120, 30.5)}).simulate()
     assert result.positions["gas"].tolist() == pytest.approx([120] * 3)
     assert result.totals["loss_refund"] > 0
+
+
+def close_offers(demand_mw, gas_min_mw=0, **frames):
+    """Coal costs 30 afar and gas 31 nearby. The line loses k * flow**2 with k = 0.0002 per MW."""
+    units = COAL | {"gas": ("south", gas_min_mw, 200, 31)}
+    return two_areas(units, {"demand:south": demand_mw}, **frames)
+
+
+def codes_of(result):
+    return {diagnostic.code for diagnostic in result.diagnostics}
+
+
+def test_close_offers_share_the_positions():
+    """30 (1 + k f) = 31 (1 - k f), so the line carries 81.97 MW, and each end withdraws 0.67 MW."""
+    result = lossy(close_offers([200, 150, 200])).simulate()
+    assert result.positions["coal"].tolist() == pytest.approx([82.64] * 3, abs=0.1)
+    assert result.positions["gas"].tolist() == pytest.approx([118.70, 68.70, 118.70], abs=0.1)
+    assert "day-ahead-loss-price" not in codes_of(result)
+
+
+def test_prices_have_the_losses_of_the_flows_that_awards_cause():
+    """Gas holds 150 of its 200 MW, so the line carries f = 150 + k f**2 / 2 = 152.32 MW."""
+    reserves = {"commitment/reserves": pd.DataFrame({"required_mw": 150, "area": "south"}, ["up"])}
+    result = lossy(close_offers([200] * 2, **reserves)).simulate()
+    south = 30 * (1 + 0.0002 * 152.32) / (1 - 0.0002 * 152.32)
+    assert result.day_ahead_prices["south"].tolist() == pytest.approx([south] * 2, abs=0.01)
+    assert result.reserve_prices["up"].tolist() == pytest.approx([south - 31] * 2, abs=0.01)
+
+
+def test_a_store_that_leaves_the_rehearsed_flows_is_reported():
+    """The plan has fixed losses, so it leaves the store idle. Marginal losses then make the store level the flow."""
+    store = {"bus": "south", "max_mwh": 200, "charge_mw": 100, "discharge_mw": 100, "initial_mwh": 0}
+    store |= {"charge_efficiency": 0.99, "discharge_efficiency": 1}
+    frames = two_areas(COAL, {"demand:south": [50, 250]}, stores=pd.DataFrame(store, index=["lake"]))
+    assert "marginal losses" in raised("day-ahead-loss-price", lossy(frames).simulate().diagnostics)
+
+
+def test_the_error_of_a_plan_covers_a_unit_that_would_save_losses():
+    """With gas at its minimum of 100 MW, coal would make 102.04 MW, and an hour would cost 6,161.2."""
+    result = lossy(close_offers([200] * 2, gas_min_mw=100), day_ahead=False, commitment=True).simulate()
+    assert result.totals["total_cost"] - result.cost_errors["plans"] <= 2 * 6161.2
 
 
 def test_marginal_losses_collect_twice_the_cost_of_the_losses():

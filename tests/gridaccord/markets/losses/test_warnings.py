@@ -51,6 +51,13 @@ def test_rivals_at_negative_prices_allow_several_optima(tmp_path):
     assert not raised("local-loss-optimum", study.diagnostics).kind.casts_doubt
 
 
+def test_an_idle_line_can_hide_a_cheaper_optimum():
+    """The local unit is cheaper at the margin. But at -50, the losses of an import of 100 MW would earn 263."""
+    market = with_losses(0, 0)
+    market = market.with_tables(cost_polynomials=market.tables["cost_polynomials"].assign(c1=[-50, -51]))
+    assert raised("local-loss-optimum", market.study().simulate().diagnostics)
+
+
 def test_an_earlier_region_without_consumers_names_the_surplus_in_its_rent(run_of_version_5):
     """The north has half of 0.05 * 102.6**2 / 100 MW of losses, at 50 for two hours."""
     run = run_of_version_5(with_losses(90, 0))

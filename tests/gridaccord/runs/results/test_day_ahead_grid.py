@@ -174,6 +174,12 @@ def test_forged_loss_factors_are_refused_or_show_in_their_flows(tmp_path, monkey
     assert "taken at other flows" in compared(network, [with_flows(priced, 2) for priced in results(day)])[1]
 
 
+@pytest.mark.parametrize("rating_mw", [40, 55])
+def test_losses_at_the_prices_of_congested_ends_fit_the_positions(tmp_path, rating_mw):
+    network, day = planned(tmp_path, meshed(ac=rating_mw), losses=True)
+    assert compared(network, results(day)) == ({}, ANY_FLOWS + "with losses or with a missed balance")
+
+
 def test_what_cannot_be_checked_is_named_and_no_failure(tmp_path):
     network, day = planned(tmp_path / "losses", meshed(ac=70), losses=True)
     assert compared(network, results(day)) == ({}, ANY_FLOWS + "with losses or with a missed balance")

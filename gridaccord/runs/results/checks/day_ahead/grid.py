@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, cached_property, lru_cache
 from itertools import compress, product
@@ -185,12 +185,22 @@ class _TrueGrid:
         across_rad = np.asarray(network.incidence @ self._transfer.angles_rad(bus_w), dtype=np.float64)
         return across_rad * network.susceptance_w_per_rad + network.shift_flow_w
 
-    def _is_near_positions(self, end_flows_w: Iterable[FloatArray], bus_w: FloatArray) -> bool:
+    def _is_near_positions(
+        self, flows_w: Mapping[str, FloatArray], row_prices: Mapping[str, int], price: FloatArray, bus_w: FloatArray
+    ) -> bool:
         """Return whether marginal losses were taken at about the flows that these injections cause."""
         network = self._network
         assert network.resistance is not None
         resistance = network.resistance * _PER_RESISTANCE
-        stated_w = sum(end_flows_w, np.zeros(len(resistance))) / 2
+        stated_w = sum(flows_w.values(), np.zeros(len(resistance))) / 2
+        # From protocol version 8 on, each end states its flow times the ratio of its own price to that of its zone.
+        worth = sum((-row_prices.get(row, 0) * flow_w for row, flow_w in flows_w.items()), np.zeros(len(resistance)))
+        at_ends = price[network.from_bus] + price[network.to_bus]
+        priced_w = np.divide(worth, at_ends, out=stated_w.copy(), where=np.abs(at_ends) > TOLERANCE_PRICE)
+        return self._fits(stated_w, resistance, bus_w) or self._fits(priced_w, resistance, bus_w)
+
+    def _fits(self, stated_w: FloatArray, resistance: FloatArray, bus_w: FloatArray) -> bool:
+        network = self._network
         line_w = self._line_w(bus_w - abs(network.incidence).T @ (resistance * stated_w**2 / 2))
         # In a feeder, a stated flow is divided by the square of a voltage, which the plan does not state.
         squares = np.ones((2, len(resistance)))
@@ -219,7 +229,8 @@ class _TrueGrid:
         count = network.bus_count
         bus_w = site_w[:count] + network.conversions.matrix(count) @ site_w[count:]
         has_loss_rows = network.resistance is not None and any(row.name.startswith(LOSS_ROW) for row in stated.rows)
-        if has_loss_rows and not self._is_near_positions(self._loss_flows_w(results, number).values(), bus_w):
+        row_prices = {row.name: shadow for row, shadow in zip(stated.rows, cleared.row_prices, strict=True)}
+        if has_loss_rows and not self._is_near_positions(self._loss_flows_w(results, number), row_prices, price, bus_w):
             yield "day-ahead marginal losses that were taken at other flows than those of the positions"
         if network.resistance is not None or max(map(abs, row_w[: stated.balances])) > TOLERANCE_W * len(results):
             yield "the flows of day-ahead positions in intervals with losses or with a missed balance"
