@@ -51,6 +51,7 @@ def test_the_secure_hours_survive_outages_produce_their_losses_and_keep_minimums
     announced = {
         "split the grid": "unless that splits the grid",
         "covers only branches": "the outage of a unit or link",
+        "choose units for fixed losses": "chooses the units for fixed losses",
     }
     result = simulated(f"rts_gmlc/{name}.yaml", announced, intervals=2, look_ahead_h=0)
     lines = lines_of(JANUARY)
