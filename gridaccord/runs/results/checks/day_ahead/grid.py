@@ -191,7 +191,7 @@ class _TrueGrid:
         """Return whether marginal losses were taken at about the flows that these injections cause."""
         network = self._network
         assert network.resistance is not None
-        resistance = network.resistance * _PER_RESISTANCE
+        resistance = np.asarray(network.resistance * _PER_RESISTANCE, np.float64)
         stated_w = sum(flows_w.values(), np.zeros(len(resistance))) / 2
         # From protocol version 8 on, each end states its flow times the ratio of its own price to that of its zone.
         worth = sum((-row_prices.get(row, 0) * flow_w for row, flow_w in flows_w.items()), np.zeros(len(resistance)))
