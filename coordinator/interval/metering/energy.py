@@ -40,6 +40,7 @@ from coordinator.interval.conduct.meter_names import FEEDER, parse_register_name
 from coordinator.interval.statements.schedules import Metered, is_plausible, scheduled_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE, Device
+from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 
@@ -110,8 +111,18 @@ def meters_of_owners(
     rule = Rule.OPERATOR_METERS
     operator_meters = rule.applies(books.context.view) if interval is None else books.applies(rule, interval)
     operator = books.parameters.operator if operator_meters else ""
-    chosen = ((name, found.get((name, owner)) or found.get((name, operator))) for name, owner in owners.items())
-    return {name: points for name, points in chosen if points}
+    period = books.period(interval) if interval and books.applies(Rule.OWN_METERS_FROM_GATE, interval) else None
+
+    def points_of(name: str, owner: str) -> Sequence[Point] | None:
+        own = found.get((name, owner))
+        of_operator = None if owner == operator else found.get((name, operator))
+        if own and of_operator and period:
+            # Otherwise an owner could void the operator's measurements of the past, just by registering a meter.
+            heights = (log_of(books.context.view, device).registered_height for device in _Points.of(own).devices)
+            return own if any(height <= period.gate_height for height in heights) else of_operator
+        return own or of_operator
+
+    return {name: points for name, owner in owners.items() if (points := points_of(name, owner))}
 
 
 def meters_by_owner(view: View) -> Mapping[tuple[str, str], Sequence[Point]]:

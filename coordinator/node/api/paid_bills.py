@@ -46,7 +46,7 @@ def _check_batch(store: Store, encoded: bytes) -> None:
 def _precedes_measured_bill(store: Store, column: Column) -> bool:
     """Return whether a new meter would add energy to an interval that other meters have measured without it.
 
-    After a meter's registration, bills wait for its readings, or stay estimated until they come.
+    An interval that ends after the registration may get the meter's readings, like any late ones.
     """
     view = store.state.view
     parsed = parse_register_name(column.device)

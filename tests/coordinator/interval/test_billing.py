@@ -5,16 +5,22 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
+
+import pytest
 
 from coordinator.interval.chain.region import RESOURCE, RegionIntervals
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.metering.billing import Billing, DueBill
+from coordinator.interval.metering.energy import devices, meters_by_owner, meters_of_owners
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.formats.meter_batch import MeterBatch
+from coordinator.ledger.machine.meter_log import METER_LOG, MeterLog
 from coordinator.ledger.machine.registry import add_device
 from coordinator.ledger.machine.state import SIGNAL, Change
+from tests.coordinator.interval import test_interval_region
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, SECOND, bill, scheduled_region, state
 from tests.coordinator.ledger.support import MILLION, VALIDATORS
@@ -162,6 +168,28 @@ def test_a_node_that_runs_and_one_that_restarts_know_the_same_meters_of_a_new_ow
     state(household.chain, Topic(SECOND, Step.GATE), b"")
     restarted = Billing(household.registers_wh)
     assert household.due() == restarted.due(household.chain.state.view, 0)
+
+
+@pytest.mark.parametrize("version", [7, 8])
+def test_an_owners_new_meter_leaves_the_bills_that_the_operator_has_measured(version: int, monkeypatch) -> None:
+    """Regression: its mere registration, also by a gateway, replaced these bills by the schedule."""
+    monkeypatch.setattr(test_interval_region, "IntervalChain", partial(IntervalChain, version=version))
+    household = Household(scheduled_region(operator="carol"))
+    household.register("carol", "load.withdrawn.grid")
+    household.read(grid=3600)
+    first = household.due()
+    assert first.rows[0] == Metered("load", -3600)
+    assert bill(household.chain, 1, *first.rows) == ""
+    household.register("bob", "load.withdrawn.own")
+    view = household.chain.state.view
+    view.put(METER_LOG + b"load.withdrawn.own", MeterLog(household.chain.state.header.height).encode())
+    household.chain.state = replace(household.chain.state, tree=view.tree)
+    assert household.due() == (None if version == 8 else DueBill(FIRST, 2, (Metered("load", -8 * MW, True),)))
+
+    assert state(household.chain, Topic(SECOND, Step.GATE), b"") == ""
+    view = household.chain.state.view
+    later = meters_of_owners(RegionIntervals.of(view), meters_by_owner(view), {"load": "bob"}, SECOND)
+    assert devices(later) == ["load.withdrawn.own"]
 
 
 def test_registers_are_not_read_if_no_bill_depends_on_them() -> None:

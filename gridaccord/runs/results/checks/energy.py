@@ -143,8 +143,14 @@ class _Expected:
         found = meters.points({name: position.owner for name, position in positions.items()})
         if meters.books.applies(Rule.OPERATOR_METERS, bill.interval):
             # The operator's meters count for a resource whose owner has registered none yet.
-            of_owner = {name: own for name, own in found.items() if any(self._owners.keys() & one for one in own)}
-            found = {**meters.points(dict.fromkeys(positions, self._operator)), **of_owner}
+            of_operator = meters.points(dict.fromkeys(positions, self._operator))
+            of_owner = {name: own for name, own in found.items() if self._has_any(own)}
+            if self._period and meters.books.applies(Rule.OWN_METERS_FROM_GATE, bill.interval):
+                for name in of_owner.keys() & of_operator.keys():
+                    first_height = min(registered.get(meter, 0) for one in found[name] for meter in one)
+                    if first_height > self._period.gate_height and self._has_any(of_operator[name]):
+                        del of_owner[name]
+            found = {**of_operator, **of_owner}
         for name, own in found.items():
             counting = ({meter: sign for meter, sign in point.items() if self._counts(meter)} for point in own)
             self._points[name] = [point for point in counting if point]
@@ -168,6 +174,10 @@ class _Expected:
         """Return the devices on which a resource's energy depends."""
         own = (meter for point in self._points.get(resource, ()) for meter in point)
         return [device for meter in own for device in self._sources.get(meter, (meter,))]
+
+    def _has_any(self, points: Sequence[Point]) -> bool:
+        """Return whether any of these meters was registered before the bill."""
+        return any(self._owners.keys() & point for point in points)
 
     def _events(self, meter: str) -> Sequence[MeterEvent]:
         log = self._meters.logs.get(meter)
