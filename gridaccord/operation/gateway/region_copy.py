@@ -117,6 +117,8 @@ class RegionCopy(RegionLedger):
         self._readings = _Readings()
         self._changed = Notice()
         self._failures: dict[str, str] = {}
+        self._stay: asyncio.Timeout
+        """Ends `follow`."""
         self.is_connected = False
         self.rewound = asyncio.Event()
         """Is set when a node answers that may lack blocks which the gateway has seen."""
@@ -159,8 +161,9 @@ class RegionCopy(RegionLedger):
             self.rewound.set()
         self._tree = tree
         self._header = header
+        if part.public_key != self._last.public_key:  # The old machine must not displace its successor's key.
+            self.node.pin(part.public_key)
         self._last = pb.ExcerptPart(header=part.header, first_height=part.first_height, public_key=part.public_key)
-        self.node.pin(part.public_key)
         self._changed.set()
         self._changed = Notice()
 
@@ -200,13 +203,12 @@ class RegionCopy(RegionLedger):
 
     async def follow(self, log: Log) -> None:
         """Take the node's changes for some hours. Raises CallFailed, and then tries the next node."""
-        until_s = time.monotonic() + _FRESH_S
         address = self.node.address
         stamp = self.node.stamp
         try:
-            async with aclosing(self._states()) as states:
+            async with asyncio.timeout(_FRESH_S) as self._stay, aclosing(self._states()) as states:
                 async for _ in states:
-                    if self.node.stamp != stamp or time.monotonic() > until_s:
+                    if self.node.stamp != stamp:
                         return
                     if not self.is_connected:
                         self.is_connected = True
@@ -214,6 +216,8 @@ class RegionCopy(RegionLedger):
                         log.info("region read", node=address, height=self.height)
                         with suppress(OSError):  # A full disk has an alert of its own, and must not stop the offers.
                             self.save()
+        except TimeoutError:
+            return
         except CallFailed as error:
             if self.node.address == address:
                 raise self._failed(error) from None
@@ -225,6 +229,8 @@ class RegionCopy(RegionLedger):
         await asyncio.sleep(_SUCCESSOR_S)
         if await self.node.find_successor():
             log.warning("mirror has taken over", node=self.node.address)
+            if self.is_connected and not self._stay.expired():
+                self._stay.reschedule(0)  # An old machine that the others refuse may never send another block.
 
     async def reach(self, height: int) -> None:
         """Wait a moment for the changes of a block of which the gateway has heard in another way."""

@@ -164,9 +164,9 @@ class Store:
     # Instructions.
 
     def add_instructions(self, interval: Interval, power_w: Mapping[str, int]) -> None:
-        """Store instructions. Only the first instruction for each resource and interval is kept."""
+        """Store instructions. A second one for an interval replaces one from a block that the chain has dropped."""
         rows = [(interval.start_s, resource, power) for resource, power in power_w.items()]
-        self._change("INSERT OR IGNORE INTO instructions VALUES (?, ?, ?)", rows)
+        self._change("INSERT OR REPLACE INTO instructions VALUES (?, ?, ?)", rows)
         self._change("DELETE FROM instructions WHERE start_s < ?", [(interval.start_s - _KEPT_S,)])
 
     def instructions(self, interval: Interval) -> dict[str, int]:
@@ -176,7 +176,7 @@ class Store:
     def add_limits(self, interval: Interval, orders: Mapping[str, LimitOrder]) -> None:
         """Store the limits of an interval, by resource."""
         rows = [(resource, interval.start_s, order.encode()) for resource, order in orders.items()]
-        self._change("INSERT OR IGNORE INTO limits VALUES (?, ?, ?)", rows)
+        self._change("INSERT OR REPLACE INTO limits VALUES (?, ?, ?)", rows)
         self._change("DELETE FROM limits WHERE start_s < ?", [(interval.start_s - _KEPT_S,)])
 
     def limits(self, resource: str, time_s: float) -> LimitOrder | None:

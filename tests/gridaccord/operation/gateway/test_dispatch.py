@@ -88,6 +88,14 @@ def test_an_instruction_is_obeyed_in_its_interval_only(site: Site, monkeypatch: 
     assert site.device.set_w == [0, POWER_W, 0]
 
 
+def test_the_instruction_of_a_promoted_mirror_replaces_one_from_a_dropped_block(site, monkeypatch, tmp_path):
+    (tmp_path / "old").mkdir()
+    for history, power_w in ((Site(tmp_path / "old"), 1_000_000), (site, POWER_W)):
+        site.dispatching.accept(history.order(power_w), Log(site.log))
+        site.control(monkeypatch, 0)
+    assert site.device.set_w == [1_000_000, POWER_W]
+
+
 def test_a_clock_that_is_behind_revives_no_instruction(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     site.dispatching.accept(site.order(POWER_W), Log(site.log))
     site.last_block_s = site.parameters.opens_s + 8 * site.parameters.duration_s

@@ -15,6 +15,7 @@ from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import METER_EVENTS, Happened, MeterEvent, MeterEvents, log_of
+from coordinator.node.api.excerpt import Excerpt
 from coordinator.node.network.client import Client
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
@@ -158,6 +159,41 @@ def test_a_gateway_starts_without_its_node_once_it_has_run(city):
     sleep_until(1, 25)
     assert gas_mw()[-1] == 132, "the city has missed the coupling, and supplies itself"
     assert "cut off" not in Path("beta.log").read_text()
+
+
+@pytest.mark.parametrize("is_stalled", [False, True])
+def test_a_gateway_leaves_an_old_machine_that_still_answers(city, is_stalled, monkeypatch):
+    """The old machine does not know its mirror. On a chain with other validators, it would get no further block."""
+    addresses = [Home(Path("beta")).settings.listen, "127.0.0.1:7140"]
+    Path(FILE).write_text(Path(FILE).read_text() + f"nodes: {json.dumps(addresses)}\n")
+    succeed("backup", "beta", "-o", "backup")
+    succeed("restore", "backup", "mirror", "--mirror", addresses[1])
+    city.end("beta", SIGTERM)
+    succeed("recover", "mirror", "reports", "--accept-loss", "--wait")
+    city.start("beta")
+    time.sleep(5)
+    parts = Excerpt.parts
+
+    async def stalling(excerpt, chain):
+        async for part in parts(excerpt, chain):
+            yield part
+            if is_stalled and part.header and "beta" in chain.writer.store.path.parts:
+                await asyncio.Event().wait()
+
+    def nodes_read():
+        lines = (json.loads(line) for line in Path("field.log").read_text().splitlines() if "region read" in line)
+        return [line["node"] for line in lines]
+
+    monkeypatch.setattr(Excerpt, "parts", stalling)
+    start_gateway()
+    time.sleep(5)
+    city.start("mirror")
+    time.sleep(20)
+    assert nodes_read() == addresses
+    city.end("mirror", SIGTERM)
+    time.sleep(20)
+    assert nodes_read() == addresses, "the gateway never returns"
+    assert city.programs["beta"].poll() is None
 
 
 def test_the_node_gives_the_readings_that_show_a_standstill_and_a_rollover(city):
