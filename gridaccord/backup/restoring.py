@@ -43,6 +43,9 @@ from gridaccord.backup.folder import (
 from gridaccord.ledgers.run_ledgers import open_view
 from gridaccord_base.settings import read_settings
 
+_ALL_INTERFACES = ("0.0.0.0", "[::]")
+_LOOPBACK = ("127.0.0.1", "[::1]", "localhost")
+
 
 def restore_node(backup: Path, home: Path, identity: Path | None = None, mirror_address: str | None = None) -> Manifest:
     """Create a node's folder from a backup. Raises GridAccordError or OSError, and then leaves nothing behind.
@@ -71,9 +74,13 @@ def _make_mirror(folder: Path, address: str) -> None:
         raise BackupError(f"--mirror: {address!r} is no address for a mirror; {remedy}")
     # A node that listens on all interfaces has a mirror that does so too.
     host = settings.listen.rpartition(":")[0]
-    listen = f"{host}:{address.rpartition(':')[2]}" if host in ("0.0.0.0", "[::]") else address
-    write_settings(folder / MEMBER, member.model_copy(update={"address": address, "listen": listen}))
-    write_settings(folder / SAVED_SETTINGS, settings.model_copy(update={"mirror_of": node_address, "listen": listen}))
+    moved = {"listen": f"{host}:{address.rpartition(':')[2]}" if host in _ALL_INTERFACES else address}
+    for key in ("metrics", "parties"):
+        old_host, _, port = getattr(settings, key).rpartition(":")
+        if old_host and old_host not in (*_ALL_INTERFACES, *_LOOPBACK):
+            moved[key] = f"{address.rpartition(':')[0]}:{port}"
+    write_settings(folder / MEMBER, member.model_copy(update={"address": address, **moved}))
+    write_settings(folder / SAVED_SETTINGS, settings.model_copy(update={"mirror_of": node_address, **moved}))
     (folder / NOTE).unlink(missing_ok=True)
 
 

@@ -76,6 +76,19 @@ def test_a_mirror_takes_only_public_files_and_those_of_its_chains(name, is_taken
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("old", "new"), [("10.0.0.5", "10.1.0.5"), ("127.0.0.1", "127.0.0.1"), ("0.0.0.0", "0.0.0.0")])
+def test_the_other_ports_move_to_the_second_machine(old, new, tmp_path):
+    settings = {"name": "solo", "organizations": [{"name": "alpha", "address": "10.0.0.5:7100"}]}
+    settings["organizations"][0] |= {"metrics": f"{old}:9100", "parties": f"{old}:7200"}
+    (tmp_path / "solo.yaml").write_text(json.dumps(settings | {"chains": [{"name": "hub"}]}))
+    succeed("init", tmp_path / "solo.yaml", "-o", tmp_path / "homes")
+    succeed("backup", tmp_path / "homes/alpha", "-o", tmp_path / "backup")
+    succeed("restore", tmp_path / "backup", tmp_path / "mirror", "--mirror", "10.1.0.5:7101")
+    moved = Home(tmp_path / "mirror").settings
+    assert (moved.listen, moved.metrics, moved.parties) == ("10.1.0.5:7101", f"{new}:9100", f"{new}:7200")
+
+
+@pytest.mark.slow
 def test_a_mirror_has_everything_and_nobody_accepts_the_old_machine(city):
     Path("beta/chains/hub/terms/new").mkdir(parents=True)
     Path("beta/chains/hub/terms/new/grid.json").write_text("{}")
