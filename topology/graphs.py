@@ -25,8 +25,12 @@ from topology.tables.text import Notation
 from topology.validation import validate
 
 GRAPH = "graph"
-RESULTS = frozenset({"price", "lmp", "flow_mw", "limit_mw", "loading", "shadow_price"})
+RESULTS = frozenset({"price", "lmp", "flow_mw", "loading", "shadow_price"})
 """The attributes that describe a result. They are no input."""
+_LIMIT = "limit_mw"
+"""This result looks like an input, so an edit of it is refused."""
+_ONE_WAY = ("shift_", "reverse_")
+"""With attributes that begin like this, it matters at which end a branch begins. So it does for a link or a tap."""
 _SERIES_OF = {
     "demand_mw": ("demand",),
     **dict.fromkeys(("rating_a_mw", "rating_b_mw", "rating_c_mw"), ("rating",)),
@@ -71,7 +75,7 @@ def tables_of(graph: nx.Graph[Any]) -> Tables:
     """Return the input in a graph. An edge is a link if its `kind` says so. Raises GridError."""
     tables = Tables({}, {}, {})
     for node, cells in graph.nodes(data=True):
-        _add(tables.buses, str(node), cells, "nodes")
+        _add(tables.buses, str(node), _filled(cells), "nodes")
     for near, far, key, cells in _edges(graph):
         # An undirected graph forgets the order of the ends, which gives flows and limits their sign.
         if str(cells.get("from_bus")) == far or str(cells.get("to_bus")) == near:
@@ -81,7 +85,12 @@ def tables_of(graph: nx.Graph[Any]) -> Tables:
             raise GridError(GRAPH, f"edge {name}", "from_bus and to_bus are not its nodes", "correct or delete them")
         if (kind := cells.get("kind", "branch")) not in ("branch", "link"):
             raise GridError(GRAPH, f"edge {name}", f"the kind {kind!r} is unknown", "use 'branch' or 'link'")
-        cells = {column: cell for column, cell in cells.items() if column != "kind"}
+        is_ordered = graph.is_directed() or {str(cells.get("from_bus")), str(cells.get("to_bus"))} & {near, far}
+        cells = _filled(cells)
+        has_direction = any(str(column).startswith(_ONE_WAY) and cell for column, cell in cells.items())
+        if not is_ordered and (kind == "link" or has_direction or cells.get("tap", 1) != 1):
+            raise GridError(GRAPH, f"edge {name}", "an undirected graph forgets where it begins", "give it a from_bus")
+        cells.pop("kind", None)
         table = tables.links if kind == "link" else tables.branches
         _add(table, name, cells | {"from_bus": near, "to_bus": far}, "edges")
     return tables
@@ -106,13 +115,16 @@ def _edge_id(near: str, far: str, key: int | str, cells: Attributes) -> str:
 def _add(table: dict[str, Attributes], name: str, cells: Mapping[str, Any], kind: str) -> None:
     if name in table:
         raise GridError(GRAPH, "", f"two {kind} have the id {name!r}", "give each its own")
-    # NaN is the blank cell of a graph that was made from a data frame.
-    filled = {
+    table[name] = {str(column): cell for column, cell in cells.items() if column not in RESULTS} | {"id": name}
+
+
+def _filled(cells: Attributes) -> Attributes:
+    """NaN is the blank cell of a graph that was made from a data frame."""
+    return {
         column: cell
         for column, cell in cells.items()
         if not (cell is None or (isinstance(cell, float) and isnan(cell)))
     }
-    table[name] = {str(column): cell for column, cell in filled.items() if column not in RESULTS} | {"id": name}
 
 
 def edited_case(case: Case, shown: Tables, edited: Tables) -> Case:
@@ -126,6 +138,9 @@ def edited_case(case: Case, shown: Tables, edited: Tables) -> Case:
     for link in grid.links:
         if link.to_bus in grid.link_ends and shown.links.get(link.id) != edited.links.get(link.id):
             raise GridError(GRAPH, f"edge {link.id}", "a link with losses cannot be edited here", _USE_CHANGES)
+    for name, cells in edited.links.items():
+        if cells.get("efficiency", 1) != 1:
+            raise GridError(GRAPH, f"edge {name}", "a link cannot get losses here", _USE_CHANGES)
     unused: set[str] = set()
 
     def merged(elements: tuple[_Element, ...], table: str, read: Callable[[Row], _Element]) -> tuple[_Element, ...]:
@@ -135,10 +150,13 @@ def edited_case(case: Case, shown: Tables, edited: Tables) -> Case:
         columns = {*LAYOUTS[f"{table}.csv"].columns} - {"efficiency"}
         by_id = {element.id: element for element in elements}
         for name, cells in after.items():
-            unused.update(cells.keys() - columns)
+            unused.update(cells.keys() - columns - before.get(name, {}).keys())
             place = f"{'node' if table == 'buses' else 'edge'} {name}"
             if name in by_id and name not in before:
                 raise GridError(GRAPH, place, "an element that the graph does not show has this id", "choose another")
+            if name in before and cells.get(_LIMIT) not in (None, before[name].get(_LIMIT)):
+                remedy = "edit rating_a_mw of a branch, or min_mw and max_mw of a link"
+                raise GridError(GRAPH, place, f"{_LIMIT} is a result", remedy)
             texts, old_texts = (_texts(state, columns) for state in (cells, before.get(name, {})))
             changed = [column for column in sorted(columns) if texts.get(column) != old_texts.get(column)]
             for column in changed if name in by_id else ():

@@ -92,6 +92,14 @@ def test_a_round_trip_gives_the_same_result(name, keys):
     assert again.warnings == result.warnings
 
 
+def test_the_graph_of_chosen_sizes_keeps_them_and_takes_edits():
+    result = ga.example("expansion", sizes={"wind": 625, "tie": 250}, sizing_gap=0.01).simulate()
+    graph = result.graph()
+    pd.testing.assert_frame_equal(ga.Study(graph).simulate().dispatch, result.dispatch)
+    graph.edges["coast", "city", "tie"]["rating_a_mw"] = 200
+    assert ga.Study(graph).simulate().totals["production_cost"] == pytest.approx(100 * 4380 * 80)
+
+
 def test_a_link_with_losses_ends_at_its_real_bus():
     graph = two_towns()
     graph.add_edge(1, 2, "cable", kind="link", from_bus=1, min_mw=0, max_mw=20, efficiency=0.9)
@@ -112,6 +120,13 @@ def test_a_link_with_losses_ends_at_its_real_bus():
         (lambda graph: graph.add_edge("1", "2", "new", kind="pipe"), "edge new.*kind 'pipe' is unknown"),
         (lambda graph: graph.add_edge("1", "3", "1-2", reactance_pu=1), "two edges have the id '1-2'"),
         (lambda graph: graph.edges["1", "2", "1-2"].update(to_bus="3"), "are not its nodes"),
+        (
+            lambda graph: graph.add_edge("2", "1", "new", kind="link", min_mw=0, max_mw=9),
+            "edge new.*give it a from_bus",
+        ),
+        (lambda graph: graph.add_edge("2", "1", "new", reactance_pu=1, shift_deg=5), "edge new.*give it a from_bus"),
+        (lambda graph: graph.add_edge("1", "2", "new", kind="link", from_bus="1", efficiency=0.9), "cannot get losses"),
+        (lambda graph: graph.edges["1", "2", "1-2"].update(limit_mw=99), "limit_mw is a result; edit rating_a_mw"),
         (lambda graph: graph.nodes["2"].update(demand_mw="much"), "node 2.*demand_mw 'much'"),
         (lambda graph: graph.graph.update(units=pd.DataFrame()), "takes no table units"),
         (lambda graph: graph.graph.clear(), "has no units"),
