@@ -6,6 +6,7 @@ The library passes over some records in silence, so this module enters these in 
 from __future__ import annotations
 
 import bz2
+import codecs
 import csv
 import gzip
 import json
@@ -80,6 +81,7 @@ def read_powsybl_file(path: Path) -> Case:
     suffix, content = unpacked
     if len(content) > LARGEST_BYTES:
         raise GridError(str(path), "", "unpacks to more than 2 GB", "save a smaller part of the grid")
+    content = content.removeprefix(codecs.BOM_UTF8)  # Editors of Windows add this mark, and the library refuses it.
     # A document type could make the parser open other files. Without the zeros, this also finds one in UTF-16.
     if suffix in (".xiidm", ".iidm") and b"<!DOCTYPE" in content.replace(b"\0", b""):
         raise GridError(str(path), "", "has a document type, which IIDM files never have", "remove it")
@@ -163,7 +165,7 @@ def _dgs_records(text: str) -> Iterator[tuple[str, dict[str, str]]]:
 
 def _enter_rawx(content: bytes, path: Path, account: Account) -> None:
     try:
-        tables = json.loads(content.decode("utf-8-sig", "replace"))["network"]
+        tables = json.loads(content.decode("utf-8", "replace"))["network"]
     except ValueError as error:
         raise GridError(str(path), "", f"is not valid JSON ({error})", "export it again") from None
     for kind, table in tables.items():

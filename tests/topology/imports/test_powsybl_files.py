@@ -91,8 +91,9 @@ def saved_flows_mw(path):
     ],
     ids=["ucte", "dgs", "cdf", "rawx"],
 )
-def test_flows_divide_by_reactance(tmp_path, name, text, expected_mw):
-    (tmp_path / name).write_text(text, encoding="utf-8", newline="\r\n")
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_flows_divide_by_reactance(tmp_path, name, text, expected_mw, encoding):
+    (tmp_path / name).write_text(text, encoding=encoding, newline="\r\n")
     assert saved_flows_mw(tmp_path / name) == pytest.approx(expected_mw)
 
 
