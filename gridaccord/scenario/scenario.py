@@ -51,6 +51,7 @@ from gridaccord.inputs.series_files.keys import SeriesFile
 from gridaccord.inputs.variants.candidates import (
     CandidateEntry,
     at_extendable_sizes,
+    check_not_changed,
     check_not_extendable,
     check_series_per_mw,
     with_new_elements,
@@ -742,6 +743,7 @@ class Scenario(Strict):
         late = {number: change for number, change in enumerate(self.changes) if number not in early}
         period = Period(self.start, self.intervals, hours)
         check_not_extendable(case, (*self.changes, *self.candidates))
+        check_not_changed(self.candidates, self.changes)
         candidates = dict(enumerate(self.candidates))
         with_series = {number: entry for number, entry in candidates.items() if entry.id in named}
         case = with_new_elements(with_changes(case, early), with_series)

@@ -99,6 +99,15 @@ def check_not_extendable(case: Case, changes: Iterable[Change]) -> None:
             raise ConfigurationError(f"extendable: {problem}; do that in the PyPSA network")
 
 
+def check_not_changed(entries: Iterable[CandidateEntry], changes: Sequence[Change]) -> None:
+    """Raise ConfigurationError if `changes` alter a new candidate, whose entry would then no longer describe it."""
+    new = {(entry.kind, entry.id) for entry in entries if entry.add}
+    for number, change in enumerate(changes):
+        if not change.add and (change.kind, change.id) in new:
+            problem = f"{change.kind} {change.id} is a new candidate"
+            raise ConfigurationError(f"changes[{number}]: {problem}; edit its entry under `{KEY}`, or its `sizes`")
+
+
 def at_extendable_sizes(case: Case, series: Sequence[SeriesFile]) -> list[SeriesFile]:
     """Return the entries for the sizes in this case. A file gives the limits of PyPSA's candidates for each MW."""
     sizes = {
@@ -194,6 +203,9 @@ def _candidate(case: Case, entry: CandidateEntry) -> Candidate:
     elif not 0 < existing_mw <= entry.largest_mw * (1 + _ROUNDING_SHARE):
         problem = f"{entry.kind} {entry.id} has {f'{existing_mw:,g} MW' if existing_mw > 0 else 'no size'} already"
         raise GridError("", "", problem, f"give a higher {_SIZE_KEYS[entry.kind][0]}, or add a new {entry.kind}")
+    if (entry.module_mw or 0.0) > entry.largest_mw * (1 + _ROUNDING_SHARE) - existing_mw:
+        problem = f"no module fits between {existing_mw:,g} MW and the largest size of {entry.largest_mw:,g} MW"
+        raise GridError("", "", problem, f"lower module_mw, or raise {_SIZE_KEYS[entry.kind][0]}")
     least_mw = max(entry.least_mw or 0.0, existing_mw)
     is_optional = entry.add == "line" and not least_mw
     assert entry.kind != "bus"

@@ -52,10 +52,10 @@ def write_benefit(benefit: Benefit, folder: Path) -> Path:
         "asset_rows": _asset_rows(benefit),
         "effect_rows": _effect_rows(benefit),
         "error_rows": _error_rows(benefit),
-        "years": [[name, *rounded(amount, error)] for name, amount, error in benefit.years.itertuples()],
+        "years": [[_year(benefit, name), *rounded(*figures)] for name, *figures in benefit.years.itertuples()],
         "mean_of_years": rounded(benefit.benefit, benefit.benefit_error),
         "year_gain_rows": {
-            year: gain_rows(by_region, benefit.years["benefit_error"][year])
+            _year(benefit, year): gain_rows(by_region, benefit.years["benefit_error"][year])
             for year, by_region in summary["regions_by_year"].items()
         },
         "size_rows": size_rows(benefit.sizing) if benefit.sizing else [],
@@ -83,17 +83,22 @@ def benefit_sections(benefit: Benefit, printed: Collection[Diagnostic] = ()) -> 
     least = len(rows) + 1
     rows += (["project", description] for description in benefit.assets["description"] if not benefit.sizing)
     for name, of_year, error in benefit.years.itertuples():
-        rows.append([f"weather year {name}", f"{_stated(of_year, error, bool(sampled))} {currency}"])
+        rows.append([f"weather year {_year(benefit, name)}", f"{_stated(of_year, error, bool(sampled))} {currency}"])
     yield doubt_section(benefit.diagnostics, printed)
     yield Section([*aligned(rows, text_columns=2)], Priority.HIGH, least)
     yield from size_sections(benefit.sizing) if benefit.sizing else ()
     gains = gain_rows(benefit.summary()["regions"], benefit.benefit_error)
     heading, *lines = aligned(gains, text_columns=1)
-    yield table_section([f"gains in {currency}\n{heading}", *lines])
+    before = ", at simulated prices, before the cost of new capacity" * bool(benefit.sizing)
+    yield table_section([f"gains in {currency}{before}\n{heading}", *lines])
     for table in (_asset_rows(benefit), _effect_rows(benefit)):
         yield table_section([*aligned(table, text_columns=1)], Priority.NORMAL)
     yield from remark_sections([remark for remark in benefit.diagnostics if remark not in printed])
     yield warned_section(printed)
+
+
+def _year(benefit: Benefit, name: str) -> str:
+    return f"{name} ({100 * benefit.weights[name]:.3g} %)" if benefit.weights else name
 
 
 def _headline(benefit: Benefit) -> dict[str, _Stated]:

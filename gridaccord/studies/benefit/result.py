@@ -95,6 +95,8 @@ class Benefit:
     """The gains as in `regions`, by weather year and region. Without weather years, it is empty."""
     sizing: Sizing | None = field(repr=False, default=None)
     """The sizes, if the project is to build the best ones. Their `investment_cost` is no part of `benefit`."""
+    weights: Mapping[str, float] = field(repr=False, default_factory=dict)
+    """The probability of each weather year, if the weather has `weights`."""
 
     def summary(self) -> dict[str, Any]:
         """Return what `gridaccord study --benefit --json` prints."""
@@ -114,6 +116,7 @@ class Benefit:
             "assets": self.assets.astype(object).where(self.assets.notna(), None).reset_index().to_dict("records"),
             "effects": self.effects.to_dict("index"),
             "years": self.years.to_dict("index"),
+            "weights": dict(self.weights),
             "regions_by_year": {
                 year: self.regions_by_year.loc[[year]].droplevel(0).to_dict("index") for year in self.years.index
             },
@@ -208,6 +211,7 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None, sizing: Sizing | None
             {name: year.regions for name, year in by_year.items()}, names=["weather_year", "region"]
         ).drop("", errors="ignore"),
         sizing=sizing,
+        weights={pair.year: pair.weight for pair in pairs if pair.weight},
         sampled_hours=sampled_h,
         is_scaled=bool(sampled_h or periods_per_year((periods["hours"] / periods["weight"]).min()) > 1),
     )
