@@ -30,6 +30,7 @@ DURATION_S = 15
 OLDER_UPGRADES = ((FORMAT_3, 1), (FORMAT_4, 2), (RELEASE_0_4, 3), (RELEASE_0_5, 4), (RELEASE_0_6, 5), (RELEASE_0_7, 6))
 """Each release with the protocol version of its chains."""
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
+CONTROL = {"csv": {"file": "chp.csv"}, "lowest_w": 0, "highest_w": 90 * 10**6, "safe_w": 0}
 
 
 @pytest.fixture
@@ -97,6 +98,25 @@ def whole_bills(pilot, intervals):
     }
 
 
+def give_gateway_key(pilot, released):
+    """Let the released code give the east's gateway a key that cannot pay."""
+    (pilot.home("grid") / "gateway-key").mkdir()
+    pilot.start("renew", "tls", "renew", pilot.folder / "homes", "grid", source=released)
+    assert pilot.processes.pop("renew").wait(120) == 0, pilot.log("renew")
+
+
+def gateway_files(pilot):
+    """Return the settings and keys of the gateways."""
+    patterns = ("east.yaml", "west.yaml", "homes/*/gateway-key/*", "homes/*/tls/gateway.*", "homes/*/gateway/*/keys/*")
+    return {file: file.read_bytes() for pattern in patterns for file in pilot.folder.glob(pattern)}
+
+
+def plant_follows(pilot, since_s):
+    """Return whether the east's plant has been told since then to supply both loads."""
+    rows = (line.split(",") for line in (pilot.folder / "chp.csv").read_text().split()[1:])
+    return any(float(time_s) > since_s and abs(int(power_w) - 12 * 10**6) < 100 for time_s, power_w in rows)
+
+
 def stated_deviations(pilot):
     books = RegionIntervals.of(pilot.view("east"))
     return [at for at in books.scheduled() if (sums := unsettled(books, at)) and sums.deviation_wh]
@@ -132,6 +152,9 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
         if brings_suspension := version == Rule.SUSPENSION.since:
             pilot.devices["east"]["unit-chp"] = selling(2, 50)  # The east imports the rest, at the west's price of 90.
         pilot.init(released)
+        if checks_gateways := old_version >= 7:
+            give_gateway_key(pilot, released)
+            pilot.devices["east"]["unit-chp"]["control"] = CONTROL
         pilot.serve(*MEMBERS, source=released)
         for region in OWNERS:
             pilot.gateway(region, released)
@@ -144,6 +167,8 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
         if has_deviations := version >= Rule.DEVIATIONS.since:
             old_whole_bills = whole_bills(pilot, old_bills)
 
+        old_files = gateway_files(pilot)
+
         # With two nodes of each release, every block and every statement needs both releases to agree.
         for name in MEMBERS[:2]:
             pilot.serve(name)
@@ -151,11 +176,13 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
             assert "must first signal version 2" in propose_daily_charge(pilot).err
         before = pilot.bills("load-e2")
         couple(pilot)
+        couple(pilot)  # The rounds of the first interval may have ended before the two restarts.
         pilot.until(lambda: any(at not in before and not one.substituted for at, one in pilot.bills("load-e2").items()))
         for name in MEMBERS[2:]:
             pilot.serve(name)
         for region in OWNERS:
-            pilot.gateway(region)
+            pilot.start(region, "gateway", tmp_path / f"{region}.yaml")
+        upgraded_s = time.time()
         last_old_gate = RegionIntervals.of(pilot.view("east")).gate
         bills_under_old_rules = measured_bills(pilot)
         assert versions_on_all_nodes(pilot) == {old_version}
@@ -182,6 +209,10 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
             assert (min(stated_deviations(pilot)) > last_old_gate) == (old_version < Rule.DEVIATIONS.since)
         # A new rule could touch the old bills only once both regions bill with it.
         pilot.until(lambda: any(at > last_mixed_gate for at in bills_of_shared_intervals(pilot)))
+        if checks_gateways:
+            # The old gateway may have stored the instructions of two more intervals.
+            pilot.until(lambda: plant_follows(pilot, upgraded_s + 2 * DURATION_S))
+            assert gateway_files(pilot) == old_files
         for name in (*OWNERS, *MEMBERS):
             pilot.stop(name)
 
