@@ -26,6 +26,7 @@ from coordinator.economy.supply.courses import Course, read_courses
 from coordinator.economy.supply.module import SKIP_NUMBERS, UsedNumbers
 from coordinator.economy.supply.records import DAY_S
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
+from coordinator.ledger.machine.approvals import NEEDS_APPROVAL
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
 from coordinator.ledger.machine.view import View
@@ -59,6 +60,10 @@ _LOCK_WAIT_S, _POLL_S = 10.0, 0.05
 
 class InvoiceError(GridAccordError):
     """Invoices cannot be made. The message says why, and what to do."""
+
+
+class ApprovalNeeded(InvoiceError):
+    """The chain has queued a transaction for the supplier's approvers."""
 
 
 class Place(Strict):
@@ -118,7 +123,7 @@ class Ledger:
         for request in requests:
             reply = await self.calls.send(*request)
             if reply.code:
-                raise InvoiceError(reply.detail or reply.code)
+                raise (ApprovalNeeded if reply.code == NEEDS_APPROVAL else InvoiceError)(reply.detail or reply.code)
             deadline = time.monotonic() + 6 * _LOCK_WAIT_S
             while self.last_block()[0] < reply.height:
                 if time.monotonic() > deadline:

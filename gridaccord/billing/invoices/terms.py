@@ -24,13 +24,15 @@ from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
 from gridaccord.billing.invoices.gaps import local_text
-from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
+from gridaccord.billing.invoices.ledger import ApprovalNeeded, InvoiceError, Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.grouping import batched, grouped
 from topology.validation import counted
 
 Request = tuple[str, bytes]
+_ORDERS_AT_ONCE = 32
+"""Half of the approvers' queue, so that new contracts displace neither each other nor a waiting payment."""
 
 
 def check_leading_zeros(books: SupplyBooks, supplier: str, customers: Customers) -> None:
@@ -119,13 +121,17 @@ async def send_connections(
 async def propose_connections(
     ledger: Ledger, connections: Sequence[Connection], tariffs: TariffFile | None = None
 ) -> list[Agreement]:
-    """Send contracts, and return the proposals of those that wait for the consent of others."""
+    """Send contracts, and return the proposals of those that wait for the consent of others.
+
+    Raises InvoiceError if some wait for the supplier's approvers. These get many orders at once, one for each proposal.
+    """
     by_parties, books, me = defaultdict[tuple[str, ...], list[Connection]](list), ledger.books, ledger.supplier
     for one in connections:
         known = books.connection(one.meter).supplies
         needed = {me, *(name for supply in one.supplies for name in needed_consent(books, supply, known))}
         by_parties[tuple(sorted(needed | affected_parties(books, me, one)))].append(one)
     waiting = []
+    orders: list[str] = []
     for parties, own in by_parties.items():
         for part in batched(own, AT_ONCE):
             quote = _quote(tariffs, part) if tariffs and Rule.LISTED_SALES.applies(ledger.view) else None
@@ -137,6 +143,13 @@ async def propose_connections(
             agreement = next((one for one in proposed if (one.kind, one.content) == (SET_CONNECTIONS, content)), None)
             if agreement is None or ledger.is_scratch:
                 agreement = Agreement(parties, int(time.time() * 1000) + OPEN_MAX_MS // 3, SET_CONNECTIONS, content)
-                await ledger.submit([(PROPOSE, agreement.encode())])
+                try:
+                    if len(orders) < _ORDERS_AT_ONCE:
+                        await ledger.submit([(PROPOSE, agreement.encode())])
+                except ApprovalNeeded as order:
+                    orders.append(str(order))
             waiting.append(agreement)
+    if orders:
+        others = f". `gridaccord contract list` shows all {len(orders)} orders" if orders[1:] else ""
+        raise InvoiceError(f"new contracts need approval: {orders[0]}{others}")
     return waiting
