@@ -46,8 +46,9 @@ class Health:
 
     @property
     def probes(self) -> Probes:
-        """The checks of the metrics page."""
-        return {"/healthz": self._why_not_alive, "/readyz": lambda: [*self._why_not_alive(), *self._obstacles]}
+        """The checks of the metrics page, also under etcd's names. Other paths show the metrics, and never fail."""
+        alive = dict.fromkeys(("/healthz", "/livez"), self._why_not_alive)
+        return alive | dict.fromkeys(("/readyz", "/health"), lambda: [*self._why_not_alive(), *self._obstacles])
 
     def publish(self, alerts: Collection[Alert], healthy: Mapping[str, bool], obstacles: Collection[str]) -> None:
         """Take the alerts, the health of each chain, and the reasons why the node is not ready. Call it regularly."""

@@ -74,7 +74,9 @@ def ask(home, path):
 
 
 def probes(home):
-    return ask(home, "/healthz")[0], ask(home, "/readyz")[0]
+    codes = ask(home, "/healthz")[0], ask(home, "/readyz")[0]
+    assert (ask(home, "/livez")[0], ask(home, "/health")[0]) == codes, "etcd's names must not hide a failure"
+    return codes
 
 
 def metric(home, name, **labels):
