@@ -30,7 +30,7 @@ const NOTICED_DEVIATION = 0.1;
 function showResources({ regions, resources, resources_total }) {
   const { unit, shown } = powerUnit(resources.flatMap((row) => [row.set_point_w, row.scheduled_w, row.metered_w]));
   const isOff = (row) => Math.abs(row.deviation_w) > NOTICED_DEVIATION * Math.max(Math.abs(row.scheduled_w), Math.abs(row.metered_w));
-  const deviation = (row) => (known(row.deviation_w) ? el("span", { class: isOff(row) ? "pill bad" : null }, `${row.deviation_w > 0 ? "+" : ""}${shown(row.deviation_w)}`) : null);
+  const deviation = (row) => (known(row.deviation_w) ? el("span", { class: isOff(row) ? "pill bad" : null }, `${parseFloat(shown(row.deviation_w)) > 0 ? "+" : ""}${shown(row.deviation_w)}`) : null);
   byId("plants").hidden = !resources.length;
   put("resources", note(`Power in ${unit}; output is positive. A meter's mean is compared with the set point of the last billed interval.`),
     el("div", { class: "rows" }, grid(["Resource", "Set point now", "Set point then", "Meter", "Deviation", "Metered interval"], resources.map((row) => [

@@ -5,6 +5,7 @@ load offers to take 3 MW, and takes 3.6 MW.
 """
 
 import asyncio
+import json
 import re
 import time
 from types import SimpleNamespace
@@ -124,6 +125,9 @@ def test_the_page_shows_the_grid_first_and_ranks_the_alerts(browser, market, mon
         tops = browser.run("['market', 'plants', 'interchange', 'attention', 'health'].map((id) => byId(id).offsetTop)")
         assert tops == sorted(tops)
         check_page(browser, width)
+        deviating = [{"name": str(power_w), "set_point_w": 1e6, "deviation_w": power_w} for power_w in (20, 20_000)]
+        shown = f"showResources({json.dumps({'regions': [], 'resources': deviating})}), byId('resources').innerText"
+        assert re.findall(r"\S*0\.0\d", browser.run(shown)) == ["0.00", "+0.02"], "a rounded zero has no sign"
 
         browser.open(served.url, width)
         browser.wait_for("#borders", "100 %")
