@@ -235,7 +235,10 @@ class Client:
 
     def _failed(self, error: grpc.aio.AioRpcError) -> CallFailed:
         details = str(error.details())
-        if "failed to connect" in details:
+        if "CERTIFICATE_VERIFY_FAILED" in details:
+            remedy = "check the address and the clock, or get the node's present authority.pem or card"
+            details = f"the node's certificate has expired, or its authority is unknown here; {remedy}"
+        elif "failed to connect" in details:
             details = "no node answers there; start it with `gridaccord serve`, or wait until it is ready"
         text = f"{self.address}: {error.code().name.lower()}: {details}"
         is_missing = error.code() == grpc.StatusCode.NOT_FOUND

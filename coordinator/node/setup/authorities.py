@@ -152,7 +152,7 @@ def accept_endorsement(home: Path, company: x509.Certificate) -> None:
     """Trust a company's authority for the organization that has endorsed it. Raises PeerRefused."""
     trusted = _all_trusted(home)
     if not _is_backed(home, company, trusted):
-        remedy = "its organization makes the right file with `gridaccord tls certify HOME FILE`"
+        remedy = "leave out the company's chain, or let its member endorse it with `gridaccord tls certify HOME FILE`"
         raise PeerRefused(f"no member's own authority endorses this authority; {remedy}")
     check_company_authority(company, runtime().utc_now())
     if not levels_below(trusted[scope_of(company)]):

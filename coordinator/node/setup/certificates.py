@@ -253,7 +253,8 @@ def certify_all(
     revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)
     blocks = pem_blocks(requests)
     if not blocks or len(blocks) % 2:
-        raise ConfigurationError("the file has no requests; write it with `gridaccord tls request`")
+        remedy = "write it with `gridaccord tls request`, or give the certificate of your company's authority in PEM"
+        raise ConfigurationError(f"the file has no requests; {remedy}")
     certificates, identities = [], []
     for present, wanted in zip(blocks[::2], blocks[1::2], strict=True):
         holder = read_identity(present, trusted)

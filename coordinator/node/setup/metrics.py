@@ -24,6 +24,7 @@ from prometheus_client import (
 )
 from prometheus_client.registry import Collector
 
+from gridaccord_base.errors import ServiceError
 from gridaccord_base.time_limit import Hangs, TimeLimit
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -221,7 +222,11 @@ def metrics_page(address: str, registry: CollectorRegistry, probes: Probes | Non
         return [f"{reason}\n".encode() for reason in reasons or ["ok"] if request["REQUEST_METHOD"] != "HEAD"]
 
     host, _, port = address.rpartition(":")
-    page, _ = start_http_server(int(port), host, registry)
+    try:
+        page, _ = start_http_server(int(port), host, registry)
+    except OSError as error:
+        remedy = "set `metrics` in node.yaml to a free HOST:PORT of this machine"
+        raise ServiceError(f"cannot listen on {address}: {error.strerror}; {remedy}") from None
     page.RequestHandlerClass = PageCaller
     page.set_app(answer)
     for collector in (ProcessCollector, PlatformCollector, GCCollector):

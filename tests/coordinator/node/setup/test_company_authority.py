@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import grpc
@@ -15,12 +16,14 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.node.api.alerts import certificate_alerts
 from coordinator.node.network.access import Trust
+from coordinator.node.network.client import Client
 from coordinator.node.setup import identity
 from coordinator.node.setup.authorities import trust, trusted_in
 from coordinator.node.setup.certificates import authority_in
-from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.errors import CallFailed, PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Role, certificate_pem, pem_blocks, request_certificate
+from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup import test_authorities
 from tests.coordinator.node.setup.test_authorities import NAMES, certificate, check, succeeds
 from tests.gridaccord.support import gridaccord
@@ -141,6 +144,25 @@ def test_nodes_connect_with_the_certificates_of_a_company(folder, key_bits):
     assert ("tls request" in first, "tls certify" in second) == (True, True)
 
 
+@pytest.mark.slow
+def test_a_client_that_lacks_the_endorsement_is_not_told_to_start_the_node(folder):
+    outdated = replace(Home(folder / "beta").credentials("gateway"))  # A copy does not follow the files.
+    switched(folder, Company())
+
+    async def call():
+        server = grpc.aio.server()
+        port = server.add_secure_port("127.0.0.1:0", Trust(Home(folder / "beta")).server_credentials())
+        await server.start()
+        try:
+            async with Client(f"127.0.0.1:{port}", outdated) as client:
+                await client.call("GetStatus", pb.StatusRequest())
+        finally:
+            await server.stop(None)
+
+    with pytest.raises(CallFailed, match=r"its authority is unknown here; .*authority\.pem"):
+        asyncio.run(call())
+
+
 def test_a_company_counts_only_with_an_endorsement_and_only_for_its_member(folder):
     company = Company()
     refused("its authority is unknown", "install", folder / "beta", signed(folder, company))
@@ -151,6 +173,8 @@ def test_a_company_counts_only_with_an_endorsement_and_only_for_its_member(folde
         check(folder / "alpha", company.sign(request))
     for copied in (Company(name="CN=issuing  ca 2,O=BETA Energie AG,C=DE"), Company(company.key, "CN=Other")):
         refused("already the authority of beta", "install", folder / "alpha", endorsed(folder, copied, by="gamma"))
+    chain = signed(folder, company).read_bytes() + company.pem
+    refused("leave out the company's chain", "install", folder / "beta", written(folder / "chain.pem", chain))
     refused("clientAuth", "install", folder / "beta", signed(folder, company, usages=BOTH_USAGES[:1]))
     succeeds("tls", "distrust", folder / "alpha", "beta", "--force")
     with pytest.raises(PeerRefused, match="its authority is unknown"):
@@ -163,6 +187,7 @@ def test_an_unfit_authority_gets_no_endorsement(folder):
         ("not valid now", Company(days=-1).pem),
         ("a name like", Company(name="CN=Delta Authority,O=delta").pem),
         ("several certificates", Company().pem + Company().pem),
+        ("company's authority in PEM", x509.load_pem_x509_certificate(Company().pem).public_bytes(Encoding.DER)),
     ):
         refused(problem, "certify", folder / "beta", written(folder / "c.pem", content), "-o", folder / "out.pem")
     assert not (folder / "out.pem").exists()

@@ -12,6 +12,7 @@ from prometheus_client import CollectorRegistry
 
 from actors.cluster.machines.ports import free_ports
 from coordinator.node.setup.metrics import PageCaller, Samples, metrics_page, percentile
+from gridaccord_base.errors import ServiceError
 
 
 @pytest.fixture
@@ -40,6 +41,12 @@ def test_callers_beyond_the_limit_are_disconnected_at_once(monkeypatch: pytest.M
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=5) as page:
         assert page.status == 200
     assert free.acquire(timeout=5), "the caller is gone"
+
+
+@pytest.mark.slow
+def test_an_address_in_use_is_named_with_its_key(port: int) -> None:
+    with pytest.raises(ServiceError, match=rf"cannot listen on 127.0.0.1:{port}: .*`metrics` in node.yaml"):
+        metrics_page(f"127.0.0.1:{port}", CollectorRegistry())
 
 
 @pytest.mark.parametrize("count", [0, 3, 4096, 5000, 8192])
