@@ -26,7 +26,7 @@ from coordinator.commitment.pricing.refinement import (
     refine_plans,
     with_focus,
 )
-from coordinator.commitment.pricing.result import LossFlow, Position, Priced, with_positions
+from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
 from coordinator.commitment.pricing.sharing import Sharing, planned_uplift_micro
 from coordinator.commitment.pricing.sold_losses import loss_price_error_per_mwh, sold_losses
 from coordinator.commitment.pricing.step import Grid, bids_of, price_day
@@ -138,20 +138,20 @@ def region_stage(
         if refines and day.reserves is None:
             turn, focus_w = yield PlanRefinement(day, (known.networks, known.states), turn)
         plan = own_plan(day, turn)
-        awards: Sequence[Position] = ()
+        awards_w = None
         if follows_losses and any(region.has_unplanned_holders for region in disclosures):
             # The plan does not say which bids hold reserve, but their awards change the flows, and so the losses.
             grid = known.with_marginal_losses(order, with_dispatch=True)
             with_losses = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
             sold, _ = yield from price_day(day, order[0], with_losses, turn.plans, grid, rules, checks)
-            awards = sold.positions
+            awards_w = {position.name: (position.up_w, position.down_w) for position in sold.positions}
         if has_feeders and day.reserves is not None:
             # Positions may differ from the plan, and a tangent is true only near what has been rehearsed.
             sold, _ = yield from price_day(
                 day, order[0], disclosures, turn.plans, (known.networks, known.states), rules, checks
             )
             plan = with_positions(plan, sold.positions)
-        known.learn((yield rehearsal(with_focus(day, focus_w, rules), plan, awards)))
+        known.learn((yield rehearsal(with_focus(day, focus_w, rules), plan, awards_w)))
         has_new_tangents = has_feeders and known.feeders.receive(
             (yield known.feeders.message(day.horizon)), day.horizon
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -12,7 +12,6 @@ from coordinator.commitment.bands import Band, within
 from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Plan, Unit
-from coordinator.commitment.pricing.result import Position
 from coordinator.commitment.storage import power_range_w
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits
@@ -26,6 +25,9 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W
 from topology.regions import RegionGrid
+
+Awards = tuple[Sequence[int], Sequence[int]]
+"""The upward and the downward reserve of a resource in each interval."""
 
 
 class Rehearsal(NamedTuple):
@@ -107,8 +109,8 @@ def planned_outputs(day: RegionDay, plan: Plan) -> dict[str, list[Output]]:
     return found | {store.name: [*map(Output, power_w)] for store, power_w in stores}
 
 
-def rehearsal(day: RegionDay, plan: Plan | None, positions: Sequence[Position] = ()) -> Rehearsal:
-    """Return a region's offers under a plan. Other resources keep room for the awards in their `positions`.
+def rehearsal(day: RegionDay, plan: Plan | None, awards_w: Mapping[str, Awards] | None = None) -> Rehearsal:
+    """Return a region's offers under a plan. Other resources keep room for their `awards_w`.
 
     Without a plan, units may run below their minimum, stores are idle, and the look-ahead is rehearsed too.
     """
@@ -118,7 +120,7 @@ def rehearsal(day: RegionDay, plan: Plan | None, positions: Sequence[Position] =
         }
     else:
         outputs = planned_outputs(day, plan)
-    holders = {sold.name: sold for sold in positions if any(sold.up_w) or any(sold.down_w)}
+    holders = {name: awards for name, awards in (awards_w or {}).items() if any(map(any, awards))}
     offers = [
         [
             *(_holding(offer, holders[offer.id], number) if offer.id in holders else offer for offer in others),
@@ -129,10 +131,11 @@ def rehearsal(day: RegionDay, plan: Plan | None, positions: Sequence[Position] =
     return Rehearsal([*offers, *(rehearsal(day.ahead, None).offers if day.ahead and plan is None else ())])
 
 
-def _holding(offer: Offer, sold: Position, number: int) -> Offer:
+def _holding(offer: Offer, awards_w: Awards, number: int) -> Offer:
+    up_w, down_w = (side_w[number] for side_w in awards_w)
     output = Output.of(offer)
-    low_w = min(output.min_w + sold.down_w[number], output.max_w)
-    return within(output, Band(low_w, max(output.max_w - sold.up_w[number], low_w))).offer(offer.id, offer.bus)
+    low_w = min(output.min_w + down_w, output.max_w)
+    return within(output, Band(low_w, max(output.max_w - up_w, low_w))).offer(offer.id, offer.bus)
 
 
 def extreme_rehearsal(day: RegionDay, stores: Container[str], price: int) -> Rehearsal:
