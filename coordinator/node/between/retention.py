@@ -31,7 +31,7 @@ _DAY_S = 86_400
 _LOOK_S = 5.0
 _RETRY_S = 600.0
 _TURN_S = 600
-_REPORT_FILES = ("tables/*.parquet", "report.html")
+_REPORT_FILES = ("tables/*.parquet", "report.html", "diagnostics/results.json")
 """The files in a node's folder into which `gridaccord report` copies offers, schedules and bills."""
 
 

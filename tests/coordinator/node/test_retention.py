@@ -119,6 +119,7 @@ def test_validators_erase_in_turns_and_remove_the_copies_of_commands(tmp_path):
     with running(tmp_path, *ORGANIZATIONS) as cluster:
         home = cluster.home("alpha")
         copies = [home / "tables/bills.parquet", home / "report.html", home / "chains/hub/copy.sqlite.plain-1/file"]
+        copies.append(home / "diagnostics/results.json")
         for file in (*copies, home / "tables/notes.txt"):
             file.parent.mkdir(exist_ok=True)
             file.touch()
