@@ -23,6 +23,9 @@ from topology.varying import SEALED, STORE_PRICES
 
 _ROUNDED_TO_ZERO_WH = 0.5
 _MOST_MWH = 1e9
+_SPARE_MW = 1e-4
+_SPARE_SHARE = 2e-6
+"""A `Store` can take and give this much more than its links, which exceeds the grain and the rounding of ratios."""
 
 
 class Stores:
@@ -38,10 +41,11 @@ class Stores:
                 ends = [np.where(ratio == 0, 0.0, limit) * ratio for limit in (operation.low, operation.high)]
                 self._fed_mw[bus] += max(0.0, *(float(end.max()) for end in ends))
                 self._drawn_mw[bus] -= min(0.0, *(float(end.min()) for end in ends))
+        self._stores_at = Counter(one.text("bus") for one in elements.of(*STORES))
         others = [one.text("bus") for one in elements.of("loads", "generators")]
+        others += (bus for bus, count in self._stores_at.items() if count > 1 and not snapshots.is_before_0_6)
         for bus in (*others, *(one.text(end) for one in elements.of(*BRANCHES) for end in ("bus0", "bus1"))):
             self._fed_mw[bus] = self._drawn_mw[bus] = np.inf
-        self._stores_at = Counter(one.text("bus") for one in elements.of(*STORES))
 
     def is_boundless(self, store: Element) -> bool:
         """Return whether the content of a store restricts nothing and costs nothing, whatever the market does."""
@@ -73,8 +77,8 @@ class Stores:
         if store.kind == "stores":
             whole_mw = self._whole_mw(store)
             fields["max_mwh"], fields["min_mwh"] = store.limit("e_max_pu"), store.limit("e_min_pu")
-            fields["charge_mw"] = np.minimum(whole_mw, self._fed_mw[bus])
-            fields["discharge_mw"] = np.minimum(whole_mw, self._drawn_mw[bus])
+            fields["charge_mw"] = np.minimum(whole_mw, self._beyond(self._fed_mw[bus]))
+            fields["discharge_mw"] = np.minimum(whole_mw, self._beyond(self._drawn_mw[bus]))
         else:
             # Reservoirs without a pump often have a charging efficiency of zero.
             gained = store["efficiency_store"]
@@ -99,6 +103,10 @@ class Stores:
             # A plant without a reservoir passes on its inflow, but a store of the market holds at least one Wh.
             row = row._replace(max_mwh=1 / W_PER_MW)
         return row, fields
+
+    def _beyond(self, links_mw: float) -> float:
+        """Return a power that the links never reach. At its limit, a store would leave the price of its bus to them."""
+        return links_mw * (1 + _SPARE_SHARE) + _SPARE_MW if links_mw and not self._snapshots.is_before_0_6 else links_mw
 
     def _finite_limits(self, fields: dict[str, FloatArray]) -> dict[str, FloatArray]:
         """Replace an infinite power by an ample one, and an infinite size by all that this power can store."""
