@@ -280,6 +280,7 @@ MODULES = {
     "gridaccord.series_files": "gridaccord.inputs.series_files",
     "gridaccord.serving": "gridaccord.operation.serving",
     "gridaccord.simulation.program": "coordinator.market.direct.program",
+    "gridaccord.studies.benefit.refilling": "gridaccord.studies.refilling",
     "gridaccord.studies.clearing.area_price": "actors.fleet.area_price",
     "gridaccord.studies.clearing.command": "gridaccord.cli.clear",
     "gridaccord.studies.clearing.market": "gridaccord.simulation.market",

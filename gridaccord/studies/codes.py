@@ -241,6 +241,13 @@ SIZES_SHED_DEMAND = Code(
     "the best sizes leave some demand unserved, because serving it is dearer or impossible",
     "to serve it, raise `value_of_lost_load` or the bounds of the candidates",
 )
+SIZES_USE_FIRST_ENERGY = Code(
+    "sizes-use-first-energy",
+    Kind.INEXACT_RESULT,
+    "the search for sizes lets a store end with less energy than it began, at no cost",
+    "let each store end as it began, or study a whole year",
+    ("costs", "savings"),
+)
 CHEAPER_OPTIMUM = Code(
     "cheaper-optimum",
     Kind.EVENT,

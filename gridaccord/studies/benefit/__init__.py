@@ -4,7 +4,6 @@ This is the method of ENTSO-E's guideline for cost-benefit analysis, which calls
 
 appraisal  the net present value of a benefit, and its ratio to the cost
 assets     how much each changed element is used, and what it earns
-refilling  lets batteries end with their first energy
 variants   the two studies of each weather year
 periods    the benefit of a year in each investment period
 result     the benefit, its error and its shares, from the folders of the studies

@@ -14,7 +14,7 @@ from gridaccord.scenario.market import market_of, stores_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.units import rules_for
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
-from gridaccord.studies.benefit.refilling import with_first_energy_kept
+from gridaccord.studies.refilling import with_first_energy_kept
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 

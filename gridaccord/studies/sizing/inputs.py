@@ -9,6 +9,7 @@ from gridaccord.scenario.scenario import Scenario
 from gridaccord.scenario.units import HIGHEST_COST_PER_MWH, has_quadratic_costs
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
 from gridaccord.studies.parts.inputs import SentScenario, market_identity, sent_case
+from gridaccord.studies.refilling import with_first_energy_kept
 from gridaccord.studies.sizing.year import YearInput
 from gridaccord_base.errors import ConfigurationError
 from topology.expansion import Expansion
@@ -52,7 +53,9 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> 
     for name, varied, content in variants:
         assert content.expansion, "each year has the candidates of the scenario"
         sent = SentScenario(varied.model_copy(update=of_search))
-        years.append(YearInput(name, sent, sent_case(varied, content), content.expansion.candidates))
+        # As in a benefit, a battery's first energy is no gift that could replace new capacity. In PyPSA, it is.
+        refilled = content if scenario.extendable else with_first_energy_kept(varied, content, content)
+        years.append(YearInput(name, sent, sent_case(varied, refilled), content.expansion.candidates))
     stated = weather_weights(weather)
     weights = [stated.get(year.name, 1 / len(years)) for year in years]
     return Inputs(scenario, case.expansion, years, weights, [varied for _, varied, _ in variants])

@@ -8,7 +8,7 @@ A new line that need not be built also has a switch. While that is 0, a bypass c
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ import numpy as np
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.market import market_of
 from gridaccord.simulation.budget_horizon import BudgetHorizon
+from gridaccord.studies import codes
 from gridaccord.studies.parts.inputs import SentScenario
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
@@ -113,9 +114,8 @@ class SizedYear:
         self._slopes = np.hstack([np.broadcast_to(part.slopes, (2, len(part.columns))) for part in bounds])
         lost_load_per_mwh = market.parameters.rules.value_of_lost_load_micro_per_mwh / MICRO
         self._shed_price = lost_load_per_mwh
-        self.facts = YearFacts(
-            hours, len(market.intervals), lost_load_per_mwh, self._meshed_lines(), (*case.diagnostics, *market.notes)
-        )
+        diagnostics = (*case.diagnostics, *market.notes, *self._free_energy(cyclic))
+        self.facts = YearFacts(hours, len(market.intervals), lost_load_per_mwh, self._meshed_lines(), diagnostics)
 
     def cut(self, trial: Trial) -> Cut:
         """Raises SolverError."""
@@ -217,6 +217,15 @@ class SizedYear:
     def _bounds_of(self, columns: IntArray) -> FloatArray:
         _, low, high = self._program.variables
         return np.array([low[columns], high[columns]])
+
+    def _free_energy(self, cyclic: Container[str]) -> Iterator[Diagnostic]:
+        """A simulation charges for the first energy that a store uses up, if that store can charge."""
+        stores = self._program.stores
+        is_free = (stores.initial_wh > stores.limits.least_wh[-1]) & stores.limits.charge_w.any(axis=0)
+        ids = {row.resource: row.id for row in self._market.case.stores}
+        if names := [name for name, place in self._place_of_store.items() if is_free[place] and name not in cyclic]:
+            problem = "[store uses up its|stores use up their] first energy for free, but a simulation charges for it"
+            yield codes.SIZES_USE_FIRST_ENERGY.counted(problem, [ids.get(name, name) for name in names])
 
     def _meshed_lines(self) -> tuple[str, ...]:
         """Only in a loop does a reactance change any flow."""

@@ -7,8 +7,9 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.examples import example_folder
-from gridaccord.studies.sizing import search
+from gridaccord.studies.sizing import choosing, search
 from gridaccord.studies.sizing.year import SizedYear
+from gridaccord.studies.tasks.options import TaskOptions
 from tests.gridaccord.support import gridaccord, hour
 from tests.gridaccord.test_report import in_a_browser, opened
 from tests.support.diagnostics import codes_of, raised
@@ -96,6 +97,14 @@ def test_demand_is_shed_if_serving_it_is_dearer():
     assert sized(costing(PEAKER, 9_500), changes=weak).sizes == {"peaker": 10}
 
 
+def test_the_first_energy_of_a_battery_is_no_gift():
+    """The battery begins half full. Gas sets the price in both hours, so a battery that must be refilled saves nothing."""
+    battery = {"name": "cells", "bus": "c", "power_mw": 50, "energy_mwh": 40}
+    sizing = sized(costing(PEAKER, 50), batteries=[battery])
+    assert sizing.total_cost == pytest.approx(80 * 20 + 120 * 50, abs=0.01)
+    assert "sizes-use-first-energy" not in codes_of(sizing.diagnostics)
+
+
 def test_a_search_that_stops_early_says_so(monkeypatch):
     monkeypatch.setattr(search, "_MOST_ROUNDS", 0)
     monkeypatch.setattr(search, "_EXACT_ROUNDS", 0)
@@ -143,6 +152,16 @@ def test_another_command_refuses_open_sizes(command, tmp_path, monkeypatch):
 def test_adequacy_refuses_weights():
     with pytest.raises(ga.GridAccordError, match="leave out `weights`"):
         ga.Study(PLAN, sizes=BEST).adequacy(weather=YEARS, workers=1)
+
+
+def test_a_search_shows_its_progress(monkeypatch):
+    monkeypatch.setattr(choosing, "_PAUSE_S", 0)
+    study = ga.Study(PLAN)
+    lines = []
+    choosing.choose_sizes(study.scenario, study.case, None, TaskOptions(lines.append, "local", 1), YEARS)
+    assert lines[0] == "sizing 3 candidates in 2 weather years"
+    assert lines[1].startswith("round 1, with 1 of 2 years: the cost is ")
+    assert "the cost is 115,950,000, and the gap " in lines[-1]
 
 
 def test_a_killed_search_resumes_with_its_cuts(tmp_path, monkeypatch):

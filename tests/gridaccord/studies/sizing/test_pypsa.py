@@ -150,6 +150,14 @@ def test_a_file_gives_the_power_of_each_mw(tmp_path):
         sized(40)
 
 
+def test_first_energy_is_free_as_in_pypsa_and_is_reported():
+    network = with_plant()
+    network.add("StorageUnit", "cells", bus="town", p_nom=10, max_hours=1, state_of_charge_initial=10)
+    sizing = ga.Study(network, extendable=True).size()
+    assert sizing.total_cost == pytest.approx(optimized(network))
+    assert raised("sizes-use-first-energy", sizing.diagnostics).subjects == ("cells",)
+
+
 def test_a_piecewise_cost_needs_no_capacity():
     network = with_plant(p_nom_max=100)
     network.add("Generator", "closed", bus="town", p_nom=0, marginal_cost={0: 5, 0.5: 5, 1: 9})
