@@ -161,7 +161,9 @@ def _of_model(inputs: Inputs, facts: Sequence[YearFacts], years: pd.DataFrame, h
         problem = "[line keeps its|lines keep their] reactance at any size, although more circuits would lower it"
         yield codes.FIXED_REACTANCE.counted(problem, lines)
     if (shed_mwh := float((years["weight"] * years["shed_mwh"]).sum())) >= _LEAST_MWH:
-        problem = f"the sizes leave {shed_mwh:,.2f} MWh of demand unserved, at {facts[0].lost_load_per_mwh:,.0f} per MWh"
+        problem = (
+            f"the sizes leave {shed_mwh:,.2f} MWh of demand unserved, at {facts[0].lost_load_per_mwh:,.0f} per MWh"
+        )
         yield codes.SIZES_SHED_DEMAND(problem, remedy=codes.SIZES_SHED_DEMAND.remedy)
     lengths_h = [year.hours for year in facts]
     if not isclose(min(lengths_h), max(lengths_h), rel_tol=_LEAP_DAY_SHARE):

@@ -11,11 +11,13 @@ All that the search knows is in its rounds, so it can continue from stored ones.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from math import ceil
 from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.market.errors import SolverError
 from gridaccord.studies.sizing.master import Master, Round, Variables
 from gridaccord.studies.sizing.year import Trial, YearFacts
 from topology.arrays import FloatArray
@@ -95,7 +97,10 @@ class Search:
         best = self._descend(master, gap, saving, whole=whole)
         if self._is_small:
             self._shed_price = self._lost_load
-            best = self._descend(master, _NO_GAP, None, whole=whole)
+            # The gap is reached already. Near the very optimum, the solver may fail on sizes that just suffice.
+            with suppress(SolverError):
+                self._descend(master, _NO_GAP, None, whole=whole)
+            best = min(self._allowed(master, whole=whole), key=master.total_cost)
         return Outcome(best, master.optimum(best, is_held=variables.is_whole).incomes)
 
     def _first_years(self) -> dict[int, float]:

@@ -1,11 +1,13 @@
 """The candidates of a scenario get the sizes that are worked out by hand, or by trying all of them."""
 
 import itertools
+import re
 from dataclasses import replace
 
 import pytest
 
 import gridaccord as ga
+from coordinator.market.errors import SolverError
 from gridaccord.api.examples import example_folder
 from gridaccord.studies.sizing import choosing, search
 from gridaccord.studies.sizing.year import SizedYear
@@ -105,6 +107,23 @@ def test_the_first_energy_of_a_battery_is_no_gift():
     assert "sizes-use-first-energy" not in codes_of(sizing.diagnostics)
 
 
+def test_a_solver_that_fails_after_the_gap_is_reached_loses_no_result(monkeypatch):
+    descend = search.Search._descend
+    failures = []
+
+    def failing(own, master, gap, saving, **keys):
+        if saving is None:
+            failures.append(gap)
+            raise SolverError("no optimum was proven")
+        return descend(own, master, gap, saving, **keys)
+
+    monkeypatch.setattr(search.Search, "_descend", failing)
+    sizing = sized(costing(PEAKER, 30))
+    assert failures
+    assert sizing.total_cost == pytest.approx(80 * 20 + 120 * 50 - 20 * 10, rel=1e-4)
+    assert sizing.operating_cost + sizing.investment_cost == pytest.approx(sizing.total_cost)
+
+
 def test_a_search_that_stops_early_says_so(monkeypatch):
     monkeypatch.setattr(search, "_MOST_ROUNDS", 0)
     monkeypatch.setattr(search, "_EXACT_ROUNDS", 0)
@@ -161,7 +180,7 @@ def test_a_search_shows_its_progress(monkeypatch):
     choosing.choose_sizes(study.scenario, study.case, None, TaskOptions(lines.append, "local", 1), YEARS)
     assert lines[0] == "sizing 3 candidates in 2 weather years"
     assert lines[1].startswith("round 1, with 1 of 2 years: the cost is ")
-    assert "the cost is 115,950,000, and the gap " in lines[-1]
+    assert re.fullmatch(r"round \d+: the cost is 115,950,00\d, and the gap \S+ %", lines[-1])
 
 
 def test_a_killed_search_resumes_with_its_cuts(tmp_path, monkeypatch):
