@@ -100,7 +100,7 @@ def test_demand_is_shed_if_serving_it_is_dearer():
 
 
 def test_the_first_energy_of_a_battery_is_no_gift():
-    """The battery begins half full. Gas sets the price in both hours, so a battery that must be refilled saves nothing."""
+    """The battery begins half full. Gas sets both prices, so it saves nothing if it must be refilled."""
     battery = {"name": "cells", "bus": "c", "power_mw": 50, "energy_mwh": 40}
     sizing = sized(costing(PEAKER, 50), batteries=[battery])
     assert sizing.total_cost == pytest.approx(80 * 20 + 120 * 50, abs=0.01)
