@@ -20,17 +20,6 @@ from topology.budgets import budget_doubt
 from topology.grid import MINIMUM, Case, CostRow, Resource, UnitRules
 from topology.varying import CO2, COSTS, FIXED_CO2
 
-_RULES_BY_SIZE = (
-    "ramp_up_mw_per_h",
-    "ramp_down_mw_per_h",
-    "start_mw",
-    "stop_mw",
-    "stop_cost",
-    "standby_cost_per_h",
-    "max_reserve_mw",
-    "power_before_mw",
-)
-
 
 def with_unit(case: Case, change: Change) -> Case:
     """Return the case after an entry about a unit. Raises GridError."""
@@ -90,11 +79,7 @@ def _costs(case: Case, change: Change, factor: float) -> tuple[CostRow, ...]:
 def _rules(case: Case, change: Change, factor: float) -> tuple[UnitRules, ...]:
     for original in case.commitment.units:
         if original.id == change.original:
-            start_costs = tuple((hours, cost * factor) for hours, cost in original.start_costs)
-            rules = original._replace(
-                id=change.id, start_costs=start_costs, **scaled(original, factor, *_RULES_BY_SIZE)
-            )
-            return with_element(case.commitment.units, rules)
+            return with_element(case.commitment.units, original.scaled(size=factor)._replace(id=change.id))
     return case.commitment.units
 
 
