@@ -1,7 +1,7 @@
 """What a unit's day costs, and the side payment that keeps it from a loss.
 
-Market prices follow marginal costs, so they may not cover a start or the cost of running at minimum power. The
-consumers of the unit's region pay the rest, because that region decided to run the unit.
+Market prices follow marginal costs, so they may not cover a start or the cost of running at minimum power. Consumers
+pay the rest. From protocol version 6 on, those of all regions share the part that the day-ahead plan causes.
 """
 
 from __future__ import annotations
