@@ -807,6 +807,7 @@ One that has left its class leads to `module:function` or `module:Class.member`.
 """
 
 PARAMETERS = {
+    "coordinator.day_ahead.newer_records": {"refuse_newer_record": {"stores": "assets"}},
     "coordinator.market.direct.alone": {"clear_alone": {"held_injection_w": "fixed_injection_w"}},
     "coordinator.market.coupling.excluded_region": {"ExcludedRegion.__init__": {"held_fine": "fixed_injection_fine"}},
     "coordinator.node.network.access": {"Trust.__init__": {"who": "holder"}},

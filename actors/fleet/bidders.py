@@ -34,6 +34,7 @@ from actors.fleet.plan import (
 from actors.fleet.previews import Previews
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, ROUNDING_W, USUAL_RULES, needed_power_w, offer_from_target
 from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w, in_micro_units, scheduled_margin
+from coordinator.commitment import unit_steps
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output
 from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
@@ -264,8 +265,7 @@ class Committed(Bidder):
         band = limits
         spare_w = position.tolerance_w // 2
         if self.last_w is not None:
-            low_w = self.last_w - ramps_w[1]
-            high_w = self.last_w + ramps_w[0]
+            low_w, high_w = unit_steps.ramped((self.last_w, self.last_w), *ramps_w)
             if low_w - spare_w <= position.power_w <= high_w + spare_w:
                 low_w = min(low_w, position.power_w - spare_w)
                 high_w = max(high_w, position.power_w + spare_w)

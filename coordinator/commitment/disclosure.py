@@ -385,12 +385,13 @@ def _numbered(reserves: Reserves, names: Sequence[str]) -> Reserves:
 
 
 def _nameless(asset: _Asset) -> _Asset:
-    return replace(asset, name="")
+    """Return what other regions need to know. No plan uses a unit's true minimum times."""
+    return replace(asset, name="", min_times_s=None) if isinstance(asset, Unit) else replace(asset, name="")
 
 
 def _order(assets: Sequence[Unit] | Sequence[Store]) -> list[int]:
     """Return the positions of units or stores in a disclosure. The order tells nothing about names or buses."""
-    return sorted(range(len(assets)), key=lambda place: replace(assets[place], name="").encode())
+    return sorted(range(len(assets)), key=lambda place: _nameless(assets[place]).encode())
 
 
 def _rows(network: PrivateRows, sites: Sequence[str]) -> Rows:

@@ -59,7 +59,7 @@ def on_models(context: Context, content: bytes) -> None:
     region, models = RegionIntervals(context), Models.decode(content)
     day, assets = models.day, models.assets
     refuse_additions(context.view, models)
-    refuse_newer_record(context.view, models, assets.stores)
+    refuse_newer_record(context.view, models, (*assets.units, *assets.stores))
     _check_day(region, day, assets, may_be_longer=Rule.DAY_AHEAD_MARKET.applies(context.view))
     _check_sold(models)
     for name in models.singles():
@@ -156,7 +156,7 @@ def on_plan(context: Context, content: bytes) -> None:
     region, books, given = RegionIntervals(context), DayAhead(context.records), DayPlan.decode(content)
     day, assets = given.day, given.assets
     refuse_additions(context.view, given)
-    refuse_newer_record(context.view, given, assets.stores)
+    refuse_newer_record(context.view, given, (*assets.units, *assets.stores))
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
     _check_day(region, day, assets, may_be_longer=given.priced is not None)

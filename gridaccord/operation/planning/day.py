@@ -37,6 +37,7 @@ from gridaccord.operation.planning.states import FirstStates, Reports
 from gridaccord.operation.planning.terms import RegionTerms
 from gridaccord.operation.planning.trade import expected_trades
 from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
+from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_times
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning, given_stores_warning, loss_price_warning
@@ -215,6 +216,10 @@ class DayInPlanning:
         assets = expected.assets
         if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
             assets = with_refilled_stores(assets)
+        if self._period_s > self._course.parameters.duration_s and Rule.TRUE_MINIMUM_TIMES.applies(self._views.region):
+            case = self._lines.case
+            rules = {case.grid.resource_names[unit]: own for unit, own in committed_units(case).items()}
+            assets = replace(assets, units=tuple(with_true_times(unit, rules[unit.name]) for unit in assets.units))
         bids, holders = offers_to_register(expected, self._owned)
         return Models(self._request.day, assets, tuple(bids), tuple(holders))
 

@@ -7,9 +7,10 @@ from dataclasses import replace
 
 from actors.fleet.bidders import as_curve, as_output
 from actors.fleet.minimums import is_withheld
+from coordinator.commitment import unit_steps
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Output, Unit
+from coordinator.commitment.model import Output, State, Unit
 from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
@@ -54,5 +55,6 @@ def _ramped_down_w(unit: Unit, periods: int) -> int:
 
 
 def _may_be_off(unit: Unit, period: int) -> bool:
-    has_stopped = period >= unit.min_up - unit.before.intervals and _ramped_down_w(unit, period) <= unit.stop_w
-    return (has_stopped or not unit.before.on) and not unit.has_to_run(period)
+    lowest_w = _ramped_down_w(unit, period)
+    state = State(unit.before.on, unit.before.intervals + period, (lowest_w, lowest_w))
+    return unit_steps.may_be_off(unit, state) and not unit.has_to_run(period)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from coordinator.commitment import unit_steps
 from coordinator.commitment.bands import Band, own_limits, within
-from coordinator.commitment.costs import cost_micro_per_h
+from coordinator.commitment.costs import cost_micro_per_h, switches
 from coordinator.commitment.disclosure import disclosed_order
 from coordinator.commitment.horizon import joined
-from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
+from coordinator.commitment.model import MILLION, Output, State, Unit, UnitPlan
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import PlannedDay
@@ -51,8 +52,10 @@ class Schedule(NamedTuple):
         unit = self.unit
         low_w, high_w = own_limits(unit, self.on, period)
         if 0 < period <= len(self.power_w) and self.on[period - 1]:
-            low_w = max(low_w, min(self.power_w[period - 1] - unit.ramp_down_w, high_w))
-            high_w = min(high_w, self.power_w[period - 1] + unit.ramp_up_w)
+            last_w = self.power_w[period - 1]
+            reach = unit_steps.ramped((last_w, last_w), unit.ramp_up_w, unit.ramp_down_w)
+            low_w = max(low_w, min(reach.low_w, high_w))
+            high_w = min(high_w, reach.high_w)
         return within(unit.output(period) or Output(0), Band(low_w, max(high_w, low_w)))
 
     def standby_output(self, period: int, rules: MarketRules) -> Output:
@@ -60,9 +63,9 @@ class Schedule(NamedTuple):
         unit = self.unit
         output = unit.output(period) or Output(0)
         high_w = min(output.max_w, unit.start_w)
-        last_on = -1 if unit.before.on else -1 - unit.before.intervals
-        last_on = max((number for number in range(period) if self.on[number]), default=last_on)
-        if high_w < max(output.min_w, 1) or 0 < period - last_on - 1 < unit.min_down:
+        since = max((number for number, _ in switches(unit, self.on[:period])), default=-unit.before.intervals)
+        state = State(self.on[period - 1] if period else unit.before.on, period - since)
+        if high_w < max(output.min_w, 1) or not unit_steps.may_be_on(unit, state, period):
             return Output(0)
         average = cost_micro_per_h(output, high_w) * MILLION // high_w
         return Output(0, ((high_w, rules.capped(average)),))

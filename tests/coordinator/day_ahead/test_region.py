@@ -264,6 +264,13 @@ def test_long_days_and_fine_energy_need_version_4(version: int, code: str) -> No
     assert register(chain, Assets(2, 3600, (), (fine,))) == code
 
 
+@pytest.mark.parametrize(("version", "code"), [(7, "malformed"), (8, "")])
+def test_true_minimum_times_need_version_8(version: int, code: str) -> None:
+    assets = replace(ASSETS, units=(replace(STEAM, min_times_s=(5400, 0)),))
+    chain = planning_region(version)
+    assert (register(chain, assets), plan(chain, assets=assets)) == (code, code)
+
+
 @pytest.mark.parametrize(("version", "uplift"), [(3, 730), (4, 720)])
 def test_a_unit_bears_the_margin_that_it_forgoes_from_version_4_on(version: int, uplift: int) -> None:
     chain = planning_region(version)

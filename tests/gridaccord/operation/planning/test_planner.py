@@ -226,3 +226,14 @@ def test_a_battery_keeps_its_energy_for_the_hour_in_which_the_voltage_limits_the
     assert checks.positions.checked
     assert not checks.positions.failures
     assert any("inside feeders" in line for line in checks.unchecked)
+
+
+@pytest.mark.parametrize(("version", "times_s"), [(7, None), (8, (10_800, 5400))])
+def test_a_plan_with_long_steps_tells_gateways_the_true_minimum_times(tmp_path, monkeypatch, version, times_s):
+    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", version)
+    header, *rows = series([2] * 4)["series.csv"].splitlines(keepends=True)
+    rules = "id,min_up_h,min_down_h\nengine,3,1.5\n"
+    with pilot(tmp_path, {"series.csv": header + "".join(rows[::2]), "commitment/units.csv": rules}) as live:
+        live.plan(hours(0, 4))
+        (engine,) = live.plan_at("town", 0).assets.units
+    assert (engine.min_up, engine.min_down, engine.min_times_s) == (2, 1, times_s)
