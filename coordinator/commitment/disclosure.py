@@ -389,7 +389,7 @@ def _nameless(asset: _Asset) -> _Asset:
     return replace(asset, name="", min_times_s=None) if isinstance(asset, Unit) else replace(asset, name="")
 
 
-def _order(assets: Sequence[Unit] | Sequence[Store]) -> list[int]:
+def _order(assets: Sequence[_Asset]) -> list[int]:
     """Return the positions of units or stores in a disclosure. The order tells nothing about names or buses."""
     return sorted(range(len(assets)), key=lambda place: _nameless(assets[place]).encode())
 
