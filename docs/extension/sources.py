@@ -1,4 +1,4 @@
-"""Files outside this folder that the site shows: CONTRIBUTING.md, and the source files that pages link to.
+"""Files outside this folder that the site shows: some as pages of their own, and the source files that pages link to.
 
 A link such as `../../cluster.yaml` leads to the file itself wherever the plain pages are read. On the site it leads to
 a copy of the file as a page, so that a browser shows it instead of saving it.
@@ -6,6 +6,7 @@ a copy of the file as a page, so that a browser shows it instead of saving it.
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterator
 from html import escape
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = "source"
+PAGES = {"CONTRIBUTING.md": "docs/contributing.md", "benchmarks/README.md": "docs/benchmarks.md"}
+"""The files that the site shows in place of an empty page."""
+_RELATIVE_LINK = re.compile(r"(?<=\]\()[\w./-]+(?=[#)])")
 _BEFORE_SPHINX = 100
 """Sphinx copies the target of each download; this comes first."""
 _PAGE = """<!doctype html>
@@ -32,16 +36,22 @@ _PAGE = """<!doctype html>
 
 def register(app: Sphinx) -> None:
     """Connect to Sphinx."""
-    app.connect("source-read", _include_contributing)
+    app.connect("source-read", _include)
     app.connect("doctree-read", _link, priority=_BEFORE_SPHINX)
 
 
-def _include_contributing(_app: Sphinx, page: str, source: list[str]) -> None:
-    """Show CONTRIBUTING.md as the page `contributing`, and let links to that file lead there."""
-    if page == "contributing":
-        text = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
-        source[0] = re.sub(r"\]\((?=[\w.]+/)", "](../", text).replace("](../docs/", "](")
-    source[0] = source[0].replace("../CONTRIBUTING.md", "contributing.md")
+def _include(_app: Sphinx, page: str, source: list[str]) -> None:
+    """Fill the pages that stand for a file, and let links to such a file lead to its page."""
+    place = f"docs/{page}.md"
+    origin = next((file for file, shown in PAGES.items() if shown == place), place)
+    if origin != place:
+        source[0] = (ROOT / origin).read_text(encoding="utf-8")
+
+    def moved(link: re.Match[str]) -> str:
+        target = posixpath.normpath(posixpath.join(posixpath.dirname(origin), link[0]))
+        return posixpath.relpath(PAGES.get(target, target), posixpath.dirname(place))
+
+    source[0] = _RELATIVE_LINK.sub(moved, source[0])
 
 
 def _outside(tree: nodes.document) -> Iterator[tuple[nodes.Element, str]]:
