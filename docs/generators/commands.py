@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from enum import Enum
 from typing import Any
 
-from docs.generators.text import first_sentence, inline, sentence, table
+from docs.generators.text import code_list, inline, sentence, table
 from gridaccord.cli import COMMANDS, load
 
 _Row = tuple[str, str]
 """The names and the meaning of an argument or option."""
+_USUAL_HOME = ("`HOME`", "The folder of a node.")
+"""The page explains this argument once, at its top."""
 
 
 def commands() -> str:
@@ -22,11 +25,11 @@ def commands() -> str:
     users = _users_of_shared_options(by_task.values())
     parts = []
     for task, listed in by_task.items():
-        rows = ([f"[`{name}`](#{name.replace(' ', '-')})", first_sentence(one.help)] for name, one in listed.items())
-        parts += [f"## {task}", table(["Command", "Purpose"], rows)]
+        parts += [f"## {task}", ", ".join(f"[`{name}`](#{name.replace(' ', '-')})" for name in listed) + "."]
         parts += [part for name, command in listed.items() for part in _section(name, command, users)]
-    shared = ([*row, ", ".join(f"`{name}`" for name in names)] for row, names in sorted(users.items()))
-    parts += ["## Shared options", table(["Option", "Meaning", "Commands"], shared)]
+    meanings = Counter(option for option, _ in users)
+    shared = ([*row, code_list(names) if meanings[row[0]] > 1 else ""] for row, names in sorted(users.items()))
+    parts += ["## Shared options", table(["Option", "Meaning", "Commands, if it has several meanings"], shared)]
     return "\n\n".join([*parts, "<!-- end of commands -->"])
 
 
@@ -57,7 +60,7 @@ def _section(name: str, command: Any, shared: Collection[_Row]) -> Iterator[str]
     yield f"`{' '.join(['gridaccord', name, *arguments])}`"
     yield from map(inline, command.help.split("\n\n"))
     rows = [(_names(parameter), _meaning(parameter)) for parameter in shown]
-    if own_rows := [row for row in rows if row not in shared]:
+    if own_rows := [row for row in rows if row not in shared and row != _USUAL_HOME]:
         yield table(["Argument or option", "Meaning"], own_rows)
     if shared_names := [row[0] for row in rows if row in shared]:
         yield f"[Shared options](#shared-options): {', '.join(shared_names)}."

@@ -6,7 +6,7 @@ import re
 
 from docs.generators.text import inline, table
 from gridaccord.strictness import all_codes
-from gridaccord_base.diagnostics import Code, Kind
+from gridaccord_base.diagnostics import MARKET, Code, Kind
 
 
 def code_tables() -> dict[str, str]:
@@ -28,4 +28,5 @@ def _is_of_earlier_rules(code: Code) -> bool:
 
 def _row(code: Code) -> list[str]:
     name = f"`{code.name}`{' (note)' if code.is_note else ''}"
-    return [name, inline(code.meaning), *([", ".join(code.affects)] if code.affects else []), inline(code.remedy)]
+    affects = ", ".join(code.affects).replace(", ".join(MARKET), "market")
+    return [name, inline(code.meaning), *([affects] if affects else []), inline(code.remedy)]
