@@ -17,8 +17,10 @@ NO_UPKEEP = {
     "is done once, before the market runs": {
         "consortium": "create-it",
         "founding": "make-keys agree-on-terms prepare-your-part start-your-node connect-your-devices run-it-for-real",
+        "gateway": "run-on-another-machine",
         "market-interval": "set-up-the-market",
         "meters": "let-a-gateway-sign-a-batch-once",
+        "mirror": "make-the-mirror",
         "operate": "run-as-a-service",
     },
     "describes, and has no steps": {
@@ -35,6 +37,7 @@ NO_UPKEEP = {
         "pay": "pay prove-an-account-or-a-payment pay-between-regions",
     },
     "follows a disaster that has stopped a chain": {
+        "mirror": "promote-the-mirror",
         "operate": "recover",
         "pay": "thaw-a-frozen-region",
         "recover": "go-on-from-the-backups answer-the-commands-messages recover-a-region-with-one-validator"

@@ -124,6 +124,21 @@ def pypsa_towns(folder: Path) -> Path:
     return folder / "towns.nc"
 
 
+def pypsa_candidates(folder: Path) -> Path:
+    """Write two days in which a wind farm can grow, to save gas."""
+    network = pypsa_library("candidates").Network()
+    network.set_snapshots(pd.date_range("2030-01-01", periods=4, freq="12h"))
+    network.snapshot_weightings.loc[:, :] = 12.0
+    network.add("Carrier", ["wind", "gas"], co2_emissions=[0, 0.2])
+    network.add("Bus", "town")
+    network.add("Load", "homes", bus="town", p_set=[100, 80, 120, 90])
+    wind = {"p_nom_extendable": True, "p_nom_max": 500, "capital_cost": 800, "p_max_pu": [1, 0.1, 0.6, 0.3]}
+    network.add("Generator", "wind", bus="town", carrier="wind", **wind)
+    network.add("Generator", "gas", bus="town", carrier="gas", p_nom=200, marginal_cost=50)
+    network.export_to_netcdf(folder / "town.nc")
+    return folder / "town.nc"
+
+
 def feeders(folder: Path) -> Path:
     """Copy the tiny feeder and the power flows that pandapower found for it, into the subfolder `tiny`."""
     shutil.copytree(FEEDER, folder / "tiny", ignore=shutil.ignore_patterns("*.dispatch"))
