@@ -74,9 +74,12 @@ def ask(home, path):
 
 
 def probes(home):
-    codes = ask(home, "/healthz")[0], ask(home, "/readyz")[0]
-    assert (ask(home, "/livez")[0], ask(home, "/health")[0]) == codes, "etcd's names must not hide a failure"
-    return codes
+    """The node's state may change between two requests, but a wrong route would differ each time."""
+    for _ in range(5):
+        codes = ask(home, "/healthz")[0], ask(home, "/readyz")[0]
+        if (ask(home, "/livez")[0], ask(home, "/health")[0]) == codes:
+            return codes
+    pytest.fail("etcd's names must not hide a failure")
 
 
 def metric(home, name, **labels):
