@@ -33,7 +33,7 @@ class LossPasses:
         self._series = [*map(CurvedLosses.none_yet, self.losses)]
         self._moves = Moves()
         self.toll_per_mwh = np.zeros((len(networks), networks[0].bus_count))
-        """What the tolls add to the LMP of each period and bus."""
+        """The part that the tolls add to the LMP of each period and bus."""
 
     def _cost_of_move(self, flows_w: Sequence[FloatArray]) -> float:
         return sum(series.cost_of_move(to_whole(flow_w)) for series, flow_w in zip(self._series, flows_w, strict=True))

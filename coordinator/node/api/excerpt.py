@@ -27,7 +27,7 @@ _OF_REGION = (PARAMETER, DEVICE, METER_LOG, METER_OPERATOR, PREFIX, SEALING.pref
 _DATED = tuple(PREFIX + key for key in INTERVAL_REGION.dated)
 _POSITIONS = PREFIX + SCHEDULE_KEY
 _RECENT = (PREFIX + PERIOD_KEY, PREFIX + Reason.UNOPENED_OFFER.prefix)
-"""Of the entries that pile up with time, a gateway gets the last day of these, and its own resources' positions."""
+"""These entries pile up with time, so a gateway gets only their last day. It also gets its resources' positions."""
 _PART_BYTES = 2**17
 _ENTRIES_BETWEEN_PAUSES = 1024
 
