@@ -291,7 +291,7 @@ class LookAhead:
         Often a range of levels is equally good. Its middle leaves room to a plan with more detail.
         Call this instead of `plan`. Raises SolverError.
         """
-        least_wh, most_wh = self._close_cycles(is_cyclic)
+        least_wh, most_wh = self.close_cycles(is_cyclic)
         solutions = []
         for price_per_mwh in (0.0, _NUDGE_PER_MWH, -_NUDGE_PER_MWH):
             self.trade_initial_energy(least_wh, most_wh, np.full(len(most_wh), price_per_mwh))
@@ -304,7 +304,7 @@ class LookAhead:
         """Return the value per MWh of the last energy, once its holding in the last period is paid for."""
         return np.asarray(self._water_values(solution)[-1] + self._stores.holding_cost[-1] / self._energy_weight)
 
-    def _close_cycles(self, is_cyclic: BoolArray) -> tuple[FloatArray, FloatArray]:
+    def close_cycles(self, is_cyclic: BoolArray) -> tuple[FloatArray, FloatArray]:
         """Let the marked stores end as they begin. Return the lowest and the highest first level of all stores."""
         limits = self._limits
         room_wh = np.where(self._is_sealed, limits.most_wh[-1], np.minimum(limits.most_wh[0], limits.most_wh[-1]))

@@ -136,7 +136,7 @@ class BudgetProgram(LookAhead):
         self._power = self._program.matrix(self._on.size, entries)
         self._budgets = self._budget_rows(rows)
         self._soft_rows.append(self._budgets)
-        self.trade_initial_energy(*self._close_cycles(is_cyclic), np.zeros(len(sites)))
+        self.trade_initial_energy(*self.close_cycles(is_cyclic), np.zeros(len(sites)))
         for stop in (*restarts, len(periods)) if restarts else ():
             self._refill(np.ones_like(is_cyclic), stop - 1, is_exact=np.zeros_like(is_cyclic))
 

@@ -2,7 +2,8 @@
 
 The horizon is cut into stages. Each stage may buy any energy at its start, and sell what is left at its end. If both
 sides of a cut use the same price, the stages add up to a lower bound (Lagrangian duality). With the true water values
-as prices, that bound is the optimum. For a cyclic store, the end of the horizon and its start are such a cut too.
+as prices, that bound is the optimum. For a cyclic store, the end of the horizon and its start are such a cut too,
+unless one stage has both ends.
 A store whose price is NaN does not trade.
 """
 
@@ -47,11 +48,17 @@ def stage_cost(
     rules: MarketRules,
     repetitions: float,
     spreads: Spreads | None,
+    *,
+    is_cycle: bool = False,
 ) -> float:
     """Return the lowest cost of a stage, plus its first energy, less its last energy. Raises SolverError.
 
     A store that does not trade begins with its own energy, and its entry of `unsold` constrains its last energy.
+    If the stage `is_cycle`, the other stores end as they begin, at the best level. That needs no prices, so it is exact.
     """
+    if is_cycle:
+        first_values = np.where(np.isnan(first_values), np.nan, 0.0)
+        last_values = first_values
     stores = [site.store for site in sites]
     terminal = selling_at(last_values, sites, numbers.stop, unsold)
     limits = store_limits(stores, numbers)
@@ -59,7 +66,10 @@ def stage_cost(
     is_sold = ~np.isnan(last_values)
     limits.least_wh[-1, is_sold] = limits.least_wh[-2:, is_sold].min(axis=0)
     program = LookAhead(periods, sites, limits, first_energies_wh(sites), terminal, rules, repetitions)
-    buy_first_energy(program, first_values, sites, numbers.start)
+    if is_cycle:
+        program.trade_initial_energy(*program.close_cycles(is_sold), first_values)
+    else:
+        buy_first_energy(program, first_values, sites, numbers.start)
     if spreads:
         program.settle_with(spreads)
     plan = program.plan()

@@ -157,6 +157,7 @@ class Outlook:
             for worth, value in zip(self._final, self._final_values.tolist(), strict=True)
         ]
         self._has_seam = bool(first_values or final_values)
+        self._is_cycle = is_undivided and bool(first_values) and first_values.keys() == final_values.keys()
         self._excerpt = excerpt
         self._is_exact = is_exact
         self._costs = list(excerpt.costs) if excerpt else []
@@ -199,6 +200,7 @@ class Outlook:
             coarse = self._trading_coarse() if self._has_seam else self._coarse
         inner = [self._values_per_mwh(cut, coarse) for cut in cuts]
         stages = [range(*ends) for ends in pairwise([self.numbers.start, *cuts, self.numbers.stop])]
+        is_one_cycle = self._is_cycle and not cuts
         bound = 0.0
         repetitions = None
         for stage, first, last in zip(stages, [first_values, *inner], [*inner, final_values], strict=True):
@@ -207,7 +209,9 @@ class Outlook:
             rows = slice(stage.start - self.numbers.start, stage.stop - self.numbers.start)
             spreads = Spreads(*np.hstack(self._spreads)[:, rows]) if self._spreads else None
             trades = first, last, self._final
-            bound += stage_cost(stage, periods, self._sites, *trades, self._rules, repetitions, spreads)
+            bound += stage_cost(
+                stage, periods, self._sites, *trades, self._rules, repetitions, spreads, is_cycle=is_one_cycle
+            )
         bought = np.nansum(self._first_wh * first_values)
         sold = np.nansum(last_wh * final_values)
         return max(float(sum(self._costs) + (bought - sold) * (repetitions or 1.0) / W_PER_MW - bound), 0.0)

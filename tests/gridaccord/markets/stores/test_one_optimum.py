@@ -82,6 +82,22 @@ def test_a_plan_in_windows_states_its_error(monkeypatch, tmp_path):
     assert any("no single program has planned the stores" in text for text in coupled["warnings"])
 
 
+def test_a_cycle_that_is_optimal_for_the_offers_has_no_error():
+    """The cycle is chosen for costs, where energy is worth 50. The offers make it worth 70, at the same dispatch."""
+
+    class MarkUp(ga.Strategy):
+        def offer(self, unit):
+            return [(power_mw, price + 20) for power_mw, price in unit.cost]
+
+    units = {"coal": ("town", "coal", 0, 100, 0, 10), "gas": ("town", "gas", 0, 500, 0, 50)}
+    lake = rows(STORE_COLUMNS, lake=("town", 100, 50, 30, 100, 1, 1)).assign(cyclic=True)
+    market = market_of({"town": "town"}, units, {"demand:town": [50, 250]}).with_tables(stores=lake)
+    result = market.study().simulate(strategies={"gas": MarkUp()})
+    assert result.totals["total_cost"] == pytest.approx(180 * 10 + 120 * 50, abs=0.01)
+    assert result.cost_errors["stores"] == pytest.approx(0, abs=0.01)
+    assert not result.diagnostics
+
+
 def test_stores_invent_no_congestion():
     network = seasonal_network(1, days=42, step_h=12)
     prices = solved_by_pypsa(network).buses_t.marginal_price.filter(regex=r"\d$")
