@@ -54,7 +54,7 @@ def stage_cost(
     """Return the lowest cost of a stage, plus its first energy, less its last energy. Raises SolverError.
 
     A store that does not trade begins with its own energy, and its entry of `unsold` constrains its last energy.
-    If the stage `is_cycle`, the other stores end as they begin, at the best level. That needs no prices, so it is exact.
+    If the stage `is_cycle`, the other stores end as they begin, at the best level, and the cost is exact.
     """
     if is_cycle:
         first_values = np.where(np.isnan(first_values), np.nan, 0.0)
