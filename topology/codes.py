@@ -317,6 +317,12 @@ PYPSA_RESULTS_USED = Code(
     "capacities, or decisions that link snapshots, come from PyPSA's optimization",
     "to change them, edit the network and solve it again",
 )
+SAVED_PLAN_UNCHECKED = Code(
+    "saved-plan-unchecked",
+    Kind.EVENT,
+    "PyPSA's saved plan is used, and not every later edit of a cost would show",
+    "after editing a cost, solve the network again",
+)
 SAVED_CAPACITY_DIFFERS = Code(
     "saved-capacity-differs",
     Kind.EVENT,

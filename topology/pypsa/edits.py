@@ -10,7 +10,7 @@ from topology.arrays import FloatArray
 from topology.pypsa.budgets import BudgetReader
 from topology.pypsa.elements import CONVERTERS, DISPATCHED, STORES, Element, Elements
 from topology.pypsa.operation import operation_of
-from topology.pypsa.plan import constrained_by, linking_rules, saved_cost_per_h, saved_power
+from topology.pypsa.plan import constrained_by, is_idle_by_choice, linking_rules, saved_cost_per_h, saved_power
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores
 
@@ -79,7 +79,7 @@ def _remaining_costs(elements: Elements, snapshots: Snapshots) -> FloatArray:
 
 
 def _forgone_profits(elements: Elements, snapshots: Snapshots, stores: Stores) -> Iterator[tuple[Element, float]]:
-    """Yield how much more each generator or link without linking rules could now earn, at the saved prices.
+    """Yield how much more each generator or link that no linking rule holds could now earn, at the saved prices.
 
     In an optimum, also that of a rolling horizon, each such element has its most profitable power.
     """
@@ -93,7 +93,7 @@ def _forgone_profits(elements: Elements, snapshots: Snapshots, stores: Stores) -
     for element in elements.of("generators", *CONVERTERS):
         limits = [limit for limit in members if element in members[limit]]
         lacks_prices = limits and (element.kind != "generators" or elements.network.has_scenarios)
-        if lacks_prices or element.curves or any(linking_rules(element, stores)):
+        if lacks_prices or element.curves or (any(linking_rules(element, stores)) and not is_idle_by_choice(element)):
             continue
         operation = operation_of(element)
         power_mw = saved_power(element)

@@ -28,6 +28,8 @@ SHIFT = "phase shift"
 ENERGY = "energy limits"
 MAINTENANCE = "maintenance"
 IN_PARTS = "commitment in parts"
+NEW_PLAN = "PyPSA's optimization"
+"""The origin of a plan that owes nothing to saved results."""
 _RAMPS = ("ramp_limit_up", "ramp_limit_down", "ramp_limit_start_up", "ramp_limit_shut_down")
 _TIME_LIMIT_S = 600.0
 _SOLVER = {"output_flag": False, "threads": 1, "time_limit": _TIME_LIMIT_S}
@@ -90,6 +92,13 @@ def _can_ramps_bind(element: Element) -> bool:
     return any((element.optional(ramp) < range_pu).any() for ramp in _RAMPS)
 
 
+def is_idle_by_choice(element: Element) -> bool:
+    """Return whether a generator or link never runs, although its ramps and its limit on energy would let it."""
+    has_room = not any((element.optional(limit) <= 0).any() for limit in (*_RAMPS, "e_sum_max"))
+    is_decided = element.row.get("committable") or element.row.get("maintainable")
+    return has_room and not is_decided and bool(np.abs(saved_power(element)).max() < _TOLERANCE_MW)
+
+
 def has_own_rules(store: Element) -> bool:
     """Return whether a store has costs or targets. Programs of earlier releases may call this."""
     costs = ("marginal_cost", "marginal_cost_quadratic", "marginal_cost_storage", "spill_cost")
@@ -121,7 +130,7 @@ def with_results(elements: Elements, reasons: Reasons, *, is_edited: bool = Fals
     planned = (element for element in elements.of(*DISPATCHED) if (element.kind, element.name) in reasons)
     needs_prices = not all(_is_power_free(element, reasons[element.kind, element.name]) for element in planned)
     if is_edited or not _has_results(elements):
-        return _solved(elements, None, needs_prices=needs_prices), "PyPSA's optimization"
+        return _solved(elements, None, needs_prices=needs_prices), NEW_PLAN
     if not needs_prices or any(bus.result("marginal_price").any() for bus in elements.buses.values()):
         return elements, "the saved results"
     # PyPSA saves no prices if it has decided on commitment.

@@ -49,7 +49,7 @@ from topology.pypsa.edits import has_edited_budgets, has_edited_costs
 from topology.pypsa.elements import BRANCHES, CONVERTERS, STORES, Element, Elements, compact, lacks_circuits
 from topology.pypsa.emissions import EmissionReader
 from topology.pypsa.operation import Operation, operation_of
-from topology.pypsa.plan import Following, Plan, Reasons, reasons_to_plan, with_results
+from topology.pypsa.plan import NEW_PLAN, Following, Plan, Reasons, reasons_to_plan, with_results
 from topology.pypsa.power_flow import as_in_power_flow, is_for_power_flow
 from topology.pypsa.rare import is_rare_limit, rare_reasons, without_slack_rules
 from topology.pypsa.reactive import ReactiveReader
@@ -61,6 +61,7 @@ from topology.varying import CO2, COSTS, EFFICIENCIES, FIXED_CO2, STORE_CO2
 
 BASE_MVA = 100.0
 NETCDF = ".nc"
+_UNCHECKED = "[element has|elements have] a saved plan, which may be out of date if a cost was edited since"
 _EXPANDED = "[capacity is|capacities are] taken from the saved results, without capital costs"
 _RESIZED = "[capacity is|capacities are] moved into [its|their] limits, because the network has changed since its solve"
 _REMOVED = "existing [capacity is|capacities are] left out, because the saved results have none"
@@ -298,6 +299,8 @@ class _Reader:
         if reason:
             problem = f"[element follows|elements follow] {self._origin}, because of {reason}"
             self._named[codes.PYPSA_RESULTS_USED, problem].append(element.name)
+            if self._origin != NEW_PLAN:
+                self._named[codes.SAVED_PLAN_UNCHECKED, _UNCHECKED].append(element.name)
         return reason
 
     def _operation(self, element: Element) -> Operation:

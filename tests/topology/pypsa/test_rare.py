@@ -183,6 +183,19 @@ def test_a_whole_plan_is_made_again_after_a_cost_is_edited():
     assert cost_and_doubts(network, plan=True) == (110 * 20 + 50 * 30, [])
 
 
+def test_an_idle_unit_with_a_ramp_shows_its_lowered_cost():
+    """At 10 per MWh, peat replaces 5 and 10 MW of coal. Only a saved plan can be out of date."""
+    network = town([10, 50])
+    network.add("Generator", "peat", bus="town", p_nom=50, marginal_cost=30, ramp_limit_up=0.1, p_init=0)
+    optimum(network)
+    saved = ga.Study(network, plan=True, strict=True).simulate()
+    assert raised("saved-plan-unchecked", saved.diagnostics).subjects == ("peat",)
+    network.generators.loc["peat", "marginal_cost"] = 10
+    edited = ga.Study(network, plan=True).simulate()
+    assert edited.totals["total_cost"] == pytest.approx(15 * 10 + 45 * 20, abs=0.01)
+    assert "saved-plan-unchecked" not in codes_of(edited.diagnostics)
+
+
 @pytest.mark.heavy
 def test_the_saved_objective_or_prices_show_an_edited_cost():
     """The cap gives coal the price of gas, which is 60. Lignite at 30 + 40, oil at 90 and imports at 70 stay idle."""
