@@ -29,7 +29,7 @@ from gridaccord.scenario.scenario import (
     Scenario,
 )
 from gridaccord.scenario.stores import Store
-from gridaccord.scenario.units import dearest_per_mwh, rules_for
+from gridaccord.scenario.units import HIGHEST_COST_PER_MWH, dearest_per_mwh, rules_for
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
@@ -77,9 +77,20 @@ def check_keys(scenario: Scenario, on_chains: bool) -> None:
     check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {scenario.pricing}`"})
 
 
+def penalties_per_mwh(scenario: Scenario, *, on_chains: bool = False) -> tuple[int | None, int | None]:
+    """Return the value of lost load and the violation price. None stands for the usual one."""
+    stated = scenario.value_of_lost_load, scenario.violation_price
+    if any(stated) or not scenario.extendable or on_chains or scenario.groups:
+        return stated
+    # PyPSA serves all demand and keeps all ratings, whatever that costs. These are the highest penalties in memory.
+    return HIGHEST_COST_PER_MWH, HIGHEST_COST_PER_MWH + 50_000
+
+
 def checked_rules(scenario: Scenario, case: Case, on_chains: bool) -> MarketRules:
     """Return the rules of a market, with the scenario's penalties. Raises ConfigurationError, OfferError."""
-    usual = MarketRules() if on_chains or scenario.cap_offers else rules_for(case)
+    # A candidate counts even if it is not built, so that all sizes have the same value of lost load.
+    candidate_per_mwh = max((abs(entry.marginal_cost or 0) for entry in scenario.candidates), default=0)
+    usual = MarketRules() if on_chains or scenario.cap_offers else rules_for(case, candidate_per_mwh)
     used = {
         Option.CHAINS: on_chains,
         Option.DAY_AHEAD_ON_CHAINS: on_chains and scenario.day_ahead,
@@ -87,7 +98,7 @@ def checked_rules(scenario: Scenario, case: Case, on_chains: bool) -> MarketRule
         Option.GROUPS: scenario.groups and (scenario.value_of_lost_load or scenario.violation_price),
     }
     check_combination(ConfigurationError, security_options(scenario, usual) | used)
-    rules = usual.with_penalties(scenario.value_of_lost_load, scenario.violation_price)
+    rules = usual.with_penalties(*penalties_per_mwh(scenario, on_chains=on_chains))
     is_lowered = rules.price_cap_micro_per_mwh < usual.price_cap_micro_per_mwh
     if (
         is_lowered

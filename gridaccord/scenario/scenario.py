@@ -448,7 +448,7 @@ class Scenario(Strict):
     emergency_factor: EmergencyFactor | None = None
     """With `security`, a branch without an emergency rating may carry its normal rating times this after an outage."""
     value_of_lost_load: Penalty | None = None
-    """The penalty for each MWh of shed demand or curtailed fixed power. Without this key, it is 10,000."""
+    """The penalty for each MWh of shed demand or curtailed fixed power: usually 10,000, but more with `extendable`."""
     violation_price: Penalty | None = None
     """The penalty for each MWh beyond a limit. It may be the lower of the two. Without this key, it is 100,000."""
     price_reference: PriceReference = "first-bus"

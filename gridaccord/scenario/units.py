@@ -40,9 +40,9 @@ _SHARED_STEPS = 4096
 """The units of an interval share this many equal steps. More would slow the chains down."""
 
 
-def rules_for(case: Case) -> MarketRules:
+def rules_for(case: Case, also_per_mwh: float = 0.0) -> MarketRules:
     """Return the usual rules, or wider ones if a cost needs them. Raises OfferError if it is too high for any."""
-    usual, cap = MarketRules(), math.ceil(dearest_per_mwh(case)) * MICRO
+    usual, cap = MarketRules(), math.ceil(max(dearest_per_mwh(case), also_per_mwh)) * MICRO
     if cap <= usual.price_cap_micro_per_mwh:
         return usual
     lost = min(_LOST_LOAD_PER_CAP * cap, _HIGHEST_LOST_LOAD_PER_MWH * MICRO)

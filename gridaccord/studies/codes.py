@@ -241,6 +241,13 @@ SIZES_SHED_DEMAND = Code(
     "the best sizes leave some demand unserved, because serving it is dearer or impossible",
     "to serve it, raise `value_of_lost_load` or the bounds of the candidates",
 )
+SIZED_IN_ONE_WEATHER = Code(
+    "sized-in-one-weather",
+    Kind.EVENT,
+    "the scenario with the chosen sizes has the series of the likeliest weather year",
+    "for another year, change its `series`",
+    is_note=True,
+)
 SIZES_USE_FIRST_ENERGY = Code(
     "sizes-use-first-energy",
     Kind.INEXACT_RESULT,

@@ -42,7 +42,7 @@ def value_changes(
             problem = "candidates have their own yearly costs, and nothing to take out"
             raise ConfigurationError(f"{'investment' if costs else 'take_out'}: {problem}; leave it out")
         sizing = choose_sizes(scenario, case, output, tasks, weather)
-        scenario = sizing.scenario
+        scenario = scenario.model_copy(update={"sizes": sizing.sizes})
         case = scenario.read_case()
         tasks = tasks._replace(resume=True)  # The search has checked the folder, and has written to it.
     with TemporaryDirectory() as scratch:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from coordinator.settings.security import PENALTY_KEYS
+from gridaccord.scenario.market_checks import penalties_per_mwh
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.scenario.units import HIGHEST_COST_PER_MWH, has_quadratic_costs
+from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather, weather_weights
 from gridaccord.studies.parts.inputs import SentScenario, market_identity, sent_case
 from gridaccord.studies.refilling import with_first_energy_kept
@@ -18,8 +20,6 @@ from topology.grid import Case
 _LATER = "leave it out for the search, and study the chosen `sizes` with it"
 _NOT_LINEAR = ("day_ahead", "commitment", "strategies", "losses", "voltage", "bid_in_parent")
 """With these keys, the cost of a year is not that of one linear program."""
-_AS_IN_PYPSA = {"value_of_lost_load": HIGHEST_COST_PER_MWH, "violation_price": HIGHEST_COST_PER_MWH + 50_000}
-"""PyPSA serves all demand and keeps all ratings, whatever that costs. These are the highest penalties of a market."""
 
 
 class Inputs(NamedTuple):
@@ -46,8 +46,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None) -> 
         raise ConfigurationError(f"{scenario.name} has no sizes to choose; {remedy}")
     _check(scenario, case, case.expansion)
     of_search: dict[str, object] = {"candidates": (), "extendable": False}
-    if scenario.extendable and not (scenario.value_of_lost_load or scenario.violation_price):
-        of_search |= _AS_IN_PYPSA
+    of_search |= zip(PENALTY_KEYS, penalties_per_mwh(scenario), strict=True)
     variants = [("", scenario, case)] if weather is None else [*in_each_weather(scenario, weather)]
     years = []
     for name, varied, content in variants:

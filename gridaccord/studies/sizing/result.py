@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import isclose
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -54,7 +55,7 @@ class Sizing:
     """After each round of all years: the least `cost` so far, the `lower_bound` and the `gap`. While a round
     `is_relaxed`, modules may be fractions."""
     scenario: Scenario = field(repr=False)
-    """The scenario with these `sizes`, for any later study."""
+    """The scenario with these `sizes`, for any later study. It has the series of the likeliest weather year."""
     diagnostics: tuple[Diagnostic, ...] = field(repr=False)
 
     def summary(self) -> dict[str, Any]:
@@ -113,9 +114,13 @@ def sizing_of(
         f"weather year {year.name}": without_budgets(of_year.diagnostics, year.case)
         for year, of_year in zip(inputs.years, facts, strict=True)
     }
+    # A later study needs one weather. Without it, a new wind farm would always have its full power.
+    likeliest = int(np.argmax(inputs.weights))
+    in_weather = inputs.in_weather[likeliest].with_series_at(Path.resolve)
     diagnostics = (
         *_of_search(inputs, table, last.gap, penalty, abs(last.cost)),
         *_of_model(inputs, facts, years, hours),
+        *_of_weather(inputs.years[likeliest].name),
         *merged(of_markets),
         *scenario.devices.notes_on_defaults,
     )
@@ -133,9 +138,14 @@ def sizing_of(
         candidates=table,
         years=years,
         rounds=pd.DataFrame(course).set_index("round").astype({"cost": float, "gap": float}),
-        scenario=scenario.model_copy(update={"sizes": sizes}),
+        scenario=in_weather.model_copy(update={"sizes": sizes}),
         diagnostics=tuple(dict.fromkeys(diagnostics)),
     )
+
+
+def _of_weather(year: str) -> Iterator[Diagnostic]:
+    if year:
+        yield codes.SIZED_IN_ONE_WEATHER(f"the scenario with these sizes has the series of weather year {year}", [year])
 
 
 def _of_search(inputs: Inputs, table: pd.DataFrame, gap: float, penalty: float, cost: float) -> Iterator[Diagnostic]:

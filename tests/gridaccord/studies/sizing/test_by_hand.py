@@ -229,3 +229,25 @@ def test_the_page_shows_sizes_gap_incomes_and_the_gains_of_each_year(tmp_path):
     places = [body.index(part) for part in parts]
     assert places == sorted(places)
     assert body.count("87,500,000") == 2, "the wind earns its cost"
+
+
+def test_the_sized_scenario_has_the_likeliest_weather(tmp_path, monkeypatch):
+    """The scenario has no series of its own. In the calm year, 125 MW of gas run for 4,380 h at 80."""
+    monkeypatch.chdir(PLAN.parent)
+    entry = {"file": "wind.csv", "element": "available", "id": "wind"}
+    years = {"a": [entry | {"column": "windy"}], "b": [entry | {"column": "calm"}]}
+    weather = {"years": years, "weights": {"a": 1, "b": 2}}
+    sizing = ga.Study(PLAN, series=[]).size(weather=weather, output=tmp_path, workers=1)
+    assert raised("sized-in-one-weather", sizing.diagnostics).subjects == ("b",)
+    monkeypatch.chdir(tmp_path)
+    later = ga.Study("sized.yaml", sizes=BEST).simulate()
+    assert later.totals["total_cost"] == pytest.approx(125 * 4380 * 80)
+
+
+def test_a_later_study_values_lost_load_as_the_search_did():
+    """A candidate beyond the usual price cap raises the value of lost load, even if it is not built."""
+    short = replace(TRIANGLE, series=(*TRIANGLE.series[:1], SeriesRow(hour(1), "demand", "c", 200)))
+    sizing = sized(costing(PEAKER, 90_000, marginal_cost=10_000), case=short)
+    assert sizing.sizes == {"peaker": 0}
+    assert sizing.operating_cost == pytest.approx(80 * 20 + 170 * 50 + 10 * 40_000)
+    assert ga.Study(sizing.scenario).simulate().totals["total_cost"] == pytest.approx(sizing.operating_cost)

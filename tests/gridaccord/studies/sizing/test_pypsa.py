@@ -120,6 +120,15 @@ def test_the_sizes_serve_a_later_study_with_commitment():
     assert later.totals["total_cost"] == pytest.approx(sizing.operating_cost + 4 * 10)
 
 
+def test_a_later_study_values_lost_load_as_the_search_did():
+    """With at most 40 new MW, 10 MW of the peak are shed."""
+    network = with_plant(p_nom_max=40)
+    sizing = ga.Study(network, extendable=True).size()
+    assert sizing.operating_cost == pytest.approx(160 * 20 + 50 * 90 + 10 * 1_000_000)
+    later = ga.Study(network, extendable=True, sizes=sizing.sizes).simulate()
+    assert later.totals["total_cost"] == pytest.approx(sizing.operating_cost)
+
+
 def test_without_the_key_nothing_is_built():
     assert ga.Study(with_plant(p_nom=50)).case.expansion is None
 
