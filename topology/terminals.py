@@ -59,11 +59,13 @@ def with_varying_demand(case: Case, store_buses: Iterable[str]) -> Case:
     return replace(case, grid=replace(grid, varying_demand_mw=tuple(demand_mw.items()))) if demand_mw else case
 
 
-def _switching_states(case: Case) -> Iterator[Values]:
-    """Yield each combination in which the series switch branches."""
+def _switching_states(case: Case, actual: Iterable[Values]) -> Iterator[Values]:
+    """Yield each combination in which the series or the `actual` values switch branches."""
     series = {key: values for key, values in case.table.columns.items() if key[0] == "branch_in_service"}
     for state in dict.fromkeys(zip(*series.values(), strict=True)):
         yield dict(zip(series, state, strict=True))
+    switched = (tuple(item for item in values.items() if item[0][0] == "branch_in_service") for values in actual)
+    yield from map(dict, dict.fromkeys(switched))
 
 
 def _any_splits(grid: Grid, outages: Sequence[NamedOutage]) -> bool:
@@ -166,9 +168,9 @@ def without_terminals(grid: Grid) -> Grid:
     )
 
 
-def case_with_terminals(case: Case) -> Case:
-    """Like `with_terminals`. A terminal has the voltage limits of its real bus."""
-    if (grid := with_terminals(case.grid, _switching_states(case))) is case.grid:
+def case_with_terminals(case: Case, actual: Iterable[Values] = ()) -> Case:
+    """Like `with_terminals`, also for the `actual` values. A terminal has the voltage limits of its real bus."""
+    if (grid := with_terminals(case.grid, _switching_states(case, actual))) is case.grid:
         return case
     known = case.reactive.buses
     added = {one.id: case.reactive.bus(one.bus)._replace(demand_mvar=0.0, shunt_mvar=0.0) for one in grid.terminals}

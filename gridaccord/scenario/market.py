@@ -147,6 +147,7 @@ def market_of(
         case, real, outages, notes = in_real_time(scenario, case, expected, is_before_0_5=is_before_0_5)
         # The lists of these keys count the intervals of real time.
         of_forecast = scenario.model_copy(update=dict.fromkeys((*STORE_KEYS, "strategies", "events", "faults"), ()))
+        of_intervals = partial(of_intervals, actual=real)
         market = of_intervals(scenario, case, real)
         ahead = of_intervals(of_forecast, case, expected).priced()
         ahead = replace(ahead, parameters=replace(ahead.parameters, stores=_expected_stores(market, ahead)))
@@ -200,6 +201,7 @@ def _market(
     on_chains: bool,
     choices: Choices | None,
     has_terminals: bool,
+    actual: Sequence[MarketInterval] = (),
 ) -> ScenarioMarket:
     network, is_saved = market_network(case.grid), keeps_saved(scenario, case)
     check_has_feeders(case.grid, network)
@@ -215,7 +217,7 @@ def _market(
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
     check_devices_fit(scenario, case, stores_of(scenario, case))
     case = with_varying_demand(case, (store.bus for store in stores_of(scenario, case)))
-    if has_terminals and (secured := case_with_terminals(case)) is not case:
+    if has_terminals and (secured := case_with_terminals(case, (real.changes for real in actual))) is not case:
         case = secured
         network = market_network(case.grid)
         region_of_site |= {terminal.id: region_of_site[terminal.bus] for terminal in case.grid.terminals}

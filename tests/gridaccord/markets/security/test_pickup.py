@@ -20,6 +20,15 @@ SPUR = {
     "units": UNITS + "hydro,north,0,1000,1\nblock1,plant,0,200,0\nblock2,plant,0,200,0\ngas,south,0,200,0",
     "cost_polynomials": "unit,c0,c1\nhydro,0,10\nblock1,0,20\nblock2,0,21\ngas,0,60",
 }
+MILL = {
+    "buses": "id,area\nmill,n\nnorth,n\nsouth,s",
+    "branches": LINES + "line,north,south,0,0.1,300,300\nspur,north,mill,0,0.1,500,500\ntwin,north,mill,0,0.1,500,500",
+    "units": UNITS + "hydro,north,0,1000,0\ngas,south,0,500,1\noil,south,0,300,0",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\noil,0,90",
+    "contingencies": "id,kind,element\ntower,branch,spur\ntower,branch,twin",
+    "series": "time,demand:mill,demand:south,branch_in_service:twin\n"
+    "2030-01-01T00:00Z,200,600,1\n2030-01-01T01:00Z,200,600,0",
+}
 
 
 @pytest.fixture
@@ -156,17 +165,14 @@ def test_a_named_split_follows_the_series(studied, outage, gas_mw):
     If the mill can be cut off, the line carries 100 MW, as above. If the line fails, the south stays in operation,
     so gas keeps 300 of its 500 MW free.
     """
-    tables = {
-        "buses": "id,area\nmill,n\nnorth,n\nsouth,s",
-        "branches": LINES
-        + "line,north,south,0,0.1,300,300\nspur,north,mill,0,0.1,500,500\ntwin,north,mill,0,0.1,500,500",
-        "units": UNITS + "hydro,north,0,1000,0\ngas,south,0,500,1\noil,south,0,300,0",
-        "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60\noil,0,90",
-        "contingencies": "id,kind,element\ntower,branch,spur\ntower,branch,twin",
-        "series": "time,demand:mill,demand:south,branch_in_service:twin\n"
-        "2030-01-01T00:00Z,200,600,1\n2030-01-01T01:00Z,200,600,0",
-    }
-    assert studied(tables, outage).dispatch["gas"].tolist() == pytest.approx(gas_mw, abs=0.01)
+    assert studied(MILL, outage).dispatch["gas"].tolist() == pytest.approx(gas_mw, abs=0.01)
+
+
+def test_a_named_split_follows_the_actual_values(studied):
+    """As above, but the forecast does not know that the second line is out."""
+    series = "time,demand:mill,demand:south\n2030-01-01T00:00Z,200,600\n2030-01-01T01:00Z,200,600"
+    result = studied(MILL | {"series": series, "actual": MILL["series"]}, "spur", day_ahead=True)
+    assert result.dispatch["gas"].tolist() == pytest.approx([300, 500], abs=0.01)
 
 
 def test_a_plan_that_misjudges_a_full_line_says_so(studied):
