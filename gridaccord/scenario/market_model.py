@@ -42,6 +42,7 @@ from gridaccord.scenario.day_ahead.inputs import (
     unrefined_offers,
 )
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
+from gridaccord.scenario.day_ahead.reserves import reserve_rows
 from gridaccord.scenario.day_ahead.store_outlook import Excerpts, Levels, Powers, Revision, StoreOutlook, WaterValues
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import (
@@ -393,6 +394,9 @@ class ScenarioMarket:
         if self.bidding_feeders:
             networks = networks_of(self.case.grid, intervals, self.network_of)
             offers = [*map(self.upper.offers, networks, map(self.as_feeders_expect, numbers, offers))]
+        stores = outlook.records(numbers) if outlook else None
+        if stores and not self.planning.is_before_0_9 and any(row.is_down for row in reserve_rows(self.case)):
+            stores = [(replace(store, has_true_room=True), bus) for store, bus in stores]
         days = region_days(
             self.case,
             intervals,
@@ -401,7 +405,7 @@ class ScenarioMarket:
             self.parameters.rules,
             self.parameters.segments,
             day_ahead=self.planning.is_priced,
-            stores=outlook.records(numbers) if outlook else None,
+            stores=stores,
             effort=effort or self.planning.effort,
             is_whole_market=is_whole_market and not self.planning.is_before_0_8,
         )

@@ -129,7 +129,12 @@ class Block:
                 self._at_most([(up, drain), (energy, -ONE)], -as_w(now.min_wh))
             # A reservoir makes room by spilling.
             for down, _ in choice.down if max(store.inflow_w) <= 0 else ():
-                self._at_most([(down, gain), (energy, ONE)], max(as_w(now.max_wh), highest))
+                called = [(down, gain)]
+                if store.has_true_room and store.discharge_w[number] and drain > gain:
+                    # A call first replaces the discharge. `room_for_reserve` has the same rule.
+                    shrinks = now.max_wh < (store.at(number - 1).max_wh if number else store.initial_wh)
+                    called = [(down, drain)] if shrinks else [*called, (discharge, drain - gain)]
+                self._at_most([*called, (energy, ONE)], max(as_w(now.max_wh), highest))
             used_w = now.solar_w - self.position.unused.at(number)[1]
             solar = [(self._variable(0, now.solar_w, 0, used_w), ONE)] if now.solar_w else []
             choice.power.extend(solar)

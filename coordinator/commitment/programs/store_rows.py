@@ -149,21 +149,31 @@ class StoreColumns:
 
         upward    discharge - charge + award <= discharge limit;  level - award * hours / efficiency >= least_wh
         downward  charge - discharge + award <= charge limit;     level + award * hours * efficiency <= highest level
+
+        A downward call first replaces the discharge, so the losses of that round trip need room too. If the highest
+        level falls, the store may have to discharge, and its whole award counts as a spared discharge.
         """
         limits = self.limits
         at = period, store
+        drained_wh_per_w = self._hours.item(period) / limits.discharge_efficiency[at]
+        spared: Terms = []
         if is_down:
             limit_w = limits.charge_w[at]
             wh_per_w = self._hours.item(period) * limits.charge_efficiency[at]
             spare_wh = limits.most_wh[at] - self.initial_wh[store]
+            if limits.discharge_w[at] and drained_wh_per_w > wh_per_w:
+                if limits.most_wh[at] < (limits.most_wh[period - 1, store] if period else self.initial_wh[store]):
+                    wh_per_w = drained_wh_per_w
+                else:
+                    spared = [(self.discharge.item(at), drained_wh_per_w / wh_per_w - 1)]
         else:
             limit_w = limits.discharge_w[at]
-            wh_per_w = self._hours.item(period) / limits.discharge_efficiency[at]
+            wh_per_w = drained_wh_per_w
             spare_wh = self.initial_wh[store] - least_wh
         sign = -1.0 if is_down else 1.0
         return [
             ([(self.discharge.item(at), sign), (self.charge.item(at), -sign)], limit_w / MILLION),
-            ([(self.level.item(at), -sign / wh_per_w)], spare_wh / wh_per_w / MILLION),
+            ([(self.level.item(at), -sign / wh_per_w), *spared], spare_wh / wh_per_w / MILLION),
         ]
 
     def wasting(self, values: FloatArray, planned_w: FloatArray | float = 0.0) -> IntArray:

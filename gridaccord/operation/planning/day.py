@@ -133,6 +133,7 @@ class DayInPlanning:
             first.outages(),
             has_fine_energy=self._applies(Rule.FINE_STORED_ENERGY),
             moves_any_store=self._applies(Rule.ANY_STORE),
+            has_true_room=self._applies(Rule.TRUE_DOWNWARD_ROOM),
             feeder_of=feeder_of,
         )
         self.models = self._models(first)

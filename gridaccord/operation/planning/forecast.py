@@ -225,6 +225,7 @@ class RegionForecast:
         *,
         has_fine_energy: bool,
         moves_any_store: bool = False,
+        has_true_room: bool = False,
         feeder_of: Mapping[str, BiddingFeeder] | None = None,
     ) -> None:
         """`sites` are the region's. `levels` has the energy in its stores as the day begins, in `UNITS_PER_WH`.
@@ -235,6 +236,7 @@ class RegionForecast:
         self._region = known.grid.name
         self._sites = sites
         self._has_fine_energy = has_fine_energy
+        self._has_true_room = has_true_room
         self._update = partial(with_outages, outages=outages)
         market = _market(forecast, day, known, sites, lines, levels, feeder_of or {})
         self._market = replace(market, planning=market.planning._replace(is_before_0_8=not moves_any_store))
@@ -255,6 +257,7 @@ class RegionForecast:
     def _span(self, numbers: range) -> RegionDay:
         day = self._market.region_days(numbers.start, len(numbers), self._known, is_whole_market=False)[self._region]
         stores = tuple(replace(store, has_fine_energy=self._has_fine_energy) for store in day.assets.stores)
+        stores = stores if self._has_true_room else tuple(replace(store, has_true_room=False) for store in stores)
         return replace(day, assets=replace(day.assets, stores=stores))
 
     def in_state(self, assets: Assets, states: Mapping[str, State]) -> Assets:

@@ -271,6 +271,12 @@ def test_true_minimum_times_need_version_8(version: int, code: str) -> None:
     assert (register(chain, assets), plan(chain, assets=assets)) == (code, code)
 
 
+@pytest.mark.parametrize(("version", "code"), [(7, "malformed"), (8, "")])
+def test_the_true_room_of_a_store_needs_version_8(version: int, code: str) -> None:
+    store = Store("battery", 0, M, 0, 0, (M, M), (M, M), (0, 0), has_true_room=True)
+    assert register(planning_region(version), Assets(2, 3600, (), (store,))) == code
+
+
 @pytest.mark.parametrize(("version", "uplift"), [(3, 730), (4, 720)])
 def test_a_unit_bears_the_margin_that_it_forgoes_from_version_4_on(version: int, uplift: int) -> None:
     chain = planning_region(version)

@@ -4,6 +4,8 @@ import pytest
 
 from tests.gridaccord.markets.support.markets import hourly, market_of, rows
 from tests.gridaccord.markets.support.payers import in_both_ways, simulated, unit
+from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS
+from tests.support.diagnostics import codes_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 
@@ -83,6 +85,17 @@ def test_a_dear_unit_keeps_running_for_its_downward_reserve():
     result = simulated(market.with_tables(actual=hourly({"demand:a": [80, 20]})))
     assert result.dispatch["gas"].tolist() == near(30, 20)
     assert result.reserve_payments["gas"].tolist() == near(30 * 40, 30 * 40)
+
+
+def test_a_full_store_sells_only_the_downward_reserve_that_replaces_its_discharge(tmp_path):
+    """The battery gives 30 MW, and has no room to charge instead. So gas runs for the other 10 MW of the reserve."""
+    units = {"coal": unit("a", 0, 100, 20), "gas": unit("a", 0, 100, 60)}
+    market = with_reserve(units, {"demand:a": [80] * 2}, 40, {"gas": (100, 0), "battery": (100, 0)}, "down")
+    market = market.with_tables(stores=rows(STORE_COLUMNS, battery=("a", 100, 100, 30, 30, 0.9, 0.9)))
+    study, run = in_both_ways(market, tmp_path)
+    assert study.downward_reserves["storage-battery"].tolist() == near(30, 40)
+    assert study.dispatch["gas"].tolist() == near(10, 0)
+    assert "undelivered-reserve" not in codes_of([*study.diagnostics, *run.diagnostics])
 
 
 def test_a_holder_with_a_quadratic_cost_keeps_its_position():
