@@ -22,3 +22,9 @@ LAST_RESTORED_INVOICE = Code(
     "if you have issued more, give `invoice` the last as --after-number",
     is_note=True,
 )
+OLD_MACHINE_ACCEPTED = Code(
+    "old-machine-accepted",
+    Kind.EVENT,
+    "only the members' nodes refuse the old machine of a promoted mirror",
+    "keep it off, or let it reach the running new node, which stops it for good",
+)

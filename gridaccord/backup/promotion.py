@@ -20,12 +20,14 @@ from coordinator.node.setup.certificates import CERTIFICATE_DAYS, can_certify_it
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home, PeerSettings
 from coordinator.node.setup.identity import read_identity
-from coordinator.node.setup.members import MEMBER, Member, rewrite_member, write_settings
+from coordinator.node.setup.members import MEMBER, Member, certification_steps, rewrite_member, write_settings
 from coordinator.node.setup.mirror_files import NOTE, read_note, write_note
 from coordinator.runtime import runtime
+from gridaccord.backup.codes import OLD_MACHINE_ACCEPTED
 from gridaccord.backup.folder import GUARD, JOURNAL, LEDGER, SETTINGS, BackupError
 from gridaccord.backup.losses import describe_loss
 from gridaccord.backup.restoring import demand_rejoin
+from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import some_of
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -43,6 +45,7 @@ class Promotion:
         names = sorted(peer.name for peer in home.settings.peers)
         for name in sorted({*without} - {*names}):
             raise BackupError(f"--without {name}: no other member has this name; choose from: {', '.join(names)}")
+        self._without = without
         self._unfenced = [peer for peer in home.settings.peers if peer.name not in without]
         self.losses: dict[str, tuple[str, ...]] = {}
         """For each chain that no other validator has, the consequences of going on from the mirror's ledger."""
@@ -64,11 +67,20 @@ class Promotion:
         if self._note.outdated:
             yield f"not mirrored: the node's {some_of(self._note.outdated)}; copy them from a newer backup"
 
+    def still_accepted(self) -> Diagnostic:
+        """Say who may still take the old machine for the node. Only the members' nodes learn of the new key."""
+        settings = self._home.settings
+        told = {peer.consensus_keys[0] for peer in settings.peers}
+        parents = {node.name for chain in settings.chains for node in chain.parent_nodes if not node.is_among(told)}
+        names = sorted({*self._without, *parents})
+        who = [*names, *(["parties"] if settings.parties else []), "gateways that have not reached this machine"]
+        problem = f"the old machine at {settings.mirror_of} is still accepted by {', '.join(who)}"
+        return OLD_MACHINE_ACCEPTED(problem, [settings.mirror_of, *names], OLD_MACHINE_ACCEPTED.remedy)
+
     def advance(self) -> str:
         """Shut the old machine out. Return what the promotion waits for, or an empty text when the mirror may go on."""
         if not self._certify_new_key():
-            steps = "send this file to the certificate authority, and install its answer with `gridaccord tls install`"
-            return f"waiting for a certificate with the new key in {self._home.path / MEMBER}; {steps}"
+            return f"waiting for a certificate with the new key: {certification_steps(self._home)}"
         if refusals := asyncio.run(self._fence()):
             remedy = "their nodes must run; to go on without a member, give --without NAME"
             return f"waiting until all members refuse the old machine ({'; '.join(refusals)}); {remedy}"

@@ -28,7 +28,7 @@ from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micr
 from gridaccord.backup.promotion import Promotion
 from gridaccord.backup.report_files import Filed, read_reports, unused_file, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
-from gridaccord.terminal import Quiet, echo
+from gridaccord.terminal import Quiet, echo, show_diagnostics
 from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, warning_texts
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.json_text import json_text
@@ -104,10 +104,12 @@ def recover(
     if not names or (chain is not None and chain not in names):
         raise BackupError(f"{home}: does not validate {chain or 'any chain'}; its chains: {', '.join(names) or 'none'}")
     promoted: list[str] = []
+    warnings: list[Diagnostic] = []
     if opened.settings.mirror_of:
         if chain is not None:
             raise BackupError("--chain: a mirror takes over all chains of its node; leave it out")
-        opened, promoted = _promote(opened, without or (), accept_loss, wait, as_json, quiet)
+        opened, promoted, warnings = _promote(opened, without or (), accept_loss, wait, as_json, quiet)
+        show_diagnostics(warnings)  # The recovery below may be interrupted, and its repetition promotes nothing.
     ring = load_ring(opened.validator_key)
     with ExitStack() as stack:
         chains = [stack.enter_context(StoppedChain(opened, name, ring)) for name in ([chain] if chain else names)]
@@ -133,7 +135,7 @@ def recover(
             time.sleep(_LOOK_S)
     if as_json:
         by_chain = {name: asdict(progress) for name, progress in results.items()}
-        document = {"chains": by_chain, "unused": warning_texts(unused), **diagnostics_json(unused)}
+        document = {"chains": by_chain, "unused": warning_texts(unused), **diagnostics_json([*warnings, *unused])}
         echo(json_text(document | ({"promotion": promoted} if promoted else {})))
     else:
         lines = [f"{name}: {line}" for name, one in results.items() for line in (one.message, *one.loss)]
@@ -144,8 +146,8 @@ def recover(
 
 def _promote(
     home: Home, without: Collection[str], accepts_loss: bool, waits: bool, as_json: bool, quiet: bool
-) -> tuple[Home, list[str]]:
-    """Promote a mirror, and return its folder and the lines to print. Exit if it needs consent, or must wait."""
+) -> tuple[Home, list[str], list[Diagnostic]]:
+    """Promote a mirror, and return its folder, lines to print and warnings. Exit if it needs consent, or must wait."""
 
     def stop(lines: Sequence[str], code: int) -> typer.Exit:
         document = {"chains": {}, "unused": [], **diagnostics_json([]), "promotion": lines}
@@ -172,7 +174,7 @@ def _promote(
     admit = f"it must run `gridaccord member admit` with {home.path / MEMBER}"
     notes += (f"{name} still accepts the old machine; {admit}" for name in without)
     steps = f"once the node runs, run `gridaccord member rotate {home.path} --validator`, and make a backup"
-    return promoted, [*notes, f"promoted with a new key; {steps}"]
+    return promoted, [*notes, f"promoted with a new key; {steps}"], [promotion.still_accepted()]
 
 
 class _Member:

@@ -41,6 +41,11 @@ def trusted_in(home: Path) -> dict[str, x509.Certificate]:
     return {name: authority for name, authority in _all_trusted(home).items() if not is_endorsed(authority)}
 
 
+def uses_company(home: Path, organization: str) -> bool:
+    """Return whether an organization has endorsed its company's authority. A mirror's certificates may be older."""
+    return any(is_endorsed(one) and scope_of(one) == organization for one in _all_trusted(home).values())
+
+
 def _all_trusted(home: Path) -> dict[str, x509.Certificate]:
     path = home / TRUSTED
     try:

@@ -29,6 +29,7 @@ from coordinator.node.setup.authorities import (
     serials_in,
     trust,
     trusted_in,
+    uses_company,
 )
 from coordinator.node.setup.credential_files import GATEWAY_KEY, GATEWAY_SECRET, is_key_of, is_shared
 from coordinator.node.setup.errors import PeerRefused
@@ -143,8 +144,11 @@ def renew_own(home: Path, now: datetime.datetime, days: int) -> None:
 
 
 def can_certify_itself(home: Path) -> bool:
-    """Return whether a node's folder has the key of an own authority that the members trust."""
-    return (home / AUTHORITY / "authority.key").exists() and _is_trusted_own(home, authority_in(home).certificate)
+    """Return whether a node's folder has the key of an own authority that the members trust, and may use it unasked."""
+    if not (home / AUTHORITY / "authority.key").exists():
+        return False
+    authority = authority_in(home).certificate
+    return _is_trusted_own(home, authority) and not uses_company(home, scope_of(authority))
 
 
 def _is_trusted_own(home: Path, authority: x509.Certificate) -> bool:

@@ -34,7 +34,7 @@ from coordinator.ledger.formats.records import VALIDATOR
 from coordinator.ledger.storage.files import replace_file, sync_folder
 from coordinator.ledger.storage.keys import create_key, load_key, load_ring, token_of
 from coordinator.ledger.storage.tokens import Token
-from coordinator.node.setup.authorities import TRUSTED, trust, trusted_in
+from coordinator.node.setup.authorities import TRUSTED, trust, trusted_in, uses_company
 from coordinator.node.setup.certificates import (
     AUTHORITY,
     CERTIFICATE_DAYS,
@@ -178,7 +178,7 @@ def with_authority(home: Path, member: Member, now: datetime.datetime) -> Member
 
 def certify_self(home: Path, name: str, now: datetime.datetime, days: int = CERTIFICATE_DAYS) -> None:
     """Issue a member's first certificates, if the members trust its own authority. Valid certificates stay."""
-    if name not in trusted_in(home):
+    if name not in trusted_in(home) or uses_company(home, name):
         return
     try:
         for holder in HOLDERS:
@@ -201,6 +201,14 @@ def rewrite_member(home: Home, participant_key: Path) -> None:
     signers: dict[str, Signer] = {"validator": load_ring(home.validator_key), "participant": load_key(participant_key)}
     member = _new_member(home.path, read_settings(home.path / MEMBER, Member), signers, ".key.new")
     write_settings(home.path / MEMBER, member)
+
+
+def certification_steps(home: Home) -> str:
+    """Say how a member that cannot certify itself gets the certificates for a new key."""
+    if uses_company(home.path, home.settings.organization):
+        company = f"run `gridaccord tls request {home.path}`, let your company's authority sign the requests"
+        return f"{company}, and run `gridaccord tls install`; `gridaccord tls renew` would use your own authority"
+    return f"send {home.path / MEMBER} to the certificate authority, and give its answer to `gridaccord tls install`"
 
 
 def finish_rotation(home: Home) -> None:

@@ -53,6 +53,8 @@ def renew(
     else:
         certificates.renew_own(folder, now, days)
     echo(f"{folder / organization / 'tls'}: renewed for {days} days")
+    if not organization and authorities.uses_company(folder, Home(folder).settings.organization):
+        echo("your own authority has signed them; for your company's, run `gridaccord tls request` and `tls install`")
 
 
 @commands.command()

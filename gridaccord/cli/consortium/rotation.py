@@ -31,6 +31,7 @@ from coordinator.node.setup.members import (
     MEMBER,
     NEXT_KEY,
     Member,
+    certification_steps,
     finish_rotation,
     rewrite_member,
     validator_of,
@@ -72,7 +73,7 @@ async def rotate_participant_key(client: Client, home: Home, token: Token | None
     if can_certify_itself(home.path):
         echo(f"the certificates still name the old key: run `gridaccord tls renew {home.path}`")
     else:
-        echo(f"{home.path / MEMBER}: send this file to the certificate authority")
+        echo(f"the certificates still name the old key: {certification_steps(home)}")
 
 
 async def rotate_validator_key(client: Client, home: Home, token: Token | None = None) -> None:
@@ -90,8 +91,7 @@ async def rotate_validator_key(client: Client, home: Home, token: Token | None =
         rewrite_member(home, home.path / "keys" / "participant.key")
     if not _has_certificate(home):
         if not can_certify_itself(home.path):
-            steps = "send this file to the certificate authority, install its answer, and repeat this command"
-            echo(f"{home.path / MEMBER}: {steps}")
+            echo(f"the new key needs a certificate before you repeat this command: {certification_steps(home)}")
             raise typer.Exit(_NEEDS_CERTIFICATE)
         renew_own(home.path, runtime().utc_now(), CERTIFICATE_DAYS)
     await _patiently(partial(_check_node_has, client, new.public_key))

@@ -10,16 +10,20 @@ from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
 import pytest
+from cryptography import x509
 
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import write_settings
 from coordinator.node.setup.mirror_files import is_copied
 from protos.gridaccord.v1 import service_pb2 as pb
-from tests.gridaccord.operation.gateway.city import City, alerts, sleep_until
+from tests.coordinator.node.setup.test_company_authority import Company, endorsed, signed
+from tests.gridaccord.operation.gateway.city import MEMBERS, City, alerts, sleep_until
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
+from tests.support.diagnostics import raised
 from tests.support.simulation import simulated
 
 ADDRESS = "127.0.0.1:7140"
@@ -124,7 +128,10 @@ def test_a_mirror_has_everything_and_nobody_accepts_the_old_machine(city):
     assert city.programs["mirror"].wait() == 1, "a promotion must be finished"
     city.start("gamma")
     time.sleep(10)
-    assert "promoted with a new key" in succeed(*promote)
+    promoted = gridaccord(*promote, "--json")
+    assert (promoted.code, "promoted with a new key" in promoted.out) == (0, True)
+    assert raised("old-machine-accepted", json.loads(promoted.out)["diagnostics"]).subjects == ("127.0.0.1:7132",)
+    assert "gateways that have not reached this machine; keep it off" in raised("old-machine-accepted", promoted.err)
     assert len(load_ring(Path("mirror/keys/validator.key")).signers) == 2
 
     # The old machine cannot reach the mirror, and goes on with its own history. No member listens to it.
@@ -188,3 +195,43 @@ def test_a_mirror_says_why_it_is_behind(city):
     city.programs["beta"].send_signal(SIGKILL)
     time.sleep(6)
     assert "if that is lost, run `gridaccord recover` here" in mirror_alerts("mirror")[0]
+
+
+@pytest.mark.slow
+def test_a_promotion_names_everybody_who_still_accepts_the_old_machine(city):
+    for name in ("beta", "mirror", "gamma"):
+        city.end(name, SIGTERM)
+    settings = Home(Path("mirror")).settings
+    south = settings.peers[0].model_copy(update={"name": "south", "public_key": "ab" * 32})
+    chains = tuple(chain.model_copy(update={"parent_nodes": (south, settings.peers[0])}) for chain in settings.chains)
+    outsiders = {"parties": "127.0.0.1:7240", "chains": chains}
+    write_settings(Path("mirror/node.yaml"), settings.model_copy(update=outsiders))
+    promoted = gridaccord("recover", "mirror", "reports", "--accept-loss", "--without", "gamma")
+    assert "is still accepted by gamma, south, parties, gateways" in raised("old-machine-accepted", promoted.err)
+
+
+@pytest.mark.slow
+def test_a_new_validator_key_waits_for_the_authority_of_the_company(city):
+    company = Company()
+    file = endorsed(Path(), company)
+    for name in MEMBERS:
+        succeed("tls", "install", name, file)
+
+    def certify_and_repeat(*command):
+        waiting = gridaccord(*command)
+        assert (waiting.code, "let your company's authority sign" in waiting.out) == (3, True)
+        succeed("tls", "install", "beta", signed(Path(), company))
+        succeed(*command)
+        assert x509.load_pem_x509_certificate(Path("beta/tls/node.pem").read_bytes()).issuer == company.name
+
+    sleep_until(0, 5)
+    certify_and_repeat("member", "rotate", "beta", "--validator")
+    assert "let your company's authority sign" in succeed("member", "rotate", "beta")
+    assert "your own authority has signed them" in succeed("tls", "renew", "beta")
+
+    city.end("mirror", SIGTERM)
+    succeed("backup", "beta", "-o", "later")
+    city.end("beta", SIGTERM)
+    shutil.rmtree("beta")
+    succeed("restore", "later", "beta", "--mirror", ADDRESS)
+    certify_and_repeat("recover", "beta", "reports", "--accept-loss")

@@ -23,6 +23,7 @@ from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.errors import CallFailed, PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Role, certificate_pem, pem_blocks, request_certificate
+from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup import test_authorities
 from tests.coordinator.node.setup.test_authorities import NAMES, certificate, check, succeeds
@@ -50,7 +51,7 @@ class Company:
 
     @staticmethod
     def _builder(subject, key, days):
-        now = datetime.now(UTC)
+        now = runtime().utc_now()
         builder = x509.CertificateBuilder().subject_name(subject).public_key(key)
         builder = builder.not_valid_before(now - timedelta(9)).not_valid_after(now + timedelta(days))
         return builder.serial_number(x509.random_serial_number())
