@@ -28,22 +28,26 @@ def facts_of(contracts: Iterable[Mapping[Item, Metered]], pricing: Pricing) -> t
             continue
         is_supplied = np.zeros(len(pricing.calendar), np.bool_)
         energies_wh = np.zeros((len(_ITEMS), len(is_supplied)), np.int64)
+        used_w = np.zeros(len(is_supplied), np.int64)
         for items in rows:
             is_supplied[items[Item.USED].steps] = True
             energies_wh[:, items[Item.USED].steps] = [items[item].energy_wh for item in _ITEMS]
+            used_w[items[Item.USED].steps] = items[Item.USED].power_w
         supplies = pricing.supplies_of(rows[0][Item.USED].supply.customer, meter)
         end_s = max(supply.until_s for supply in supplies if supply.tariff == name)
         for month, span_s in enumerate(pricing.calendar.months_s):
             of_month = pricing.calendar.steps(*span_s)
             if len(steps := of_month.start + np.flatnonzero(is_supplied[of_month])):
                 is_last = end_s <= span_s[1]
-                values = (tuple(_measured(part, pricing, steps, energies_wh, is_last)) for part in tariff.components)
+                values = (
+                    tuple(_measured(part, pricing, steps, energies_wh, used_w, is_last)) for part in tariff.components
+                )
                 by_start[meter, int(steps[0])] = Facts(meter, name, month, tuple(values))
     return tuple(by_start[key] for key in sorted(by_start))
 
 
 def _measured(
-    component: Component, pricing: Pricing, steps: IntArray, energies_wh: IntArray, is_last: bool
+    component: Component, pricing: Pricing, steps: IntArray, energies_wh: IntArray, used_w: IntArray, is_last: bool
 ) -> Iterator[int]:
     if not (names := measured_names(component.formula)):
         return
@@ -56,7 +60,7 @@ def _measured(
         "used_wh": used_wh[applies].sum(),
         "all_withdrawn_wh": withdrawn_wh.sum(),
         "all_injected_wh": injected_wh.sum(),
-        "peak_w": used_wh[applies].max(initial=0) * HOUR_S // STEP_S,
+        "peak_w": used_w[steps][applies].max(initial=0),
         "three_peaks_w": _three_peaks_w(used_wh, applies, steps, calendar) if "three_peaks_w" in names else 0,
         "days": calendar.begins_day[steps][is_in_season].sum(),
         "months": calendar.month_ppm[steps][is_in_season].sum(),

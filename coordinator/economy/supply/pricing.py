@@ -223,8 +223,13 @@ class Pricing:
         if basis.item is not Item.PEAK:
             return None
         component = self.components(basis)[number]
-        is_by_price = self.prices.has_peak_by_price or component.is_counted
-        return peak_rates(component, self.calendar) if is_by_price and component.rates[1:] else None
+        return (
+            peak_rates(component, self.calendar) if self.is_peak_by_price(component) and component.rates[1:] else None
+        )
+
+    def is_peak_by_price(self, component: Component) -> bool:
+        """Return whether `Rule.PEAK_BY_PRICE` holds. Formulas came with it."""
+        return self.prices.has_peak_by_price or component.is_counted
 
     def _when(self, basis: Basis, charge: Charge) -> str:
         """Return the times of a line. A peak may have several windows, or all times that no other price has."""

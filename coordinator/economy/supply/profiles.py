@@ -19,6 +19,7 @@ from coordinator.ledger.machine.meter_log import Life
 from topology.arrays import BoolArray, IntArray
 
 STEPS_PER_DAY = DAY_S // STEP_S
+STEPS_PER_HOUR = HOUR_S // STEP_S
 _STEP_MAX_WH = 10**8
 """More than 400 MW is taken for a fault of the meter. Below that, no sum of millionths of a Wh can overflow."""
 _THURSDAY = 3
@@ -67,12 +68,14 @@ class Profile:
     `is_substitute` marks those with substitute values from the meter's operator.
     `is_guessed` has an entry for each edge of a step. It is true if the register at that time is interpolated between
     marks that are more than an hour apart. Nothing says what happened before the step `first`.
+    `rounding_w` is the power that whole Wh add to a step between marks, at most 3 W for each register.
     """
 
     energy_wh: IntArray
     is_unknown: BoolArray
     is_guessed: BoolArray
     is_substitute: BoolArray
+    rounding_w: IntArray
     first: int = 0
 
 
@@ -105,6 +108,7 @@ def total_profile(registers: Sequence[Profile], calendar: Calendar, is_needed: b
         np.any([is_early, *(one.is_unknown for one in registers)], axis=0),
         np.any([np.zeros(len(calendar) + 1, np.bool_), *(one.is_guessed for one in registers)], axis=0),
         np.any([np.zeros_like(is_early), *(register.is_substitute for register in registers)], axis=0),
+        sum((one.rounding_w for one in registers), np.zeros(len(calendar), np.int64)),
         first,
     )
 
@@ -125,8 +129,10 @@ def _in_steps(marks_s: IntArray, increases_wh: IntArray, is_substitute: BoolArra
 
     known_wh = np.where(is_unknown, 0, increases_wh)
     is_guessed = (passed_s > 0) & (lengths_s[spans] > HOUR_S) & (known_wh[spans] > 0)
+    energy_wh = spread(known_wh)
+    rounding_w = energy_wh * STEPS_PER_HOUR - spread(known_wh * STEPS_PER_HOUR)
     return Profile(
-        spread(known_wh), spread(lengths_s * is_unknown) > 0, is_guessed, spread(lengths_s * is_substitute) > 0
+        energy_wh, spread(lengths_s * is_unknown) > 0, is_guessed, spread(lengths_s * is_substitute) > 0, rounding_w
     )
 
 

@@ -12,7 +12,7 @@ from coordinator.economy.supply import codes
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.counting import measured_names
 from coordinator.economy.supply.pricing import Basis, Pricing, Quantity
-from coordinator.economy.supply.profiles import Profile
+from coordinator.economy.supply.profiles import STEPS_PER_HOUR, Profile
 from coordinator.economy.supply.rates import NO_RATE, by_clock, by_convention, by_name, in_force, names_any
 from coordinator.economy.supply.records import HOUR_S, STEP_S, Item, Supply
 from coordinator.economy.supply.registers import divided
@@ -49,6 +49,11 @@ class Metered:
     energy_wh: IntArray
     total: Profile
     rates: Mapping[str, Profile] = field(default_factory=dict)
+
+    @property
+    def power_w(self) -> IntArray:
+        """The mean power in each step, so that all quarters of an hourly value have the hour's mean."""
+        return self.energy_wh * STEPS_PER_HOUR - self.total.rounding_w
 
 
 @dataclass(frozen=True)
@@ -142,7 +147,9 @@ class Measuring:
         else:
             is_due = charging[charge.rate_place] == charge.rate_place
         days_ppm[steps] = (self._calendar.month_ppm * is_due)[steps]
-        peak_w = int((metered.energy_wh * counts[metered.steps]).max()) * HOUR_S // STEP_S
+        is_exact = self._pricing.is_peak_by_price(self._pricing.components(empty.basis)[charge.component])
+        power_w = metered.power_w if is_exact else metered.energy_wh * STEPS_PER_HOUR
+        peak_w = int(power_w[counts[metered.steps]].max(initial=0))
         return replace(empty, quantity=peak_w, month_ppm=int(days_ppm[metered.steps].sum()))
 
     def _times_like(self, basis: Basis, place: int) -> BoolArray:

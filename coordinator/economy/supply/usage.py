@@ -213,6 +213,7 @@ def _part(profile: Profile, steps: slice) -> Profile:
         profile.is_unknown[steps],
         profile.is_guessed[steps.start : steps.stop + 1],
         profile.is_substitute[steps],
+        profile.rounding_w[steps],
         max(0, profile.first - steps.start),
     )
 

@@ -176,11 +176,19 @@ class _Changes:
         doubled = self._with_double_peaks(prices)
         is_final = kept and not kept.has_peak_by_price and self._with_double_peaks(kept)
         if Rule.PEAK_BY_PRICE.applies(self.books.records.view) and not is_final:
-            return replace(prices, has_peak_by_price=bool(doubled))
+            is_exact = _has_peaks(prices) and not self._keeps_rounded_peaks(kept)
+            return replace(prices, has_peak_by_price=bool(doubled) or is_exact)
         for name in sorted(doubled & used_tariffs):
             problem = f"{TARIFFS}: tariffs.{name}: {self.month.name} charges a peak for each rate of per_kw"
             self.warnings.append(codes.PEAK_CHARGED_TWICE(problem, f"tariffs.{name}", codes.PEAK_CHARGED_TWICE.remedy))
         return prices
+
+    def _keeps_rounded_peaks(self, kept: PriceList | None) -> bool:
+        """Return whether exact peaks would change an invoice: of this period, or of a later one with its price list."""
+        starts_s = (self.tariffs.month(name).from_s for name in self.books.periods(self.supplier))
+        later = (self.books.price_list(self.supplier, start_s) for start_s in starts_s if start_s >= self.month.until_s)
+        invoiced = [kept, *(prices for prices in later if prices and prices.from_s < self.month.until_s)]
+        return any(prices and _has_peaks(prices) and not prices.has_peak_by_price for prices in invoiced)
 
     def _with_double_peaks(self, prices: PriceList) -> set[str]:
         peaks = (
@@ -425,3 +433,7 @@ class _Changes:
                 problem = f"the shares of the community {name} add up to {most_ppm * 100 / PPM:g} % at most"
                 remedy = "write 30 for 30 %, or the rest of its exports goes to the grid"
                 self.warnings.append(codes.LOW_HOURLY_SHARES(f"{file}: {problem}", name, remedy))
+
+
+def _has_peaks(prices: PriceList) -> bool:
+    return any(part.item is Item.PEAK for tariff in prices.tariffs for part in tariff.components)

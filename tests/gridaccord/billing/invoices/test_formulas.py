@@ -168,6 +168,25 @@ def test_two_windows_have_one_peak_but_an_invoice_by_the_old_rule_stays(tmp_path
 
 
 @pytest.mark.slow
+def test_the_peak_of_hourly_values_is_exact_but_an_invoice_by_the_old_rule_stays(tmp_path, monkeypatch):
+    """An hour of 4,001 Wh has a quarter of 1,001 Wh, which was taken for 4,004 W. Each watt costs 1 EUR."""
+    hours = table("import usage kWh", lambda at: 4.001 if (at.day, at.hour) == (6, 18) else 0.5)
+    plain = "{per_kwh: 0, per_kw: 1000}"
+    formula = "[{name: E, per_kwh: 0}, {name: P, per_kw: 1000, counts: peak_w}]"
+    for name, tariff in (("plain", plain), ("formula", formula), ("old", plain)):
+        (tmp_path / name).mkdir()
+        write_folder(tmp_path / name, tariff, QUICK, "0", M1=hours)
+    for name in ("plain", "formula"):
+        first, again = (only_invoice(tmp_path / name) for _ in range(2))
+        assert (first["total"], first["number"]) == (4001, again["number"])
+    with monkeypatch.context() as earlier:
+        earlier.setattr(Rule.PEAK_BY_PRICE, "since", NEWEST_VERSION + 1)
+        assert only_invoice(tmp_path / "old")["total"] == 4004
+    assert only_invoice(tmp_path / "old")["total"] == 4004
+    assert only_invoice(tmp_path / "old", JANUARY, "--reprice")["total"] == 4001
+
+
+@pytest.mark.slow
 def test_an_invoiced_month_keeps_a_formula_without_a_date(tmp_path):
     write_folder(tmp_path, "[{name: E, per_kwh: 0.1}, {name: M, pays: 50 EUR - charged}]", QUICK, "0", M1=MONTHLY)
     file = tmp_path / "tariffs.yaml"
