@@ -1,12 +1,12 @@
 """`gridaccord gateway`: connects an organization's meters and devices to its node.
 
 alerts        passes problems and their remedies to the node
+store         saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 adapters/     connections to meters and devices: CSV files, MQTT and SunSpec
 bidding/      makes offers with the bidders of studies, from forecasts, devices and the day's plan
 settings      the configuration file
 draft         drafts that file from a member's grid
 region_copy   the region's state, as the node sends it
-store         saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 meter_alerts  the alerts about meters that are unread or refused
 metering      reads the meters at the end of each interval, and delivers the readings
 offering      submits offers for coming intervals

@@ -59,7 +59,7 @@ class Offering:
         alerts: Alerts | None = None,
     ) -> None:
         self._alerts = alerts or Alerts()
-        self.bidding = Bidding(devices, folder, ledger, calls.organization, self._alerts)
+        self.bidding = Bidding(devices, folder, ledger, calls.organization, self._alerts, store)
         self._ledger = ledger
         self._store = store
         self._calls = calls

@@ -6,6 +6,7 @@ offers        offers that the gateway has sealed and not opened, with their salt
 sent_offers   offers whose hash was sent without a reply so far; they may have replaced the sealed ones
 instructions  the verified set point of each resource in each interval
 limits        the verified limits of each resource's connection in each interval
+failures      the last failure of each resource that has had one
 progress      height up to which the gateway has processed the chain's statements
 
 The field `refusal` holds the status of a reading. It is '' while the reading waits for delivery, and NULL once the
@@ -17,12 +18,15 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from coordinator.commitment.model import Output
 from coordinator.interval.statements.connection_limits import LimitOrder
 from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.storage.database import open_sqlite, transaction, translate_errors
 from gridaccord_base.stamps import Format
@@ -36,12 +40,21 @@ _TABLES = (
     "sent_offers (start_s INTEGER, opened BLOB NOT NULL, UNIQUE (start_s, opened))",
     "instructions (start_s INTEGER, resource TEXT, power_w INTEGER NOT NULL, PRIMARY KEY (start_s, resource))",
     "limits (resource TEXT, start_s INTEGER, leaf BLOB NOT NULL, PRIMARY KEY (resource, start_s))",
+    "failures (resource TEXT PRIMARY KEY, failure BLOB NOT NULL)",
     "progress (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER NOT NULL)",
 )
 _WAITING = ""
 _KEPT_S = 7 * 86_400
 Place = tuple[str, int]
 """Identifies a reading by its device and the start of its interval."""
+
+
+@dataclass(frozen=True, slots=True)
+class Failure(Record):
+    """The last interval for which a resource had failed, and its last registered costs with any power."""
+
+    start_s: Int64
+    sound: Output | None
 
 
 def place(signed: SignedColumn) -> Place:
@@ -160,6 +173,16 @@ class Store:
         """Return the offers for an interval, or None."""
         rows = self._rows("SELECT opened FROM offers WHERE start_s = ?", interval.start_s)
         return OpenedOffers.decode(rows[0][0]) if rows else None
+
+    def add_failures(self, failures: Mapping[str, Failure]) -> None:
+        """Store failures, by resource. A day that was planned during a failure has no costs of that resource."""
+        rows = [(resource, failure.encode()) for resource, failure in failures.items()]
+        self._change("INSERT OR REPLACE INTO failures VALUES (?, ?)", rows)
+
+    def failures(self) -> dict[str, Failure]:
+        """Return the last failure of each resource."""
+        rows = self._rows("SELECT resource, failure FROM failures")
+        return {resource: Failure.decode(failure) for resource, failure in rows}
 
     # Instructions.
 

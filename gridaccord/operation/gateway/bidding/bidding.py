@@ -24,6 +24,7 @@ from gridaccord.operation.gateway.bidding.keys import BiddingSettings
 from gridaccord.operation.gateway.bidding.market import DAY_S, Market
 from gridaccord.operation.gateway.bidding.reports import POLL_S
 from gridaccord.operation.gateway.bidding.resource import ResourceBidder
+from gridaccord.operation.gateway.store import Store
 
 _FOLLOWED_INTERVALS = 96
 _STALE_S = 60
@@ -41,8 +42,9 @@ class Bidding:
         ledger: RegionLedger,
         organization: str,
         alerts: Alerts,
+        store: Store | None = None,
     ) -> None:
-        """Raises ConfigurationError, or FleetError for a strategy."""
+        """The `store` keeps failures over a restart. Raises ConfigurationError, or FleetError for a strategy."""
         self._ledger = ledger
         self._organization = organization
         self._alerts = alerts
@@ -56,6 +58,10 @@ class Bidding:
             for name in sorted(devices, key=str.encode)
             if seals and devices[name].bids
         }
+        self._store = store
+        self._failures = store.failures() if store else {}
+        for name in self._failures.keys() & self._bidders.keys():
+            self._bidders[name].recall(self._failures[name])
         self.strategic = {name: bidder.strategy for name, bidder in self._bidders.items() if bidder.strategy}
         self._followed: dict[Interval, dict[str, Scheduled]] = {}
         self._polled_s = -math.inf
@@ -102,8 +108,14 @@ class Bidding:
 
     def observe(self, market: Market) -> None:
         """Take note of levels and failures."""
-        for bidder in self._bidders.values():
+        changed = {}
+        for name, bidder in self._bidders.items():
             bidder.observe(market)
+            if bidder.failure and bidder.failure != self._failures.get(name):
+                changed[name] = bidder.failure
+        if changed and self._store:
+            self._store.add_failures(changed)
+            self._failures |= changed
 
     def to_release(self, market: Market) -> list[str]:
         """Return the failed resources in a plan without prices. The chain offers them until they are released."""

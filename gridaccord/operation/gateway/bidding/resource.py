@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from gridaccord.operation.gateway.bidding.reports import Reports
 from gridaccord.operation.gateway.bidding.stores import RealStore
 from gridaccord.operation.gateway.bidding.strategy import GuardedStrategy
 from gridaccord.operation.gateway.bidding.units import ROUNDING_W, Bid, PlannedUnit
+from gridaccord.operation.gateway.store import Failure
 from gridaccord.scenario.scenario import with_code
 
 _NOTHING = Curve(0, ())
@@ -73,7 +73,7 @@ class ResourceBidder:
             )
         self._sound: Output | None = None
         """The last registered costs with any power."""
-        self._failed_s = -math.inf
+        self._failed_s: int | None = None
         self._derated_in: Interval | None = None
         self.derate: Derate | None = None
         """The available power behind the latest offer, if the chain has yet to learn it."""
@@ -92,9 +92,19 @@ class ResourceBidder:
         if self._settings.has_power or self._device.store or models:
             self.reports.judge(market, self._uncertain_w(market))
         if self.reports.has_failed:
-            self._failed_s = market.now_s
+            self._failed_s = market.interval.start_s
         if models and (output := output_at(models, market.interval.start_s)) and output.max_w:
             self._sound = output
+
+    @property
+    def failure(self) -> Failure | None:
+        """What a restarted gateway must know to offer the resource again after its repair."""
+        return None if self._failed_s is None else Failure(self._failed_s, self._sound)
+
+    def recall(self, failure: Failure) -> None:
+        """Take up a failure from before a restart."""
+        self._failed_s = failure.start_s
+        self._sound = failure.sound
 
     def _uncertain_w(self, market: Market) -> int:
         """Return the largest schedule that the resource may have missed without being out now."""
@@ -109,7 +119,7 @@ class ResourceBidder:
         """Return whether a unit was registered without any power because it had failed at that time."""
         outputs = [*(unit.outputs for unit in models.assets.units), *(bid.outputs for bid in models.bids)]
         has_power = any(output and output.max_w for of_day in outputs for output in of_day)
-        return not has_power and self._failed_s >= models.day.start_s - 2 * DAY_S
+        return not has_power and self._failed_s is not None and self._failed_s >= models.day.start_s - 2 * DAY_S
 
     def _registered(self, market: Market, models: Models) -> Output | None:
         """Return the registered costs. A unit's outage does not repeat on other days."""

@@ -1,6 +1,7 @@
 """The gateway's bidders give the schedules of a study, and keep to the rules of their units when things go wrong."""
 
 import asyncio
+from contextlib import closing
 from dataclasses import replace
 from itertools import groupby, pairwise
 from random import Random
@@ -15,6 +16,7 @@ from gridaccord import Study
 from gridaccord.operation.gateway.bidding import strategy
 from gridaccord.operation.gateway.offering import Offering
 from gridaccord.operation.gateway.settings import DeviceSettings
+from gridaccord.operation.gateway.store import STORE_FILE, Store
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
@@ -164,14 +166,22 @@ def test_a_unit_that_does_not_deliver_is_left_out_and_later_tried_again(planned)
     assert "unit-hydro" not in planned.alerts
 
 
-def test_a_unit_that_was_out_when_its_day_was_planned_returns_after_its_repair(planned, study):
-    planned.start(DEVICES | {"unit-hydro": {"offer": {}, "in_service": {"csv": {"file": "ok.csv"}}}})
-    planned.report("ok.csv", 0)
-    planned.clear()
-    units = (replace(unit, outputs=(None,)) if unit.name == "unit-hydro" else unit for unit in study.plan.assets.units)
-    planned.set_plan(replace(study.plan, assets=replace(study.plan.assets, units=tuple(units))))
-    planned.report("ok.csv", 1)
-    assert planned.offers()["unit-hydro"].steps == ((1_500_000, 50_000_000),)
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("has_failed", [True, False])
+def test_a_unit_that_was_out_when_its_day_was_planned_returns_after_its_repair(planned, study, has_failed, restarts):
+    """Without a failure, the outage is planned, and the unit stays out."""
+    devices = DEVICES | {"unit-hydro": {"offer": {}, "in_service": {"csv": {"file": "ok.csv"}}}}
+    with closing(Store(planned.folder / STORE_FILE)) as store:
+        planned.start(devices, store)
+        planned.report("ok.csv", int(not has_failed))
+        planned.clear()
+        assets = study.plan.assets
+        units = (replace(unit, outputs=(None,)) if unit.name == "unit-hydro" else unit for unit in assets.units)
+        planned.set_plan(replace(study.plan, assets=replace(assets, units=tuple(units))))
+        planned.report("ok.csv", 1)
+        if restarts:
+            planned.start(devices, store)
+        assert planned.offers()["unit-hydro"].steps == ((1_500_000, 50_000_000),) * has_failed
 
 
 def test_a_call_below_the_minimum_is_an_alert_and_can_be_ruled_out(planned):

@@ -84,10 +84,10 @@ class Town:
     def instruct(self, day, *instructions):
         self._day_ahead.put(INSTRUCTIONS_KEY + day.encode(), Instructions(instructions).encode())
 
-    def start(self, devices):
+    def start(self, devices, store=None):
         self._alerts = Alerts()
         settings = {name: DeviceSettings.model_validate(device) for name, device in devices.items()}
-        self.bidding = Bidding(settings, self.folder, self, "alpha", self._alerts)
+        self.bidding = Bidding(settings, self.folder, self, "alpha", self._alerts, store)
 
     def report(self, file, value):
         (self.folder / file).write_text(f"value\n{value}\n")
