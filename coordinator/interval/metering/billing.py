@@ -267,7 +267,9 @@ class Billing:
                 return None
             return DueBill(interval, 1, first, flows_of(self.counting, books, interval, own, first).encoded(first))
         resumed_ms = min(self._bulk_ms[0] + _POSTPONED_MS, self._bulk_ms[1])
-        if period is not None and time_ms < resumed_ms:
+        # A run ends with its newest bill, so its estimates cannot wait for a pause.
+        is_urgent = books.parameters.stepper and any(positions[name].substituted for name in own)
+        if period is not None and time_ms < resumed_ms and not is_urgent:
             self._again_ms = min(self._again_ms, resumed_ms)
             return None
         revisable = self._revisable(books, interval, own, time_ms)

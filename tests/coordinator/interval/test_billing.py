@@ -13,7 +13,7 @@ from coordinator.interval.chain.region import RESOURCE, RegionIntervals
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.metering.billing import Billing, DueBill
 from coordinator.interval.metering.energy import devices, meters_by_owner, meters_of_owners
-from coordinator.interval.statements.schedules import Metered
+from coordinator.interval.statements.schedules import Metered, Schedule, Scheduled
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.formats.meter_batch import MeterBatch
@@ -22,7 +22,17 @@ from coordinator.ledger.machine.registry import add_device
 from coordinator.ledger.machine.state import SIGNAL, Change
 from tests.coordinator.interval import test_interval_region
 from tests.coordinator.interval.interval_chain import IntervalChain
-from tests.coordinator.interval.test_interval_region import FIRST, SECOND, bill, scheduled_region, state
+from tests.coordinator.interval.test_interval_region import (
+    FIRST,
+    LOAD,
+    PRICE,
+    SECOND,
+    UNIT,
+    bill,
+    offer,
+    scheduled_region,
+    state,
+)
 from tests.coordinator.ledger.support import MILLION, VALIDATORS
 
 MW = MILLION
@@ -248,3 +258,18 @@ def test_the_next_reading_of_a_meter_does_not_reopen_the_interval_before() -> No
     counting, name = household.billing.counting, "load.withdrawn.h1"
     counting.newest_s[name] = FIRST.end_s
     assert counting.add_marks([name], SECOND.end_s, SECOND.end_s) == (FIRST.end_s + 1, SECOND.end_s)
+
+
+@pytest.mark.parametrize("batch_is_large", [False, True])
+def test_a_run_corrects_its_estimates_before_its_newest_bill(batch_is_large: bool, monkeypatch) -> None:
+    """Regression: corrections waited for a pause after large batches, but a run ends with its newest bill."""
+    monkeypatch.setattr("coordinator.interval.metering.billing._BULK_READINGS", 1 if batch_is_large else 2)
+    household = metered_household("h1")
+    assert offer(household.chain, "alice", SECOND, unit=UNIT) == offer(household.chain, "bob", SECOND, load=LOAD) == ""
+    state(household.chain, Topic(SECOND, Step.GATE), b"")
+    assert bill(household.chain, 1, *household.due().rows) == ""
+    rows = (Scheduled("load", -8 * MW, PRICE), Scheduled("unit", 8 * MW, PRICE))
+    assert state(household.chain, Topic(SECOND, Step.SCHEDULE, 0, 1), Schedule(0, rows).encode()) == ""
+    assert household.due() is None
+    household.read(h1=3600)
+    assert household.due() == DueBill(FIRST, 2, (Metered("load", -3600),))
