@@ -100,6 +100,9 @@ class DayProgram:
         self._room_mw = 0.0 if is_exact else self._rounding_mw
         self.has_needless_margins = rules.has_grain and self._room_mw == _MOST_ROOM_MW and not is_in_doubt(disclosures)
         """True if the market is so large that its grain covers all rounding."""
+        # Stores end the day at the plan's levels. A margin would leave a line below its limit, and so without a price.
+        fills_lines = rules.has_grain and any(one.assets.stores for one in disclosures)
+        self._limit_room_mw = 0.0 if fills_lines else self._room_mw
         # With a grain, the watts that rounding misplaces set no price. So a plan can use whole ramps.
         spare = 0.0 if is_exact or rules.has_grain else _SPARE_RAMP
         spare = _SPARE_RAMP_IN_DOUBT if is_in_doubt(disclosures) else spare
@@ -259,7 +262,7 @@ class DayProgram:
             cost_per_mw = _MISSED_PICKUP * self._lost
             self._not_produced += add_room(program, self.disclosures, self.units, feeds, number, cost_per_mw)
         limits = slice(network.balances, None)
-        margin = np.minimum(self._room_mw + LIMIT_DOUBT * doubt_mw, (high - low)[limits] / 200)
+        margin = np.minimum(self._limit_room_mw + LIMIT_DOUBT * doubt_mw, (high - low)[limits] / 200)
         added = np.zeros(len(margin), dtype=np.bool_)
         return _Limits(
             np.array(feeds, dtype=np.int64), factors[limits], low[limits] + margin, high[limits] - margin, added

@@ -24,7 +24,7 @@ from coordinator.commitment.programs.grid_rows import GridRows, Rows
 from coordinator.commitment.programs.periods import Period, PlacedStore, Spreads, StoreLimits
 from coordinator.commitment.programs.store_rows import StoreColumns
 from coordinator.market.central import MAXIMUM_ROUNDS
-from coordinator.market.last_mw import SolvedMarket, Supply
+from coordinator.market.last_mw import NO_ANCHORS, SolvedMarket, Supply
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepKind
 from coordinator.market.quadratic_program import exact_optimum
@@ -145,6 +145,7 @@ class LookAhead:
         self._soft_rows: list[SoftRows] = []
         self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
+        self._anchors = NO_ANCHORS
         self._is_long = len(periods) > _MANY_PERIODS
         self._flows: list[IntArray] = []
         self._is_loaded = False
@@ -180,6 +181,18 @@ class LookAhead:
         """Let the stores begin at any level in a range, and pay a price for the difference, unless it is NaN."""
         self._stores.trade_initial_energy(least_wh, most_wh, price_per_mwh * self._energy_weight)
         self._update(self._stores.initial)
+
+    def remember_values(self, value_per_mwh: FloatArray) -> None:
+        """Among optimal prices, choose those that keep the earlier value of the stores' first energy.
+
+        An empty store has paid for nothing, and the value of a past shortage must not raise later prices.
+        """
+        has_energy = self._initial_wh > self._limits.least_wh[0] + _OVERDRAWN_W * self._hours.max()
+        remembers = (
+            has_energy & ~(np.isnan(value_per_mwh) | self._is_scarce(value_per_mwh)) & self._rules.prices_anchors
+        )
+        self.trade_initial_energy(self._initial_wh, self._initial_wh, np.where(remembers, value_per_mwh, np.nan))
+        self._anchors = self._stores.initial[remembers]
 
     def plan(self, *, prices_last_mw: bool = False) -> Plan:
         """Return the optimum. If energy is scarce only through rounding, stores overdraw. Raises SolverError.
@@ -227,7 +240,10 @@ class LookAhead:
         return np.asarray(self._feeds @ values_w + self._fixed_mw * W_PER_MW).reshape(-1, self._buses)
 
     def _count_scarce(self, solution: Solution) -> int:
-        return int(np.count_nonzero(self._water_values(solution) > self._rules.price_cap_micro_per_mwh / MICRO / 4))
+        return int(np.count_nonzero(self._is_scarce(self._water_values(solution))))
+
+    def _is_scarce(self, value_per_mwh: FloatArray) -> BoolArray:
+        return value_per_mwh > self._rules.price_cap_micro_per_mwh / MICRO / 4
 
     def _lower_limits(self, power_w: float) -> None:
         energy_mwh = power_w * self._hours.min() / W_PER_MW
@@ -257,6 +273,7 @@ class LookAhead:
             is_offer=is_offer,
             accepted_w=accepted_w,
             most_grain_w=self._rules.most_grain_w,
+            anchors=self._anchors,
         )
         return self._model.chosen_duals(market, self._unit_mw * W_PER_MW, len(self._periods), solution)
 

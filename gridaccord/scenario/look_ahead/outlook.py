@@ -425,6 +425,8 @@ class Outlook:
             program = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules)
             if guide:
                 program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
+                is_first = window.start == self.numbers.start
+                program.remember_values(self._first_values if is_first else self._values_per_mwh(window.start, None))
             elif window.start == self.numbers.start:
                 program.trade_initial_energy(initial_wh - self._step_wh, initial_wh + self._step_wh, self._first_values)
             if spreads:

@@ -141,6 +141,9 @@ class RunningStores:
         rest_of_day = slice(first - self._numbers.start // parts, None)
         position_w = self._position_w[rest_of_day]
         program.prefer(position_w)
+        if number:
+            values = [self.target(store.name, number - 1).value_micro_per_mwh for store in self._stores]
+            program.remember_values(np.array(values) / MICRO)
         least_wh = limits.least_wh[: len(position_w)].copy()
         for column, store in enumerate(self._forecast):
             # A call of reserve may take the energy that a recorded store keeps only for the end of the day.

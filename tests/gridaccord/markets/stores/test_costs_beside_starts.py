@@ -6,7 +6,7 @@ import pytest
 
 from gridaccord.scenario.market import market_of as scenario_market
 from gridaccord.scenario.market_stages import DayPlanner
-from tests.gridaccord.markets.support.markets import market_of, rows
+from tests.gridaccord.markets.support.markets import hourly, market_of, rows
 from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.filterwarnings("ignore")
@@ -107,3 +107,37 @@ def test_heat_that_is_left_over_does_not_lower_the_price(key):
     }
     result = without_battery({}).with_keys(chp_plants=[plant], **{key: True}).study().simulate()
     assert result.prices["a"].tolist() == pytest.approx([20, 20, 100, 20], abs=0.01)
+
+
+@pytest.mark.slow
+@KEYS
+@pytest.mark.parametrize("size", [1, 0.001234])
+def test_a_line_that_fills_a_store_for_the_next_day_has_a_price(key, size):
+    """The first day has 17 hours. Each MWh that the full line brings replaces 0.9 MWh of oil on the next day."""
+    units = {"coal": ("a", "coal", 0, 100 * size, 0, 20), "oil": ("b", "oil", 0, 100 * size, 0, 80)}
+    series = {"demand:a": [30 * size] * 30, "demand:b": [0] * 20 + [50 * size] * 10}
+    market = market_of({"a": "A", "b": "B"}, units, series, {"ab": ("a", "b", 0.1, 10 * size)}, {"coal": 10 * size})
+    market = market.with_tables(stores=rows(STORE_COLUMNS, battery=("b", 1000 * size, 50 * size, 50 * size, 0.9, 1)))
+    result = market.with_keys(devices={"flexible_share": 0}, **{key: True}).study().simulate()
+    assert result.prices["b"].tolist() == pytest.approx([72] * 20 + [80] * 10, abs=0.01)
+
+
+def evening_peak(demand_mw):
+    """Coal just suffices beside the battery, so any price from 20 to 60 is optimal. A stored MWh costs 20 / 0.8."""
+    units = {"coal": ("a", "coal", 0, 100, 0, 20), "gas": ("a", "gas", 0, 100, 0, 60)}
+    market = market_of({"a": "A"}, units, {"demand:a": demand_mw, "available:gas": 100})
+    market = market.with_tables(stores=rows(STORE_COLUMNS, battery=("a", 100, 50, 50, 0.8, 1)))
+    return market.with_keys(devices={"flexible_share": 0})
+
+
+@pytest.mark.slow
+def test_a_store_remembers_the_cost_of_its_energy_after_a_forecast_error():
+    market = evening_peak([50, 120, 110, 50]).with_tables(actual=hourly({"available:gas": [100, 90, 90, 90]}))
+    prices = market.with_keys(day_ahead=True).study().simulate().prices
+    assert prices["a"].tolist() == pytest.approx([20, 25, 25, 20], abs=0.01)
+
+
+@pytest.mark.slow
+def test_a_store_remembers_the_cost_of_its_energy_after_midnight():
+    prices = evening_peak([50] * 17 + [120, 110, 50]).with_keys(commitment=True).study().simulate().prices
+    assert prices["a"].tolist() == pytest.approx([20] * 17 + [25, 25, 20], abs=0.01)
