@@ -312,7 +312,8 @@ class LookAhead:
         solutions = []
         for price_per_mwh in (0.0, _NUDGE_PER_MWH, -_NUDGE_PER_MWH):
             self.trade_initial_energy(least_wh, most_wh, np.full(len(most_wh), price_per_mwh))
-            solutions.append(self._solve(is_estimate=True))
+            # Losses part prices that are equal without them, so they decide how far a store should swing.
+            solutions.append(self._solve(is_estimate=self._grid.passes is None))
         middle = np.mean([solution.columns[self._stores.initial] for solution in solutions[-2:]], axis=0)
         middle_wh = middle * self._unit_mw * W_PER_MW + self._initial_wh
         return middle_wh.clip(least_wh, most_wh), self._closing_values(solutions[0])

@@ -75,6 +75,18 @@ def test_a_store_that_leaves_the_rehearsed_flows_is_reported():
     assert "marginal losses" in raised("day-ahead-loss-price", lossy(frames).simulate().diagnostics)
 
 
+@pytest.mark.parametrize("commitment", [False, True])
+@pytest.mark.parametrize("demand_mw", [[250, 250, 50, 50], [50, 50, 250, 250]])
+def test_a_cyclic_store_begins_with_the_energy_that_levels_the_flow(demand_mw, commitment):
+    """Without losses, any first level would do. The line carries f = 150 + k f**2 / 2, so coal makes 154.64 MW."""
+    store = {"bus": "south", "max_mwh": 220, "charge_mw": 200, "discharge_mw": 200, "cyclic": True}
+    frames = two_areas(COAL, {"demand:south": demand_mw}, stores=pd.DataFrame(store, index=["lake"]))
+    result = lossy(frames, day_ahead=False, commitment=commitment).simulate()
+    assert result.dispatch["coal"].tolist() == pytest.approx([154.64] * 4, abs=0.5)
+    assert result.totals["total_cost"] == pytest.approx(4 * 30 * 154.64, abs=0.1)
+    assert result.cost_errors["stores"] < 0.05
+
+
 def test_the_error_of_a_plan_covers_a_unit_that_would_save_losses():
     """With gas at its minimum of 100 MW, coal would make 102.04 MW, and an hour would cost 6,161.2."""
     result = lossy(close_offers([200] * 2, gas_min_mw=100), day_ahead=False, commitment=True).simulate()
