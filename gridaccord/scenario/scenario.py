@@ -737,9 +737,10 @@ class Scenario(Strict):
         The files must cover the `intervals` from `start` on, or these `hours`.
         """
         case = self._beside_own_series(self.with_extendable_sizes(case))
-        # A new element must exist before a file gives it a series. Other changes copy or scale such series.
+        # A new element and its buses must exist before a file gives it a series. Other changes copy or scale series.
         named = {entry.id for entry in self.series}
-        early = {number: change for number, change in enumerate(self.changes) if change.add and change.id in named}
+        added = {number: change for number, change in enumerate(self.changes) if change.add}
+        early = {number: change for number, change in added.items() if change.add == "bus" or change.id in named}
         late = {number: change for number, change in enumerate(self.changes) if number not in early}
         period = Period(self.start, self.intervals, hours)
         check_not_extendable(case, (*self.changes, *self.candidates))

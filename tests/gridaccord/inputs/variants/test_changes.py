@@ -122,6 +122,20 @@ def test_a_new_bus_takes_units_and_lines_but_has_no_benefit_of_its_own():
         ga.Study(frames(), changes=changes).benefit(workers=1)
 
 
+@pytest.mark.parametrize("is_candidate", [False, True])
+def test_a_unit_at_a_new_bus_takes_a_series_from_a_file(tmp_path, is_candidate):
+    file = tmp_path / "coal.csv"
+    pd.DataFrame({"MW": [10, 12]}, TIMES).to_csv(file, index_label="time")
+    line = {"add": "line", "id": "bd", "from_bus": "b", "to_bus": "d", "reactance_pu": 0.1, "rating_mw": 15}
+    feeder = [{"add": "bus", "id": "d", "area": "new"}, line]
+    coal = COAL | {"bus": "d"}
+    sized = {"changes": feeder, "candidates": [coal | {"yearly_cost_per_mw": 1}], "sizes": {"coal": 30}}
+    keys = sized if is_candidate else {"changes": [*feeder, coal]}
+    result = ga.Study(frames(), series=[{"file": file, "element": "available", "id": "coal"}], **keys).simulate()
+    assert result.totals["production_cost"] == pytest.approx(90 * 10 + 12 * 20 + 28 * 40)
+    assert not result.diagnostics
+
+
 def test_a_study_of_a_variant_changes_the_case_once():
     scenario = ga.Study(frames(), changes=[CIRCUIT]).scenario
     assert len(ga.Study(scenario).case.grid.branches) == 3
