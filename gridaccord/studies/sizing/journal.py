@@ -25,13 +25,18 @@ class Journal:
 
     def __init__(self, folder: Path, made_from: Mapping[str, Any], *, resume: bool) -> None:
         self._file = folder / _FILE
-        made_from = json.loads(json_text({**made_from, "release": VERSION}))
+        self._first_line = json_text({**made_from, "release": VERSION}).encode() + b"\n"
+        self.rounds: list[Round] = []
+        self.course: list[Bounds] = []
         if any(folder.iterdir()) and not resume:
             raise FileExistsError(f"{folder}: not empty; give a new folder, or --resume to continue its search")
-        if not self._file.is_file():
-            if any(not path.name.lstrip(".").startswith(_FILE) for path in folder.iterdir()):
-                raise ConfigurationError(f"{folder}: this folder has no search for sizes; give a new folder")
-            replace_file(self._file, json_text(made_from).encode() + b"\n")
+        if self._file.is_file():
+            self._read()
+        elif any(not path.name.lstrip(".").startswith(_FILE) for path in folder.iterdir()):
+            raise ConfigurationError(f"{folder}: this folder has no search for sizes; give a new folder")
+
+    def _read(self) -> None:
+        made_from = json.loads(self._first_line)
         # A kill may have cut off the last line.
         content = self._file.read_bytes().rpartition(b"\n")[0]
         try:
@@ -43,7 +48,7 @@ class Journal:
             raise ConfigurationError(f"{self._file}: the file is damaged; begin again in a new folder") from None
         if changed:
             problem = f"its search was made with other inputs ({', '.join(changed)})"
-            raise ConfigurationError(f"{folder}: {problem}; restore them, or give a new folder")
+            raise ConfigurationError(f"{self._file.parent}: {problem}; restore them, or give a new folder")
         replace_file(self._file, content + b"\n")
 
     def keep(self, tried: Round) -> None:
@@ -54,6 +59,9 @@ class Journal:
         self._append(bounds._asdict())
 
     def _append(self, record: Mapping[str, Any]) -> None:
+        # The file begins with its first record, so that refused input leaves the folder free for the corrected input.
+        if not self._file.is_file():
+            replace_file(self._file, self._first_line)
         with self._file.open("ab") as stream:
             stream.write(json_text(record).encode() + b"\n")
 

@@ -183,6 +183,14 @@ def test_a_search_shows_its_progress(monkeypatch):
     assert re.fullmatch(r"round \d+: the cost is 115,950,00\d, and the gap \S+ %", lines[-1])
 
 
+def test_refused_input_leaves_the_folder_free(tmp_path):
+    keys = {"candidates": [costing(PEAKER, 30)]}
+    misplaced = {"name": "cell", "bus": "nowhere", "power_mw": 1, "energy_mwh": 1}
+    with pytest.raises(ga.GridAccordError, match="nowhere"):
+        ga.Study(TRIANGLE, batteries=[misplaced], **keys).size(output=tmp_path, workers=1)
+    assert ga.Study(TRIANGLE, **keys).size(output=tmp_path, workers=1).sizes == pytest.approx({"peaker": 20})
+
+
 def test_a_killed_search_resumes_with_its_cuts(tmp_path, monkeypatch):
     study = ga.Study(PLAN)
     solved = []
