@@ -120,7 +120,7 @@ def sizing_of(
     diagnostics = (
         *_of_search(inputs, table, last.gap, penalty, abs(last.cost)),
         *_of_model(inputs, facts, years, hours),
-        *_of_weather(inputs.years[likeliest].name),
+        *_of_weather(scenario, in_weather, inputs.years[likeliest].name),
         *merged(of_markets),
         *scenario.devices.notes_on_defaults,
     )
@@ -143,8 +143,9 @@ def sizing_of(
     )
 
 
-def _of_weather(year: str) -> Iterator[Diagnostic]:
-    if year:
+def _of_weather(scenario: Scenario, in_weather: Scenario, year: str) -> Iterator[Diagnostic]:
+    own = scenario.with_series_at(Path.resolve).series
+    if any(entry not in own for entry in in_weather.series):
         yield codes.SIZED_IN_ONE_WEATHER(f"the scenario with these sizes has the series of weather year {year}", [year])
 
 
