@@ -24,7 +24,7 @@ from coordinator.commitment.programs.grid_rows import GridRows, Rows
 from coordinator.commitment.programs.periods import Period, PlacedStore, Spreads, StoreLimits
 from coordinator.commitment.programs.store_rows import StoreColumns
 from coordinator.market.central import MAXIMUM_ROUNDS
-from coordinator.market.last_mw import NO_ANCHORS, SolvedMarket, Supply
+from coordinator.market.last_mw import SolvedMarket, Supply
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepKind
 from coordinator.market.quadratic_program import exact_optimum
@@ -145,10 +145,17 @@ class LookAhead:
         self._soft_rows: list[SoftRows] = []
         self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
-        self._anchors = NO_ANCHORS
+        self._anchors = self._stores.charge[:, self._are_lone_reservoirs()].ravel()
         self._is_long = len(periods) > _MANY_PERIODS
         self._flows: list[IntArray] = []
         self._is_loaded = False
+
+    def _are_lone_reservoirs(self) -> BoolArray:
+        """Mark the stores that cannot charge, and feed only converters. Their buses get the water value as a price."""
+        components = self._periods[0].network.components
+        is_lone = (np.bincount(components)[components] == 1) & ~self._fixed_mw.reshape(-1, self._buses).any(axis=0)
+        is_lone &= ~np.isin(np.arange(self._buses), np.concatenate([period.steps.bus for period in self._periods]))
+        return np.asarray(is_lone[self._store_bus] & ~self._limits.charge_w.any(axis=0) & self._rules.prices_anchors)
 
     def prefer(self, power_w: FloatArray) -> None:
         """Among equal plans, choose the nearest to these powers of the stores in the first periods."""
@@ -192,7 +199,7 @@ class LookAhead:
             has_energy & ~(np.isnan(value_per_mwh) | self._is_scarce(value_per_mwh)) & self._rules.prices_anchors
         )
         self.trade_initial_energy(self._initial_wh, self._initial_wh, np.where(remembers, value_per_mwh, np.nan))
-        self._anchors = self._stores.initial[remembers]
+        self._anchors = np.append(self._anchors, self._stores.initial[remembers])
 
     def plan(self, *, prices_last_mw: bool = False) -> Plan:
         """Return the optimum. If energy is scarce only through rounding, stores overdraw. Raises SolverError.

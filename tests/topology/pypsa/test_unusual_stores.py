@@ -44,6 +44,18 @@ def test_a_store_sets_the_price_of_its_bus_while_its_links_have_their_full_power
     assert prices["tank"].tolist() == pytest.approx([0.6 * 70] * 5, abs=1e-3)
 
 
+@pytest.mark.parametrize("keys", [{}, {"day_ahead": True}])
+def test_a_store_that_no_link_fills_sets_the_price_of_its_bus_while_it_is_idle(keys):
+    """All water is used at 70, and a MWh of it gives 0.6 MWh."""
+    network = town(100, periods=3)
+    network.add("Generator", "plant", bus="town", p_nom=500, marginal_cost=[10, 70, 20])
+    network.add("Bus", "lake", carrier="water")
+    network.add("Store", "lake", bus="lake", e_nom=100, e_initial=50)
+    network.add("Link", "turbine", bus0="lake", bus1="town", p_nom=60, efficiency=0.6)
+    prices = ga.Study(network, **keys).simulate().prices
+    assert prices["lake"].tolist()[:2] == pytest.approx([0.6 * 70] * 2, abs=1e-3)
+
+
 def test_a_store_takes_more_from_another_store_than_from_its_links():
     """The well gives all hydrogen in the first hour, so that the turbine runs in the other four."""
     network = with_cavern()
