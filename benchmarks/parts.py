@@ -41,7 +41,7 @@ START = "2020-10-05T00:00:00Z"
 MOST_DIFFERENCE = 0.005
 LEAST_SPEED_UP_PER_WORKER = 0.8
 MOST_CPU_RATIO = 1.15
-MOST_CPU_RATIO_OF_SHORT_PARTS = 3.1
+MOST_CPU_RATIO_OF_SHORT_PARTS = 2.7
 """The limit for parts of under a week. They often run again, because their units began in another state."""
 HOURS_PER_DAY = 24
 
