@@ -67,7 +67,8 @@ class Excerpt(NamedTuple):
 
     targets: Sequence[Sequence[Target]]
     costs: Sequence[float]
-    is_optimal: bool
+    excess_cost: float | None
+    """Their share of the excess of the longer plan, if that plan is one program."""
     clearings: Sequence[PlannedClearing | None] = ()
 
 
@@ -192,6 +193,8 @@ class Outlook:
         last_wh = self._levels_wh(self.numbers.stop)
         first_values = self._first_values
         final_values = self._final_values
+        if self._excerpt and self._excerpt.excess_cost is not None:
+            return self._excerpt.excess_cost
         if self._is_optimal:
             return 0.0
         cuts = [] if self._is_one_window else list(self.numbers[self._window_length :: self._window_length])
@@ -223,7 +226,14 @@ class Outlook:
         self.target(0, numbers[-1])
         rows = slice(numbers.start - self.numbers.start, numbers.stop - self.numbers.start)
         targets = [of_store[rows] for of_store in self._targets]
-        return Excerpt(targets, self._costs[rows], self._is_optimal, self._clearings[rows])
+        excess = None if self._excess_per_interval is None else self._excess_per_interval * len(numbers)
+        return Excerpt(targets, self._costs[rows], excess, self._clearings[rows])
+
+    @cached_property
+    def _excess_per_interval(self) -> float | None:
+        # Water values need not be unique, so the bounds of the parts could exceed that of the whole many times.
+        is_one_program = self._is_optimal or (self._is_one_window and not self._guide_from)
+        return self.excess_cost() / len(self.numbers) if is_one_program else None
 
     def states_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, SeamState]:
         """Return the states before, between and after each pair of days, by the number of the next interval.
@@ -364,7 +374,7 @@ class Outlook:
     @property
     def _is_optimal(self) -> bool:
         if self._excerpt:
-            return self._excerpt.is_optimal
+            return False
         return bool(self._optimum) or (self._is_one_window and not (self._guide_from or self._has_seam))
 
     @cached_property

@@ -98,6 +98,17 @@ def test_a_cycle_that_is_optimal_for_the_offers_has_no_error():
     assert not result.diagnostics
 
 
+def test_the_parts_of_a_cycle_state_the_error_of_the_whole():
+    """Bounds of their own would depend on which of the optimal water values their seams have."""
+    units = {"coal": ("town", "coal", 0, 100, 0, 10), "gas": ("town", "gas", 0, 150, 0, 50)}
+    lake = rows(STORE_COLUMNS, lake=("town", 1000, 50, 50, 100, 0.9, 1), cell=("town", 200, 50, 50, 50, 1, 0.8))
+    demand_mw = np.random.default_rng(6).choice([50, 150, 250, 350], 72)
+    market = market_of({"town": "town"}, units, {"demand:town": demand_mw}).with_tables(stores=lake.assign(cyclic=True))
+    whole = market.study().simulate().cost_errors["stores"]
+    in_parts = market.with_keys(part_days=1).study().simulate(workers=1).cost_errors["stores"]
+    assert in_parts == pytest.approx(whole, abs=1e-6)
+
+
 def test_stores_invent_no_congestion():
     network = seasonal_network(1, days=42, step_h=12)
     prices = solved_by_pypsa(network).buses_t.marginal_price.filter(regex=r"\d$")
