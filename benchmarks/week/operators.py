@@ -56,15 +56,19 @@ class Operators:
         self.alerts += [(self.today_s, *shown) for shown in self.consortium.alerts()]
 
     def skip_to(self, time_s: int, within_s: int = _LONGEST_WORK_S) -> None:
-        self.run(self.clock.skip_to(time_s))
+        self._skip(time_s)
         self.watch(within_s)
 
     def wake_at(self, time_s: int) -> None:
         """Skip whole intervals, and let the programs catch up. The alerts about the missed gates are not noted."""
-        # Gateways act on whole seconds. After a skip from a whole second, they would wake up a second later.
-        self.sleep((0.5 - self.clock.now_s()) % 1)
-        self.run(self.clock.skip_to(time_s))
+        self._skip(time_s)
         self.run(self.consortium.work(time_s + _LONGEST_WORK_S))
+
+    def _skip(self, time_s: int) -> None:
+        # Gateways act on whole seconds. After a skip from a whole second, they would wake up a second later.
+        if time_s - self.clock.now_s() >= 1:
+            self.sleep((0.5 - self.clock.now_s()) % 1)
+        self.run(self.clock.skip_to(time_s))
 
     def home(self, organization: str) -> Path:
         return self.consortium.home(organization)
