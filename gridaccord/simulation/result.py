@@ -313,7 +313,8 @@ class Recorder:
         if self.ac_check:
             self._ac_rows.append(self.ac_check.add(timed, outcome.cleared, checked.ac_outages if checked else ()))
         self.connections.append({limit.name: (limit.export_w, limit.import_w) for limit in outcome.connection_limits})
-        self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
+        # The order in which a solver has found the limits must not decide the order of their columns.
+        self.limits += ((self.count, limit) for limit in sorted(outcome.cleared.limits, key=lambda limit: limit.name))
         network = outcome.cleared.network
         if network and np.count_nonzero(outcome.cleared.link_w):
             prices = shadow_prices_of_links(network, outcome.cleared.link_w, outcome.lmp).tolist()

@@ -140,7 +140,7 @@ def test_one_program_gives_the_cycles_the_dispatch_and_the_prices(has_budget, pa
     assert result.prices[buses].to_numpy() == pytest.approx(solved.buses_t.marginal_price[buses].to_numpy(), abs=1e-4)
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(6, keep=[31, 37])
 @pytest.mark.parametrize("seed", range(90))
 def test_a_market_of_the_offers_clears_as_the_optimum_says(seed, monkeypatch):
     """These markets are full of equal offers, open prices and limits that are just reached.
