@@ -98,7 +98,7 @@ class ResourceBidder:
 
     @property
     def failure(self) -> Failure | None:
-        """What a restarted gateway must know to offer the resource again after its repair."""
+        """The last failure. A restarted gateway needs it to offer the repaired resource again."""
         return None if self._failed_s is None else Failure(self._failed_s, self._sound)
 
     def recall(self, failure: Failure) -> None:
