@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import pyarrow.compute as pc
@@ -88,11 +88,26 @@ def bidding_lines(tables: Tables, currency: str) -> Iterator[tuple[str, str]]:
         feeders = count_of(len(tables["bidding_feeders"]["region"].unique()), "[feeder|feeders]")
         yield "stated error", f"the cost is at most {error:,.2f} {currency} above the optimum, by the gaps of {feeders}"
     households = set(tables["dispatch"].filter(pc.field("kind") == HOUSEHOLD)["owner"].unique().to_pylist())
-    for row in _payments(tables):
+    payments = _payments(tables)
+    for row in payments:
         payer_area, payee_area = (row[name].partition("/")[0] for name in ("payer_address", "payee_address"))
         if payer_area != payee_area and {row["payer"], row["payee"]} <= households:
-            amount = row["amount_micro"] / MICRO
-            paid = f"{amount:,.{2 if amount >= 0.1 else 4}f} {currency}"
+            paid = _money_text(row["amount_micro"], currency)
             text = f"{row['payer']} in {row['payer_address']} paid {paid} to {row['payee']} in {row['payee_address']}"
+            # A contract for difference pays in both directions.
+            if returned_micro := sum(other["amount_micro"] for other in payments if _is_return(other, row)):
+                text += f", and got {_money_text(returned_micro, currency)} back"
             yield "households", printable(text)
             return
+
+
+def _is_return(payment: Mapping[str, Any], first: Mapping[str, Any]) -> bool:
+    return all(
+        payment[f"payer{key}"] == first[f"payee{key}"] and payment[f"payee{key}"] == first[f"payer{key}"]
+        for key in ("", "_address")
+    )
+
+
+def _money_text(amount_micro: int, currency: str) -> str:
+    amount = amount_micro / MICRO
+    return f"{amount:,.{2 if amount >= 0.1 else 4}f} {currency}"

@@ -3,6 +3,7 @@
 import shutil
 from dataclasses import replace
 
+import pyarrow as pa
 import pytest
 
 import gridaccord as ga
@@ -13,6 +14,7 @@ from coordinator.interval.statements.topics import ALONE
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.joint_optimum import joint_optimum
+from gridaccord.report.bidding import bidding_lines
 from gridaccord.report.command import create_report, show
 from gridaccord.runs.results.checks.feeder_money import FeederMoneyChecks
 from gridaccord.runs.results.checks.feeders import DivisionChecks, LetterChecks
@@ -227,6 +229,16 @@ def test_the_node_of_one_side_says_what_it_cannot_see(result, tmp_path, chains, 
 def test_the_summary_names_a_payment_between_households(result, capsys):
     show(result.verification, result.report)
     assert "elm-001 in south/village/street paid 0.50 EUR to oak-001 in north/hamlet" in capsys.readouterr().out
+
+
+def test_the_summary_names_the_money_that_came_back(result):
+    tables = read_tables(result.folder / FOLDER)
+    paid = tables["remittances"].to_pylist()[0]
+    back = paid | {"payer": paid["payee"], "payer_address": paid["payee_address"], "amount_micro": 200_000}
+    back |= {"payee": paid["payer"], "payee_address": paid["payer_address"]}
+    both = pa.Table.from_pylist([*tables["remittances"].to_pylist(), back], tables["remittances"].schema)
+    text = dict(bidding_lines({**tables, "remittances": both}, "EUR"))["households"]
+    assert text.endswith("paid 0.50 EUR to oak-001 in north/hamlet, and got 0.20 EUR back")
 
 
 @needs("chromium")
