@@ -162,7 +162,7 @@ DAY_AHEAD_LOSS_PRICE = Code(
     "day-ahead-loss-price",
     Kind.INEXACT_RESULT,
     "stores or ramps move day-ahead positions away from the rehearsed flows, at which the marginal losses were taken",
-    "allow for this error in day-ahead prices; for stores, compare with a study without `day_ahead` and `commitment`",
+    "allow for this error in day-ahead prices and positions",
     MARKET,
 )
 STORE_OUTSIDE_PLAN = Code(

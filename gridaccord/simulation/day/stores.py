@@ -1,4 +1,4 @@
-"""The targets of stores in real time. They are the day-ahead positions, until reality leaves the forecast.
+"""The targets of stores in real time. They are the day-ahead positions, as long as these are optimal.
 
 The look-ahead is then solved again from the real levels, with the offers of the open interval and all that is expected
 until the day's look-ahead ends.
@@ -21,7 +21,7 @@ from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Output
 from coordinator.commitment.programs.look_ahead import OUTAGE_DOUBT, LookAhead
 from coordinator.commitment.programs.periods import Period, StoreLimits
 from coordinator.market.offers import MICRO, build_book
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.planning import PlannedDay, loss_price_warning
 from gridaccord.scenario.day_ahead.stores import beginning_at
 from gridaccord.scenario.look_ahead.coarse import columns_of
 from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
@@ -81,13 +81,15 @@ class RunningStores:
         self._numbers = numbers
         self._next_plan = numbers.start
         sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
-        self._has_positions = all(store.name in sold_w for store in self._stores)
+        has_positions = all(store.name in sold_w for store in self._stores)
+        # Positions at prices with wrong marginal losses are not the optimum, so real time must find that.
+        self._has_optimal_positions = has_positions and not loss_price_warning(day.stage.planned.values())
         # A store inside a bidding feeder has no position and no price. It prefers its power in the feeder's curve.
         bids = (bid for offers in day.in_feeders[: len(day.intervals)] for bid in offers if bid.id in self.targets)
         expected_w = grouped((bid.id, Output.of(bid).max_w) for bid in bids)
         powers_w = [sold_w.get(store.name) or expected_w[store.name] for store in self._stores]
         self._position_w = np.array(powers_w, dtype=np.float64).T
-        if self._has_positions:
+        if has_positions:
             prices = {site: prices for priced in day.priced.values() for site, prices in priced.prices}
             self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO
         self._awards = {is_down: self._awards_of(day, is_down=is_down) for is_down in (False, True)}
@@ -115,7 +117,7 @@ class RunningStores:
         begins_day = number == self._numbers.start
         if begins_day or is_urgent or (number >= self._next_plan and (has_deviated or self._has_left_plan(number))):
             # A strategy would change a position once more, so its store needs the target of an honest one.
-            is_exact = self._has_positions and not (has_deviated or self._outlook.is_steered)
+            is_exact = self._has_optimal_positions and not (has_deviated or self._outlook.is_steered)
             self._plan(number, expect(), keeps_positions=begins_day and is_exact)
 
     def _has_left_plan(self, number: int) -> bool:

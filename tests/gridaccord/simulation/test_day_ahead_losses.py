@@ -75,6 +75,16 @@ def test_a_store_that_leaves_the_rehearsed_flows_is_reported():
     assert "marginal losses" in raised("day-ahead-loss-price", lossy(frames).simulate().diagnostics)
 
 
+def test_real_time_levels_the_flow_although_the_positions_of_a_store_do_not():
+    """The line carries f = 150 + k f**2 / 2 in each hour, so coal makes 154.64 MW."""
+    store = {"bus": "south", "max_mwh": 260, "charge_mw": 200, "discharge_mw": 200, "initial_mwh": 0}
+    frames = two_areas(COAL, {"demand:south": [50, 50, 250, 250]}, stores=pd.DataFrame(store, index=["lake"]))
+    result = lossy(frames).simulate()
+    assert "day-ahead-loss-price" in codes_of(result)
+    assert result.dispatch["coal"].tolist() == pytest.approx([154.64] * 4, abs=0.5)
+    assert result.totals["total_cost"] == pytest.approx(4 * 30 * 154.64, abs=0.1)
+
+
 @pytest.mark.parametrize("commitment", [False, True])
 @pytest.mark.parametrize("demand_mw", [[250, 250, 50, 50], [50, 50, 250, 250]])
 def test_a_cyclic_store_begins_with_the_energy_that_levels_the_flow(demand_mw, commitment):
