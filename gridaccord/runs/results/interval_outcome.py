@@ -263,6 +263,9 @@ class GridStudy:
             outages += cleared.clearing.outages.renumbered(self.grid.regions[number].branches)
         derived = price.copy()
         self._put_scheduled(regions, known, price)
+        if losses is not None:
+            # Schedules round their marginal losses to whole watts. The rest of the exact price is no congestion.
+            loss_price += price - derived
         is_suspended = ~np.isnan(suspension_price)
         for whole in (price, derived, energy):
             whole[is_suspended] = suspension_price[is_suspended]

@@ -33,6 +33,7 @@ from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import values_at_sites
 from coordinator.market.voltages import Voltages
 from gridaccord.runs.results.checks.lines import LineChecks, unkept_w
+from gridaccord.runs.results.checks.slope_rounding import SlopeRounding
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.collect.own_flows import RegionFlows, region_flows
@@ -349,10 +350,16 @@ class MarketChecks:
 
     def _prices(self, part: Part, outcome: IntervalOutcome) -> None:
         derived = values_at_sites(self._record.study.grid.network, outcome.derived_price)
+        rounding = None
+        if part.losses is not None and part.agreed_micro_per_h is not None:
+            rounding = SlopeRounding(part.network, part.losses, self._record.study.grid.boundary_bus)
         for region, _, row in _rows(part, outcome):
             site = self._record.study.site(region.resources[row.resource].bus)
             miss = abs(per_mwh(row.price) - float(derived[site]))
-            self.prices.add_deviation(miss, outcome.interval, region.name, row.resource)
+            allowed = _PRICE_EUR_PER_MWH
+            if rounding and miss > allowed:
+                allowed += rounding.price_per_mwh(site)
+            self.prices.add_deviation(miss, outcome.interval, region.name, row.resource, allowed)
 
     def _acceptance(
         self, interval: Interval, region: RegionHistory, row: Scheduled, optimum: float, grain: int = MOST_GRAIN_W

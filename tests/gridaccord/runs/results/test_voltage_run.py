@@ -91,6 +91,18 @@ def test_the_report_verifies_the_run_and_says_what_that_means(run):
     assert tuple(tables["limits"].iloc[0][["kind", "name"]]) == ("voltage", "bus far at most 1.05 pu")
 
 
+@pytest.mark.parametrize(("error_per_mwh", "expected"), [(0, set()), (0.0002, {"prices"})])
+def test_prices_in_a_lane_may_miss_the_stated_losses_only_by_half_a_watt(tmp_path, error_per_mwh, expected):
+    """The cables to the far roof have 1.15e-6 per W. At 100 per MWh, half a watt at each end is worth 0.000115."""
+    made = maker(lane(losses=True), 1)
+    made.couple(0)
+    record = read_run(made.write(tmp_path))
+    ((interval, outcome),) = record.outcomes.items()
+    assert np.abs(outcome.price - outcome.derived_price).max() > 1e-6
+    moved = replace(outcome, derived_price=outcome.derived_price + error_per_mwh * (outcome.price < 1))
+    assert failed(replace(record, outcomes={interval: moved})) == expected
+
+
 def with_feeder(record, change):
     """Return the first hour of the run, with a change to what the lane has stated."""
     interval, region = next(iter(record.outcomes)), record.regions[1]
