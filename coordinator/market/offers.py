@@ -166,6 +166,11 @@ class MarketRules:
         return self.has_grain and self.renews_slopes and self.has_curved_losses
 
     @property
+    def averages_voltage_slopes(self) -> bool:
+        """True if late passes average the slopes of a feeder's rows. That began with the version of curved losses."""
+        return self.has_curved_losses
+
+    @property
     def most_grain_w(self) -> int:
         """The largest grain that these rules allow. A quarter of the tolerance stays for other rounding."""
         return self.tolerance_w * 3 // 4 if self.has_grain else 0

@@ -313,7 +313,8 @@ class Voltages(Limits):
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             power = self._with_set_points(tracker, one)
             point = Point(tracker, power, one.net_w(flow_w), keeps_apart=keeps_apart)
-            if (following := next_rows(point, one.rows, one.passes, one.trend)) is None:
+            following = next_rows(point, one.rows, one.passes, one.trend, averages_slopes=rules.averages_voltage_slopes)
+            if following is None:
                 return self._without_costly_guess(one, point, flow_w, rules)
             rows, trend = following
             settings = point.settings._replace(reactive_var=power.set_var)

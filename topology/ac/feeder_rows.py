@@ -6,6 +6,8 @@ largest slope is 1. A watt of the row is then a watt at the bus that helps most,
 A market first clears without rows. `next_rows` then adds rows for the broken bounds and moves the others to the new
 dispatch, until no bound is broken and every row that binds is true there. A linear market can jump between extremes
 forever. After `_FREE_PASSES`, a row therefore keeps its slopes while they are within a tolerance, which then grows.
+A load and a roof at one bus can differ by more than that tolerance. After `_AVERAGED_PASSES`, a row therefore moves its
+slopes only halfway to the true ones.
 """
 
 from __future__ import annotations
@@ -32,6 +34,7 @@ REACTIVE_SHARE = 16
 CAUTIOUS_PASSES = 24
 """After so many passes, a feeder with controls no longer widens its rows. Its optimum may lie where a tap moves."""
 _FREE_PASSES, _SLOPE_TOLERANCE, _MOST_DOUBLINGS = 6, 1 << (SLOPE_BITS - 7), 5
+_AVERAGED_PASSES = 16
 _NEAR_W, _VIOLATED_W = 64, 8
 _NEW_WEIGHT, _MOST_CANDIDATES = 8, 128
 """The slopes of a pass's new rows add up to this at most, at each bus. If all are violated, prices stay in range."""
@@ -193,7 +196,7 @@ class Point:
 
 
 def next_rows(
-    point: Point, rows: Sequence[Row], passes: int, trend: Trend | None
+    point: Point, rows: Sequence[Row], passes: int, trend: Trend | None, *, averages_slopes: bool = True
 ) -> tuple[tuple[Row, ...], Trend | None] | None:
     """Return the rows and the trend of the next pass, or None if this dispatch is final.
 
@@ -229,6 +232,8 @@ def next_rows(
     found = list(rows)
     for place, row in zip(np.flatnonzero(moves).tolist(), point.rows(bounds[moves]), strict=True):
         exact = point.moved(rows[place]) if is_late and has_slopes[place] else row
+        if averages_slopes and passes >= _AVERAGED_PASSES and not has_slopes[place]:
+            exact = point.moved(_halfway(rows[place], row))
         if overshoot and slack_w[place] >= -_VIOLATED_W:
             exact = exact._replace(limit_w=exact.limit_w + overshoot * min(round(point.slack_w(exact)), 0))
         if never_widens:
@@ -246,6 +251,13 @@ def costly_guess(point: Point, rows: Sequence[Row], *, has_shed: bool) -> IntArr
     binding = [row.bound for row in rows if has_shed and point.slack_w(row) <= _NEAR_W]
     broken = np.flatnonzero(point.excess > 2 * point.tolerance).tolist()
     return np.array([*filter(point.feeder.is_guessed, binding + broken)][:1], dtype=np.int64)
+
+
+def _halfway(old: Row, new: Row) -> Row:
+    """Return the new row with the mean of both rows' slopes. The smaller scale keeps each slope within 1."""
+    scale = min(old.scale, new.scale)
+    slopes = (old.slopes / old.scale + new.slopes / new.scale) * scale / 2
+    return new._replace(scale=scale, slopes=np.rint(slopes).astype(np.int64))
 
 
 def _bounds(rows: Sequence[Row]) -> IntArray:

@@ -18,7 +18,7 @@ from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.session import split_book
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.direct.clearing import DirectClearing
-from coordinator.market.errors import CertificateError, ProtocolError
+from coordinator.market.errors import CertificateError, ProtocolError, SolverError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer, Step, StepKind
 from gridaccord.runs.results.checks.transfer_rules import transfers_micro
@@ -45,9 +45,9 @@ def prices(clearing):
 
 
 def peer_flow(market, accepted_w, stated=None):
-    """Return the voltage of each bus and the current of each branch in MVA, by PYPOWER. Only demand is shed."""
+    """Return the voltage of each bus and the current of each branch in MVA, by PYPOWER. Loads keep their power factor."""
     grid, steps, data = market.grid, market.problem().steps, market.grid.voltage
-    shed_mw = np.bincount(steps.bus, accepted_w * (steps.kind == StepKind.SHED), len(grid.buses)) / 1e6
+    shed_mw = np.bincount(steps.bus, accepted_w * (steps.loads_or_shed.width_w > 0), len(grid.buses)) / 1e6
     net_mw = (np.bincount(steps.bus, accepted_w, len(grid.buses)) - steps.withdrawal_w) / 1e6
     buses = [
         [at + 1, 1 if at else 3, -net_mw[at], mvar, 0, 0, 1, 1, 0, 1, 1, 2, 0]
@@ -230,6 +230,29 @@ def test_random_feeders_keep_their_limits():
 @pytest.mark.parametrize("first", range(4, 36, 4))
 def test_many_random_feeders(first):
     check_batch(check_random_feeder, range(4, 36), first=first, count=4, binding_share=15 / 32)
+
+
+def flexible_feeder(seed):
+    """Return a random feeder in which half of each load bids, and whose source may be dear."""
+    market, random = random_feeder(seed), Random(seed)
+    supply, *roofs = market.offers
+    price_micro_per_mwh = random.choice([100, 300, 1000, 3000]) * MICRO
+    supply = replace(supply, steps=(supply.steps[0]._replace(price_micro_per_mwh=price_micro_per_mwh),))
+    half_w = {bus: power_w // 2 for bus, power_w in market.demand_w.items() if bus != "0" and power_w > 10}
+    loads = [Offer(f"load-{bus}", bus, -w, (Step(w, random.randint(100, 300) * MICRO),)) for bus, w in half_w.items()]
+    demand_w = {bus: power_w - half_w.get(bus, 0) for bus, power_w in market.demand_w.items()}
+    return replace(market, offers=(supply, *roofs, *loads), demand_w=demand_w)
+
+
+@pytest.mark.parametrize("seed", [152, 286])
+def test_a_row_settles_between_the_slopes_of_a_load_and_of_the_roof_beside_it(seed):
+    market = flexible_feeder(seed)
+    _, clearing = alone(market)
+    voltage_pu, _ = peer_flow(market, clearing.accepted_w)
+    assert clearing.voltages.voltage_pu(len(voltage_pu))[1:] == pytest.approx(voltage_pu[1:], abs=1e-5)
+    assert np.abs(voltage_pu[1:] - 1).max() == pytest.approx(0.05, abs=1e-4)
+    with pytest.raises(SolverError, match="have not settled"):
+        solve_central(replace(market, rules=replace(market.rules, has_curved_losses=False)).problem())
 
 
 def test_the_region_of_the_feeder_gets_the_rent_of_its_rows():
