@@ -45,7 +45,7 @@ def prices(clearing):
 
 
 def peer_flow(market, accepted_w, stated=None):
-    """Return the voltage of each bus and the current of each branch in MVA, by PYPOWER. Loads keep their power factor."""
+    """Return the voltage of each bus and the current of each branch in MVA, by PYPOWER. Loads keep Q / P."""
     grid, steps, data = market.grid, market.problem().steps, market.grid.voltage
     shed_mw = np.bincount(steps.bus, accepted_w * (steps.loads_or_shed.width_w > 0), len(grid.buses)) / 1e6
     net_mw = (np.bincount(steps.bus, accepted_w, len(grid.buses)) - steps.withdrawal_w) / 1e6
