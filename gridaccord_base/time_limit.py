@@ -8,10 +8,12 @@ from concurrent.futures import Future, wait
 from contextvars import copy_context
 from typing import Any, TypeVar
 
+from gridaccord_base.errors import GridAccordError
+
 _T = TypeVar("_T")
 
 
-class Hangs(Exception):
+class Hangs(GridAccordError):
     """A call has not returned in time, and still runs."""
 
 
