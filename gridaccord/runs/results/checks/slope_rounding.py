@@ -48,4 +48,5 @@ class SlopeRounding:
         losses = self._losses
         zone_per_mwh = np.array([*map(per_mwh, losses.shadow_price.tolist())])
         per_w = np.ldexp(losses.ends.resistance * zone_per_mwh[losses.zone_of_end], -RESISTANCE_BITS)
-        return _ROUNDING_W * np.bincount(losses.ends.line, np.abs(per_w), self._network.branch_count)
+        line_per_w = np.bincount(losses.ends.line, np.abs(per_w), self._network.branch_count)
+        return np.asarray(_ROUNDING_W * line_per_w, dtype=np.float64)
