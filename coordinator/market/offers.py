@@ -167,8 +167,8 @@ class MarketRules:
 
     @property
     def averages_voltage_slopes(self) -> bool:
-        """True if late passes average the slopes of a feeder's rows. That began with the version of curved losses."""
-        return self.has_curved_losses
+        """True if late passes average a feeder's slopes. It came with curved losses, and needs the earlier rule."""
+        return self.keeps_apart and self.has_curved_losses
 
     @property
     def most_grain_w(self) -> int:

@@ -254,10 +254,9 @@ def costly_guess(point: Point, rows: Sequence[Row], *, has_shed: bool) -> IntArr
 
 
 def _halfway(old: Row, new: Row) -> Row:
-    """Return the new row with the mean of both rows' slopes. The smaller scale keeps each slope within 1."""
-    scale = min(old.scale, new.scale)
-    slopes = (old.slopes / old.scale + new.slopes / new.scale) * scale / 2
-    return new._replace(scale=scale, slopes=np.rint(slopes).astype(np.int64))
+    """Return the new row with the mean of both rows' slopes. A proof needs the true scale, and slopes within 1."""
+    slopes = (old.slopes * (new.scale / old.scale) + new.slopes) / 2
+    return new._replace(slopes=np.rint(slopes).astype(np.int64).clip(-(1 << SLOPE_BITS), 1 << SLOPE_BITS))
 
 
 def _bounds(rows: Sequence[Row]) -> IntArray:

@@ -5,8 +5,8 @@ audits               audits of all ledgers, in several processes
 ledgers              are the ledgers valid, and do the copies agree?
 completeness         do the ledgers hold every interval, offer and bill of the run?
 lines                does the dispatch survive outages, produce its losses, and keep its voltages?
-market               are the outcomes feasible, optimal and priced correctly?
 slope_rounding       how far the marginal losses in schedules can miss the prices
+market               are the outcomes feasible, optimal and priced correctly?
 market_days          runs these checks day by day, so that the days can be tasks
 feeders              do bidding feeders divide their instructions feasibly, and within their gaps?
 meter_rules          recomputes a meter's energy from its readings and its log, by the documented rules
