@@ -55,13 +55,13 @@ from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Rost
 from gridaccord.simulation.incidents.feeders import (
     note_feeder_losses,
     note_low_voltages,
-    note_reactive_prices,
     note_store_prices,
 )
 from gridaccord.simulation.incidents.heads import note_head_limits
 from gridaccord.simulation.incidents.log import Kind, Notice
 from gridaccord.simulation.incidents.monitor import Monitor
 from gridaccord.simulation.incidents.nameplates import note_nameplates, note_nameplates_after_outages
+from gridaccord.simulation.incidents.reactive import note_reactive_prices
 from gridaccord_base.diagnostics import UNCLASSIFIED, Diagnostic
 from gridaccord_base.text import utc_text
 from topology.budgets import usage_of_dispatch, without_kept_budgets

@@ -145,7 +145,7 @@ UNBOUGHT_LOSSES = Code(
 REACTIVE_POWER_IN_PRICE = Code(
     "reactive-power-in-price",
     Kind.INEXACT_RESULT,
-    "a unit's price includes the effect of the reactive power of the load at its bus",
+    "a unit shares its price with the load at its bus, although only the load takes reactive power",
     "connect the unit to a bus of its own",
     ("costs", "prices", "dispatch", "payments"),
 )

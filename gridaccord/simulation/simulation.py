@@ -44,7 +44,7 @@ from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
 from gridaccord.simulation.feeder_clearing import FeederClearing
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
-from gridaccord.simulation.incidents.feeders import note_low_voltages, note_reactive_prices, note_store_prices
+from gridaccord.simulation.incidents.feeders import note_low_voltages, note_store_prices
 from gridaccord.simulation.incidents.heads import note_head_limits
 from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
@@ -57,6 +57,7 @@ from gridaccord.simulation.incidents.payments import (
     note_missing_reserve,
     note_uplift,
 )
+from gridaccord.simulation.incidents.reactive import note_reactive_prices
 from gridaccord.simulation.kept_rules import KeptRules
 from gridaccord.simulation.loss_refunds import LossRefunds
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket

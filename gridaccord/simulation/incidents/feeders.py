@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import numpy as np
 
-from coordinator.market.fixed_point import PRICE_BITS, from_fixed
+from coordinator.market.fixed_point import from_fixed
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import FeederRows, Voltages
 from gridaccord.scenario.market import ScenarioMarket
@@ -14,8 +12,6 @@ from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
 from topology.ac.feeder_flow import ONE_PU, FeederFlow, as_complex
-from topology.ac.feeder_rows import SLOPE_BITS
-from topology.ac.newton import NoSolutionError
 from topology.arrays import ComplexArray, FloatArray
 from topology.dc import RESISTANCE_BITS
 from topology.grid import NEAR_COLLAPSE_PU, BusData
@@ -23,8 +19,6 @@ from topology.units import W_PER_MW
 
 _LOSS_TOLERANCE = 0.2
 """The market may miss this share of a feeder's losses."""
-_PRICE_TOLERANCE = 0.05
-"""This share of a unit's price may be due to reactive power."""
 _SAME_PRICE_PER_MWH = 0.01
 
 
@@ -35,7 +29,7 @@ def note_low_voltages(monitor: Monitor, cleared: ClearedInterval, stated: Voltag
         is_unstated = placed.feeder.limit_pu[1] == round(NEAR_COLLAPSE_PU * ONE_PU)
         if not is_unstated.any():
             continue
-        below_pu = (BusData().min_voltage_pu - np.abs(_phasors_pu(placed))).round(4)
+        below_pu = (BusData().min_voltage_pu - np.abs(phasors_pu(placed))).round(4)
         for place in np.flatnonzero(is_unstated & (below_pu > 0)).tolist():
             sizes[cleared.network.real_id[placed.feeder.bus_ids[place]]] = below_pu.item(place)
     monitor.log.add(Kind.LOW_VOLTAGE, cleared.interval, sizes, {"the case states no minimum for the market": []})
@@ -50,41 +44,12 @@ def note_feeder_losses(monitor: Monitor, cleared: ClearedInterval, stated: Volta
     sizes = {}
     for placed in stated.feeders:
         circuit = FeederFlow(placed.feeder.fixed_at(placed.settings)).circuit
-        true_w = circuit.power_mva(_phasors_pu(placed)).real.sum() * W_PER_MW
+        true_w = circuit.power_mva(phasors_pu(placed)).real.sum() * W_PER_MW
         missing_w = true_w - sum(of_line_w.get(line, 0.0) for line in placed.feeder.branch_ids)
         if missing_w > _LOSS_TOLERANCE * true_w + ROUNDING_W:
             sizes[placed.feeder.name] = float(missing_w) / W_PER_MW * cleared.interval.energy_hours
     cause = "it counts only active flows at 1 pu, and no cores of transformers; the AC check has all losses"
     monitor.log.add(Kind.FEEDER_LOSSES, cleared.interval, sizes, {cause: []})
-
-
-def note_reactive_prices(monitor: Monitor, cleared: ClearedInterval, stated: Voltages) -> None:
-    """Note the units that relieve a limit, and whose price is that of the load beside them."""
-    if not stated.shadow_price.any():
-        return
-    supply_w = np.bincount(cleared.site, np.maximum(cleared.power_w, 0), len(cleared.network.site_ids))
-    shadow_prices = iter(np.abs(from_fixed(stated.shadow_price, PRICE_BITS)) / MICRO)
-    sizes = {}
-    for placed in (one for one in stated.feeders if one.rows):
-        per_slope = np.array([next(shadow_prices) for _ in placed.rows]) / (1 << SLOPE_BITS)
-        paid = -per_slope @ np.array([row.slopes[1:] for row in placed.rows])
-        allowed = _PRICE_TOLERANCE * np.abs(cleared.lmp[placed.bus])
-        is_suspect = (supply_w[placed.bus] > ROUNDING_W) & (placed.feeder.var_per_w[1:] != 0) & (paid > allowed)
-        if not is_suspect.any():
-            continue
-        try:
-            excess = paid + per_slope @ _active_slopes(placed)[:, 1:]
-        except NoSolutionError:
-            # A run's check of the voltages reports this.
-            continue
-        # A capacitive load supports the voltage, so its price can also be below that of active power.
-        excess = np.where(placed.feeder.var_per_w[1:] < 0, np.abs(excess), excess)
-        for place in np.flatnonzero(is_suspect & (excess > allowed)):
-            bus = placed.bus[place]
-            sizes[cleared.network.bus_ids[bus]] = excess.item(place) * supply_w.item(bus) / W_PER_MW
-    amounts = {bus: per_h * cleared.interval.hours for bus, per_h in sizes.items()}
-    cause = "a bus has one price, and that of its load includes the effect of its reactive power on a limit"
-    monitor.log.add(Kind.REACTIVE_PRICE, cleared.interval, amounts, {cause: []})
 
 
 def note_store_prices(monitor: Monitor, cleared: ClearedInterval, market: ScenarioMarket) -> None:
@@ -124,28 +89,18 @@ def note_store_prices(monitor: Monitor, cleared: ClearedInterval, market: Scenar
 def currents_mva(placed: FeederRows) -> dict[str, float]:
     """Return the higher of the currents at the two ends of each branch, as its power at nominal voltage."""
     circuit = FeederFlow(placed.feeder.fixed_at(placed.settings)).circuit
-    highest_mva = np.abs(circuit.currents_mva(_phasors_pu(placed))).max(axis=0)
+    highest_mva = np.abs(circuit.currents_mva(phasors_pu(placed))).max(axis=0)
     return dict(zip(circuit.branch_ids, highest_mva.tolist(), strict=True))
 
 
 def head_mvar(placed: FeederRows) -> float:
     """Return the reactive power that flows from the head into the feeder's branches."""
     circuit = FeederFlow(placed.feeder.fixed_at(placed.settings)).circuit
-    voltage_pu = _phasors_pu(placed)
+    voltage_pu = phasors_pu(placed)
     current_mva = circuit.currents_mva(voltage_pu)[circuit.ends == 0].sum()
     return float((voltage_pu[0] * current_mva.conjugate()).imag)
 
 
-def _phasors_pu(placed: FeederRows) -> ComplexArray:
+def phasors_pu(placed: FeederRows) -> ComplexArray:
     assert placed.witness is not None, "the voltages are stated"
     return as_complex(placed.witness.voltage_pu) / ONE_PU
-
-
-def _active_slopes(placed: FeederRows) -> FloatArray:
-    """Return the slopes of each row for active power alone, at the stated voltages. Raises NoSolutionError."""
-    feeder = placed.feeder.fixed_at(placed.settings)
-    power_va = FeederFlow(feeder).circuit.power_mva(_phasors_pu(placed)) * W_PER_MW
-    flow = FeederFlow(replace(feeder, fixed_var=np.rint(power_va.imag).astype(np.int64)))
-    solution = flow.solve(power_va.real, np.zeros(len(power_va)))
-    bounds = np.array([row.bound for row in placed.rows], dtype=np.int64)
-    return np.asarray(flow.slopes(solution, bounds).real * [[row.scale] for row in placed.rows])

@@ -80,6 +80,10 @@ class Kind(Enum):
         codes.REACTIVE_POWER_IN_PRICE,
         "units get {total} too much or too little for the reactive power of loads (bus {names})",
     )
+    REACTIVE_DISPATCH = (
+        codes.REACTIVE_POWER_IN_PRICE,
+        "another dispatch of loads and units may save about {total} (bus {names})",
+    )
     STORE_PRICE = (
         codes.STORE_PRICE_IN_FEEDER,
         "prices miss the plans of stores by up to {peak} per MWh, so these may regret their dispatch ({names})",

@@ -27,6 +27,50 @@ def test_a_unit_that_gets_too_little_beside_a_capacitive_load_gets_a_warning(tmp
     assert float(text.split()[2]) == pytest.approx(15 - study.payments["plant"].item(), abs=0.05)
 
 
+def flexible_lane(folder, plant_bus, plant_cost):
+    """A MW of a unit at the end is worth 100, and one of the load 130. The load's last flexible step bids 120."""
+    market = lane(folder, 1, 0.97).with_keys(devices={"flexible_share": 0.15})
+    units = folder / "lane/units.csv"
+    units.write_text(units.read_text().replace("plant,end", f"plant,{plant_bus}"))
+    (folder / "lane/cost_polynomials.csv").write_text(f"unit,c0,c1\ngrid,0,40\nplant,0,{plant_cost}\nengine,0,100\n")
+    return market
+
+
+def savings(texts):
+    return [float(text.partition("save about ")[2].split()[0]) for text in texts if "another dispatch" in text]
+
+
+@pytest.mark.parametrize(("plant_cost", "saving"), [(95, 0), (110, 1.0), (125, 2.5), (140, 0)])
+def test_a_unit_that_runs_only_at_the_price_of_its_neighbour_gets_a_warning(tmp_path, plant_cost, saving):
+    """The plant's 0.1 MW are worth 10. With a bus of its own, the plant runs only if they cost less."""
+    shared = flexible_lane(tmp_path / "shared", "end", plant_cost).study().simulate()
+    apart = flexible_lane(tmp_path / "apart", "next", plant_cost).study().simulate()
+    assert shared.totals["total_cost"] - apart.totals["total_cost"] == pytest.approx(saving, abs=0.05)
+    assert savings(shared.diagnostics) == pytest.approx([saving] if saving else [], abs=0.05)
+    assert savings(apart.diagnostics) == []
+
+
+@pytest.mark.parametrize(("plant_mw", "plant_cost", "saving"), [(0.1, 110, 1.0), (2, 80, 0)])
+def test_the_saving_counts_that_a_load_depends_on_its_voltage(tmp_path, plant_mw, plant_cost, saving):
+    """The large plant sets the price at its bus, so a wrong slope would show as a saving."""
+    results = []
+    for bus in ("end", "next"):
+        market = flexible_lane(tmp_path / bus, bus, plant_cost)
+        units = tmp_path / bus / "lane/units.csv"
+        units.write_text(units.read_text().replace(",0,0.1,", f",0,{plant_mw},"))
+        (tmp_path / bus / "lane/ac/load_models.csv").write_text("id,impedance_p,impedance_q\nend,1,1\n")
+        results.append(market.study().simulate())
+    shared, apart = results
+    assert shared.totals["total_cost"] - apart.totals["total_cost"] == pytest.approx(saving, abs=0.05)
+    assert savings(shared.diagnostics) == pytest.approx([saving] if saving else [], abs=0.05)
+
+
+@pytest.mark.heavy
+def test_a_run_names_the_same_saving(tmp_path):
+    _, texts = in_both_ways(flexible_lane(tmp_path, "end", 110), tmp_path)
+    assert savings(texts) == pytest.approx([1.0], abs=0.05)
+
+
 @pytest.mark.parametrize(("limits_mvar", "excess_mvar"), [("-1,1.7", 0), ("-1,1.5", 0.105), ("1.8,2", 0.195)])
 def test_a_head_is_named_only_beyond_its_reactive_limits(tmp_path, limits_mvar, excess_mvar):
     """The end takes 1 Mvar, the lane loses 0.105, and a load at the head takes 0.5."""
