@@ -78,7 +78,7 @@ class _Commitment(SharedByCopies):
     day: PlannedDay
     first: int
     outages: Values
-    expected: dict[int, Expected] = field(default_factory=dict)
+    expected: dict[tuple[int, bool], Expected] = field(default_factory=dict)
 
     @cached_property
     def schedules(self) -> list[Schedule]:
@@ -254,7 +254,13 @@ class MarketDays:
         is_urgent = self._latest is not self._known_to_stores
         self._known_to_stores = self._latest
         is_short = bool(self._latest.outages) and self.day.misses
-        self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated or is_short, is_urgent=is_urgent)
+        self.stores.open(
+            self._opened,
+            self._expected,
+            has_deviated=self.has_deviated or is_short,
+            is_urgent=is_urgent,
+            expect_plan=partial(self._expected, keeps_plan=True),
+        )
 
     def _switch_units(self, clear: Clear) -> Trial | None:
         is_plan_outdated = self.has_deviated or self._is_inexact or self._has_new_offers
@@ -411,11 +417,15 @@ class MarketDays:
         self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
         return planner.planned_day(periods, begin, known, self.stores.levels)
 
-    def _expected(self) -> list[Expected]:
-        """Return the open interval, and the later periods up to the end of the plan's look-ahead."""
+    def _expected(self, *, keeps_plan: bool = False) -> list[Expected]:
+        """Return the open interval, and the later periods up to the end of the plan's look-ahead.
+
+        If the market `keeps_plan`, idle units start only in a shortage.
+        """
         number = self._opened
         real = self._setting.market
-        curves = {name: unit.expected_offer(real.parameters.rules) for name, unit in self.units.items()}
+        least = partial(self._least_start_price, period=number // self._parts, keeps_plan=keeps_plan)
+        curves = {name: unit.expected_offer(real.parameters.rules, least(name)) for name, unit in self.units.items()}
         offers = real.offers(number)
         previewed = self.previews or ()
         others = (at for at in offers if (at.id in self.bidders or at.id in previewed) and at.id not in curves)
@@ -428,13 +438,27 @@ class MarketDays:
         market = real.ahead or real
         periods = range(number // self._parts + 1, latest.first + next(iter(latest.day.inputs.values())).horizon)
         for period in periods:
-            if period not in latest.expected:
+            if (period, keeps_plan) not in latest.expected:
                 interval = with_outages(market.intervals[period], latest.outages)
                 fitted = partial(self.reserve.fitted_offer, period * self._parts)
-                latest.expected[period] = Expected(interval, [*map(fitted, self._expected_offers(period))])
-        return [Expected(real.intervals[number], now), *(latest.expected[period] for period in periods)]
+                later = self._expected_offers(period, keeps_plan)
+                latest.expected[period, keeps_plan] = Expected(interval, [*map(fitted, later)])
+        return [Expected(real.intervals[number], now), *(latest.expected[period, keeps_plan] for period in periods)]
 
-    def _expected_offers(self, period: int) -> Iterator[Offer]:
+    def _least_start_price(self, name: str, period: int, keeps_plan: bool) -> int | None:
+        """Return the lowest price, in micro-units per MWh, at which stores expect an idle unit to start.
+
+        The average cost hides that a start needs a whole minimum. The plan has weighed that, and has left the unit off
+        at the day-ahead price. Stores that counted on a cheaper start would run empty before a dear hour.
+        """
+        rules = self._setting.market.parameters.rules
+        if keeps_plan:
+            return rules.price_cap_micro_per_mwh
+        sold = self._sold.get((name, period))
+        # A run of an earlier protocol version must repeat its offers when it is resumed.
+        return (sold.price >> PRICE_BITS) + _SAME_MICRO_PER_MWH if sold and rules.has_anchors else None
+
+    def _expected_offers(self, period: int, keeps_plan: bool) -> Iterator[Offer]:
         day = self._latest.day
         place = period - self._latest.first
         is_today = place < len(day.intervals)
@@ -452,7 +476,8 @@ class MarketDays:
                 curve = as_curve(schedule.running_output(place))
                 curve = held(curve, self._sold[name, period]) if is_today else curve
             else:
-                curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
+                least = self._least_start_price(name, period, keeps_plan)
+                curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules, least))
             yield curve.offer(name, schedule.site)
 
     def close(self, cleared: Dispatch, price: FloatArray, paid_per_h: FloatArray, offers: Book, honest: Book) -> Due:

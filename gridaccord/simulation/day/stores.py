@@ -33,6 +33,7 @@ from topology.arrays import FloatArray
 
 _COLUMNS_PER_INTERVAL = 4000
 """A larger program is not solved in every interval, unless an outage calls for it. Offers bridge the time between."""
+Expect = Callable[[], list[Expected]]
 
 
 class RunningStores:
@@ -81,15 +82,15 @@ class RunningStores:
         self._numbers = numbers
         self._next_plan = numbers.start
         sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
-        has_positions = all(store.name in sold_w for store in self._stores)
+        self._has_positions = all(store.name in sold_w for store in self._stores)
         # Positions at prices with wrong marginal losses are not the optimum, so real time must find that.
-        self._has_optimal_positions = has_positions and not loss_price_warning(day.stage.planned.values())
+        self._has_optimal_positions = self._has_positions and not loss_price_warning(day.stage.planned.values())
         # A store inside a bidding feeder has no position and no price. It prefers its power in the feeder's curve.
         bids = (bid for offers in day.in_feeders[: len(day.intervals)] for bid in offers if bid.id in self.targets)
         expected_w = grouped((bid.id, Output.of(bid).max_w) for bid in bids)
         powers_w = [sold_w.get(store.name) or expected_w[store.name] for store in self._stores]
         self._position_w = np.array(powers_w, dtype=np.float64).T
-        if has_positions:
+        if self._has_positions:
             prices = {site: prices for priced in day.priced.values() for site, prices in priced.prices}
             self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO
         self._awards = {is_down: self._awards_of(day, is_down=is_down) for is_down in (False, True)}
@@ -110,15 +111,22 @@ class RunningStores:
                 price_per_mwh[:, column] = [priced.terms.shadow_price(period, products) / MICRO for period in periods]
         return award_w, price_per_mwh
 
-    def open(self, number: int, expect: Callable[[], list[Expected]], *, has_deviated: bool, is_urgent: bool) -> None:
-        """Set the targets from this interval on, if they need it. `expect` returns it and the later periods."""
+    def open(
+        self, number: int, expect: Expect, *, has_deviated: bool, is_urgent: bool, expect_plan: Expect | None = None
+    ) -> None:
+        """Set the targets from this interval on, if they need it. `expect` returns it and the later periods.
+
+        `expect_plan` does the same for a market whose idle units start only in a shortage.
+        """
         if not self._stores:
             return
         begins_day = number == self._numbers.start
         if begins_day or is_urgent or (number >= self._next_plan and (has_deviated or self._has_left_plan(number))):
             # A strategy would change a position once more, so its store needs the target of an honest one.
-            is_exact = self._has_optimal_positions and not (has_deviated or self._outlook.is_steered)
-            self._plan(number, expect(), keeps_positions=begins_day and is_exact)
+            is_as_planned = begins_day and not (has_deviated or self._outlook.is_steered)
+            # Day-ahead prices need not fit the plan of a store in a feeder, so they cannot rule out a start.
+            expected = expect_plan() if expect_plan and is_as_planned and not self._has_positions else expect()
+            self._plan(number, expected, keeps_positions=is_as_planned and self._has_optimal_positions)
 
     def _has_left_plan(self, number: int) -> bool:
         drifts = (abs(self.bidders[name].level - targets[number - 1].level) for name, targets in self.targets.items())
