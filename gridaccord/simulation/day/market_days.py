@@ -424,8 +424,9 @@ class MarketDays:
         """
         number = self._opened
         real = self._setting.market
-        least = partial(self._least_start_price, period=number // self._parts, keeps_plan=keeps_plan)
-        curves = {name: unit.expected_offer(real.parameters.rules, least(name)) for name, unit in self.units.items()}
+        rules = real.parameters.rules
+        least_micro_per_mwh = rules.price_cap_micro_per_mwh if keeps_plan else None
+        curves = {name: unit.expected_offer(rules, least_micro_per_mwh) for name, unit in self.units.items()}
         offers = real.offers(number)
         previewed = self.previews or ()
         others = (at for at in offers if (at.id in self.bidders or at.id in previewed) and at.id not in curves)
@@ -446,15 +447,15 @@ class MarketDays:
         return [Expected(real.intervals[number], now), *(latest.expected[period, keeps_plan] for period in periods)]
 
     def _least_start_price(self, name: str, period: int, keeps_plan: bool) -> int | None:
-        """Return the lowest price, in micro-units per MWh, at which stores expect an idle unit to start.
+        """Return the lowest price, in micro-units per MWh, at which an idle unit is expected to start later.
 
-        The average cost hides that a start needs a whole minimum. The plan has weighed that, and has left the unit off
+        The average cost hides that a start needs a whole minimum. For the same forecast, the plan has left the unit off
         at the day-ahead price. Stores that counted on a cheaper start would run empty before a dear hour.
         """
         rules = self._setting.market.parameters.rules
         if keeps_plan:
             return rules.price_cap_micro_per_mwh
-        sold = self._sold.get((name, period))
+        sold = self._sold.get((name, period)) if self._latest is self._day_ahead else None
         # A run of an earlier protocol version must repeat its offers when it is resumed.
         return (sold.price >> PRICE_BITS) + _SAME_MICRO_PER_MWH if sold and rules.has_anchors else None
 
