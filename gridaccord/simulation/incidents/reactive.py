@@ -51,7 +51,7 @@ def note_reactive_prices(monitor: Monitor, cleared: ClearedInterval, stated: Vol
         return
     is_load = np.array([name.startswith(LOAD) for name in monitor.roster.names], dtype=np.bool_)
     sites = len(cleared.network.site_ids)
-    demand_w = np.bincount(cleared.site, np.maximum(-cleared.power_w, 0) * is_load, sites)
+    demand_w = np.bincount(cleared.site, np.maximum(-cleared.power_w, 0) * is_load, sites).astype(np.float64)
     has_unit = np.bincount(cleared.site, ~is_load, sites) > 0
     shadow_prices = iter(np.abs(from_fixed(stated.shadow_price, PRICE_BITS)) / MICRO)
     feeders = []
