@@ -425,6 +425,7 @@ class MarketDays:
         number = self._opened
         real = self._setting.market
         rules = real.parameters.rules
+        # The average cost hides that a start needs a whole minimum, which the plan has weighed.
         least_micro_per_mwh = rules.price_cap_micro_per_mwh if keeps_plan else None
         curves = {name: unit.expected_offer(rules, least_micro_per_mwh) for name, unit in self.units.items()}
         offers = real.offers(number)
@@ -442,30 +443,18 @@ class MarketDays:
             if (period, keeps_plan) not in latest.expected:
                 interval = with_outages(market.intervals[period], latest.outages)
                 fitted = partial(self.reserve.fitted_offer, period * self._parts)
-                later = self._expected_offers(period, keeps_plan)
+                later = self._expected_offers(period, least_micro_per_mwh)
                 latest.expected[period, keeps_plan] = Expected(interval, [*map(fitted, later)])
         return [Expected(real.intervals[number], now), *(latest.expected[period, keeps_plan] for period in periods)]
 
-    def _least_start_price(self, name: str, period: int, keeps_plan: bool) -> int | None:
-        """Return the lowest price, in micro-units per MWh, at which an idle unit is expected to start later.
-
-        The average cost hides that a start needs a whole minimum. For the same forecast, the plan has left the unit off
-        at the day-ahead price. Stores that counted on a cheaper start would run empty before a dear hour.
-        """
-        rules = self._setting.market.parameters.rules
-        if keeps_plan:
-            return rules.price_cap_micro_per_mwh
-        sold = self._sold.get((name, period)) if self._latest is self._day_ahead else None
-        # A run of an earlier protocol version must repeat its offers when it is resumed.
-        return (sold.price >> PRICE_BITS) + _SAME_MICRO_PER_MWH if sold and rules.has_anchors else None
-
-    def _expected_offers(self, period: int, keeps_plan: bool) -> Iterator[Offer]:
+    def _expected_offers(self, period: int, least_micro_per_mwh: int | None) -> Iterator[Offer]:
         day = self._latest.day
         place = period - self._latest.first
         is_today = place < len(day.intervals)
         market = self._setting.market.ahead
         assert market is not None
         stores = self._setting.store_names
+        rules = self._setting.market.parameters.rules
         for inputs in day.inputs.values():
             offers = [*inputs.offers, *(inputs.ahead.offers if inputs.ahead else ())][place]
             yield from (offer for offer in offers if offer.id not in stores and offer.id not in market.upper.heads)
@@ -477,8 +466,7 @@ class MarketDays:
                 curve = as_curve(schedule.running_output(place))
                 curve = held(curve, self._sold[name, period]) if is_today else curve
             else:
-                least = self._least_start_price(name, period, keeps_plan)
-                curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules, least))
+                curve = as_curve(schedule.standby_output(place, rules, least_micro_per_mwh))
             yield curve.offer(name, schedule.site)
 
     def close(self, cleared: Dispatch, price: FloatArray, paid_per_h: FloatArray, offers: Book, honest: Book) -> Due:

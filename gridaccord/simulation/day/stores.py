@@ -124,7 +124,7 @@ class RunningStores:
         if begins_day or is_urgent or (number >= self._next_plan and (has_deviated or self._has_left_plan(number))):
             # A strategy would change a position once more, so its store needs the target of an honest one.
             is_as_planned = begins_day and not (has_deviated or self._outlook.is_steered)
-            # Day-ahead prices need not fit the plan of a store in a feeder, so they cannot rule out a start.
+            # A store in a feeder has no position to keep. If it counted on a start, it would run empty too early.
             expected = expect_plan() if expect_plan and is_as_planned and not self._has_positions else expect()
             self._plan(number, expected, keeps_positions=is_as_planned and self._has_optimal_positions)
 

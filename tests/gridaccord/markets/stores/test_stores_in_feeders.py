@@ -3,7 +3,7 @@
 import pytest
 
 from tests.gridaccord.markets.support.feeder_days import bidding, feeder_day
-from tests.gridaccord.markets.support.markets import MODES, hourly
+from tests.gridaccord.markets.support.markets import MODES
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.StudyWarning")]
 
@@ -40,11 +40,3 @@ def test_stores_do_not_herd(seed):
 def test_stores_save_starts_above(seed, mode):
     """With a forecast that knows no starts, the batteries of seed 10 would get 84 % of the saving."""
     assert check_saving(feeder_day(seed, **MODES[mode])) or seed not in (10, 14)
-
-
-def test_after_a_tiny_forecast_error_stores_count_on_no_start_that_the_plan_has_refused():
-    """The gas unit is cheap on average, but does not start for 3 MW. Empty stores would leave that hour to oil."""
-    market = feeder_day(14, day_ahead=True)
-    demand_mw = market.tables["series"]["demand:b"].to_numpy() + 0.001
-    result = market.with_tables(actual=hourly({"demand:b": demand_mw})).study().simulate()
-    assert 0 < result.totals["forecast_error_cost"] < 12 * 0.001 * result.prices["b"].max()
