@@ -21,6 +21,7 @@ from topology.varying import is_off
 
 ROUNDING_W = 10
 """A limit that is missed by no more than this power counts as kept."""
+SAME_PRICE_PER_MWH = 0.01
 
 
 class Barrier(NamedTuple):

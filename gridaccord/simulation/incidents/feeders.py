@@ -8,7 +8,7 @@ from coordinator.market.fixed_point import from_fixed
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import FeederRows, Voltages
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval
+from gridaccord.simulation.incidents.facts import ROUNDING_W, SAME_PRICE_PER_MWH, ClearedInterval
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
 from topology.ac.feeder_flow import ONE_PU, FeederFlow, as_complex
@@ -19,7 +19,6 @@ from topology.units import W_PER_MW
 
 _LOSS_TOLERANCE = 0.2
 """The market may miss this share of a feeder's losses."""
-_SAME_PRICE_PER_MWH = 0.01
 
 
 def note_low_voltages(monitor: Monitor, cleared: ClearedInterval, stated: Voltages) -> None:
@@ -64,7 +63,7 @@ def note_store_prices(monitor: Monitor, cleared: ClearedInterval, market: Scenar
     is_at_bus = site < len(cleared.lmp)
     lmp = cleared.lmp[site * is_at_bus]
     price = book.price_micro_per_mwh / MICRO
-    is_met = is_at_bus & (np.abs(price - lmp) < _SAME_PRICE_PER_MWH)
+    is_met = is_at_bus & (np.abs(price - lmp) < SAME_PRICE_PER_MWH)
     accepted_w = book.accepted_w(cleared.power_w)
     is_used = is_met & (accepted_w > ROUNDING_W)
     has_more = is_met & (book.width_w - accepted_w > ROUNDING_W)
@@ -78,7 +77,7 @@ def note_store_prices(monitor: Monitor, cleared: ClearedInterval, market: Scenar
         # An offer with power left keeps its price from rising, and one that is in use keeps it from falling.
         holding, yielding = (unused, used) if price[step] > lmp[step] else (used, unused)
         is_held, is_anchored, can_yield = (
-            (np.abs(prices - lmp[step]) < _SAME_PRICE_PER_MWH).any() for prices in (holding, anchored, yielding)
+            (np.abs(prices - lmp[step]) < SAME_PRICE_PER_MWH).any() for prices in (holding, anchored, yielding)
         )
         if can_yield and not (is_held or is_anchored):
             sizes[monitor.roster.shown[book.owner[step]]] = abs(price.item(step) - lmp.item(step))

@@ -14,7 +14,7 @@ from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.offers import LOAD, MICRO
 from coordinator.market.voltages import FeederRows, Voltages
 from gridaccord.simulation.book import Columns, accepted_columns_w
-from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval
+from gridaccord.simulation.incidents.facts import ROUNDING_W, SAME_PRICE_PER_MWH, ClearedInterval
 from gridaccord.simulation.incidents.feeders import phasors_pu
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
@@ -29,7 +29,6 @@ _PRICE_TOLERANCE = 0.05
 """This share of a unit's price may be due to reactive power."""
 _COST_TOLERANCE = 0.001
 """A dispatch may waste this share of what the power of a feeder's resources is worth at its head."""
-_SAME_PRICE_PER_MWH = 0.01
 
 
 class _TruePrices(NamedTuple):
@@ -107,7 +106,7 @@ def _note_payments(monitor: Monitor, cleared: ClearedInterval, feeders: list[_Tr
 
 
 def _note_dispatch(monitor: Monitor, cleared: ClearedInterval, feeders: list[_TruePrices], is_load: BoolArray) -> None:
-    """Note what offers would gain by another power at their true prices. That is the gap of the linearized problem."""
+    """Note what offers would gain by another power at their true prices. The sum estimates the wasted cost."""
     columns = Columns.of(cleared.offers, monitor.roster.rules)
     accepted_w = accepted_columns_w(cleared.offers, cleared.power_w)
     site = cleared.site[columns.owner]
@@ -120,7 +119,7 @@ def _note_dispatch(monitor: Monitor, cleared: ClearedInterval, feeders: list[_Tr
         powers_w = accepted_w[steps], columns.width_w[steps]
         gain_per_h = _regret_per_h(true - offered, *powers_w, prices.precision)
         # A step that does not fit its LMP either is held by something else, such as a ramp.
-        gain_per_h *= _regret_per_h(cleared.lmp[site[steps]] - offered, *powers_w, _SAME_PRICE_PER_MWH) == 0
+        gain_per_h *= _regret_per_h(cleared.lmp[site[steps]] - offered, *powers_w, SAME_PRICE_PER_MWH) == 0
         at_bus_per_h = np.bincount(place, gain_per_h, len(buses)) * (prices.placed.feeder.var_per_w[1:] != 0)
         head = cleared.network.bus_ids.index(prices.placed.feeder.bus_ids[0])
         power_mw = np.abs(cleared.power_w[np.isin(cleared.site, buses)]).sum() / W_PER_MW
