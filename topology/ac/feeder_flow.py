@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from topology.ac.circuit import Circuit
-from topology.ac.feeder_loads import dependent_va
+from topology.ac.feeder_loads import beyond_watt, dependent_va
 from topology.ac.newton import Solution, solve
 from topology.arrays import ComplexArray, FloatArray, IntArray
 from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder
@@ -67,6 +67,12 @@ class FeederFlow:
             slopes[~is_current] = solution.voltage_slopes(bounds[~is_current] % buses) / W_PER_MW
         slopes[:, 0] = 0
         return np.asarray(self.sign[bounds, None] * slopes)
+
+    def further_load_slopes(self, solution: Solution, slopes: ComplexArray) -> FloatArray:
+        """Return what 1 W less of a load adds to these slopes, by its reactive power and its voltage dependence."""
+        voltage_pu = np.abs(solution.voltage_pu) * (1 << RATIO_BITS)
+        w_per_w, var_per_w = beyond_watt(self.feeder, voltage_pu) / (1 << RATIO_BITS)
+        return np.asarray(slopes.real * w_per_w + slopes.imag * var_per_w)
 
 
 def as_complex(parts: IntArray) -> ComplexArray:

@@ -18,7 +18,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from topology.ac.feeder_loads import beyond_watt
 from topology.ac.feeder_state import BusPower, Tracker
 from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray
 from topology.dc import CURRENT, Feeder
@@ -130,9 +129,7 @@ class Point:
     def slopes(self, bounds: IntArray) -> tuple[FloatArray, FloatArray, FloatArray]:
         """Return the slopes for less and for more injection, and the largest slope for reactive power."""
         slopes = self.sensitivities(bounds)
-        voltage_pu = np.abs(self._solution.voltage_pu) * (1 << RATIO_BITS)
-        w_per_w, var_per_w = beyond_watt(self.feeder, voltage_pu) / (1 << RATIO_BITS)
-        of_loads = slopes.real * w_per_w + slopes.imag * var_per_w
+        of_loads = self._flow.further_load_slopes(self._solution, slopes)
         less, more = (slopes.real + of_loads * share / (1 << RATIO_BITS) for share in self.power.load_share)
         if self._keeps_apart:
             # If neither direction relieves the bound, the slope of a load must not curtail the roof beside it.

@@ -425,9 +425,7 @@ class MarketDays:
         number = self._opened
         real = self._setting.market
         rules = real.parameters.rules
-        # The average cost hides that a start needs a whole minimum, which the plan has weighed.
-        least_micro_per_mwh = rules.price_cap_micro_per_mwh if keeps_plan else None
-        curves = {name: unit.expected_offer(rules, least_micro_per_mwh) for name, unit in self.units.items()}
+        curves = {name: unit.expected_offer(rules, keeps_plan=keeps_plan) for name, unit in self.units.items()}
         offers = real.offers(number)
         previewed = self.previews or ()
         others = (at for at in offers if (at.id in self.bidders or at.id in previewed) and at.id not in curves)
@@ -443,11 +441,11 @@ class MarketDays:
             if (period, keeps_plan) not in latest.expected:
                 interval = with_outages(market.intervals[period], latest.outages)
                 fitted = partial(self.reserve.fitted_offer, period * self._parts)
-                later = self._expected_offers(period, least_micro_per_mwh)
+                later = self._expected_offers(period, keeps_plan=keeps_plan)
                 latest.expected[period, keeps_plan] = Expected(interval, [*map(fitted, later)])
         return [Expected(real.intervals[number], now), *(latest.expected[period, keeps_plan] for period in periods)]
 
-    def _expected_offers(self, period: int, least_micro_per_mwh: int | None) -> Iterator[Offer]:
+    def _expected_offers(self, period: int, *, keeps_plan: bool) -> Iterator[Offer]:
         day = self._latest.day
         place = period - self._latest.first
         is_today = place < len(day.intervals)
@@ -466,7 +464,7 @@ class MarketDays:
                 curve = as_curve(schedule.running_output(place))
                 curve = held(curve, self._sold[name, period]) if is_today else curve
             else:
-                curve = as_curve(schedule.standby_output(place, rules, least_micro_per_mwh))
+                curve = as_curve(schedule.standby_output(place, rules, keeps_plan=keeps_plan))
             yield curve.offer(name, schedule.site)
 
     def close(self, cleared: Dispatch, price: FloatArray, paid_per_h: FloatArray, offers: Book, honest: Book) -> Due:

@@ -58,8 +58,8 @@ class Schedule(NamedTuple):
             high_w = min(high_w, reach.high_w)
         return within(unit.output(period) or Output(0), Band(low_w, max(high_w, low_w)))
 
-    def standby_output(self, period: int, rules: MarketRules, least_micro_per_mwh: int | None = None) -> Output:
-        """Return the power with which an idle unit could start in a period, from 0 W on at its average cost or more."""
+    def standby_output(self, period: int, rules: MarketRules, *, keeps_plan: bool = False) -> Output:
+        """Return the power with which an idle unit could start in a period, from 0 W on at its `standby_price`."""
         unit = self.unit
         output = unit.output(period) or Output(0)
         high_w = min(output.max_w, unit.start_w)
@@ -68,14 +68,14 @@ class Schedule(NamedTuple):
         if high_w < max(output.min_w, 1) or not unit_steps.may_be_on(unit, state, period):
             return Output(0)
         average = cost_micro_per_h(output, high_w) * MILLION // high_w
-        return Output(0, ((high_w, standby_price(average, least_micro_per_mwh, rules)),))
+        return Output(0, ((high_w, standby_price(average, rules, keeps_plan=keeps_plan)),))
 
 
-def standby_price(average_micro_per_mwh: int, least_micro_per_mwh: int | None, rules: MarketRules) -> int:
-    """Return the price from which an idle unit is expected to start."""
-    if least_micro_per_mwh is None:
-        return rules.capped(average_micro_per_mwh)
-    return rules.capped(max(average_micro_per_mwh, least_micro_per_mwh))
+def standby_price(average_micro_per_mwh: int, rules: MarketRules, *, keeps_plan: bool) -> int:
+    """Return the price from which an idle unit is expected to start: its average cost, or that of a shortage."""
+    # The average cost hides that a start needs a whole minimum. The plan has weighed that minimum, so a market that
+    # keeps its plan starts further units only in a shortage.
+    return rules.price_cap_micro_per_mwh if keeps_plan else rules.capped(average_micro_per_mwh)
 
 
 def schedules(day: PlannedDay) -> Iterator[Schedule]:

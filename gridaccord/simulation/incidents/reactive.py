@@ -73,14 +73,15 @@ def _true_prices(placed: FeederRows, shadow_per_mwh: FloatArray, lmp: FloatArray
     flow = FeederFlow(placed.feeder.fixed_at(placed.settings))
     voltage_pu = phasors_pu(placed)
     demand_w = np.insert(demand_w, 0, 0)
-    w_per_w, var_per_w = beyond_watt(flow.feeder, np.abs(voltage_pu) * (1 << RATIO_BITS)) / (1 << RATIO_BITS)
+    w_per_w, _ = beyond_watt(flow.feeder, np.abs(voltage_pu) * (1 << RATIO_BITS)) / (1 << RATIO_BITS)
     injection_w = flow.circuit.power_mva(voltage_pu).real * W_PER_MW + demand_w * w_per_w
     bounds = np.array([row.bound for row in placed.rows], dtype=np.int64)
-    slopes = flow.slopes(flow.solve(injection_w, demand_w), bounds) * [[row.scale] for row in placed.rows]
+    solution = flow.solve(injection_w, demand_w)
+    slopes = flow.slopes(solution, bounds) * [[row.scale] for row in placed.rows]
     per_slope = shadow_per_mwh / (1 << SLOPE_BITS)
     of_limits = -per_slope @ np.array([row.slopes[1:] for row in placed.rows])
     of_unit = -per_slope @ slopes.real
-    of_load = -per_slope @ (slopes.real * (1 + w_per_w) + slopes.imag * var_per_w)
+    of_load = -per_slope @ (slopes.real + flow.further_load_slopes(solution, slopes))
     others = lmp - of_limits
     precision = float(per_slope.sum()) * slope_tolerance(passes=0)
     return _TruePrices(placed, of_limits, others + of_unit[1:], others + of_load[1:], precision)
