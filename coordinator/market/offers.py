@@ -171,6 +171,11 @@ class MarketRules:
         return self.keeps_apart and self.has_curved_losses
 
     @property
+    def orders_sites_by_steps(self) -> bool:
+        """True if a group's submission is independent of its regions' pseudonyms. It came with curved losses."""
+        return self.has_curved_losses
+
+    @property
     def most_grain_w(self) -> int:
         """The largest grain that these rules allow. A quarter of the tolerance stays for other rounding."""
         return self.tolerance_w * 3 // 4 if self.has_grain else 0

@@ -9,7 +9,7 @@ import numpy as np
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
-from coordinator.market.coupling.published import FactorCache, Published
+from coordinator.market.coupling.published import FactorCache, Published, sites_in_order_of_steps
 from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import HUB, from_bitmap, from_fine, integers, overwritten
@@ -227,7 +227,7 @@ class PublishedMarket:
         site = []
         sites = 0
         for region, (cache, kept) in enumerate(zip(self.factors, self.published, strict=True)):
-            buses, place = np.unique(kept.buses, return_inverse=True)
+            buses, place = sites_in_order_of_steps(kept.buses)
             parts.append(cache.get(region, len(self.gates), buses))
             site.append(sites + place)
             sites += len(buses)
