@@ -21,6 +21,13 @@ def to_whole(values: FloatArray) -> IntArray:
     return np.rint(values).astype(np.int64)
 
 
+def factorized(values: IntArray) -> tuple[IntArray, IntArray]:
+    """Return the distinct values in the order in which they first occur, and each entry's place among them."""
+    distinct, first, place = np.unique(values, return_index=True, return_inverse=True)
+    order = np.argsort(first)
+    return distinct[order], np.argsort(order)[place].astype(np.int64)
+
+
 def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> IntArray:
     """Return the connected component of each node.
 
@@ -30,7 +37,4 @@ def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> In
 
     edges = sp.csr_matrix((np.ones(len(from_bus)), (from_bus, to_bus)), shape=(bus_count, bus_count))
     _, labels = sp.csgraph.connected_components(edges, directed=False)
-    _, first, inverse = np.unique(labels, return_index=True, return_inverse=True)
-    rank = np.empty(len(first), dtype=np.int64)
-    rank[np.argsort(first)] = np.arange(len(first))
-    return np.asarray(rank[inverse], dtype=np.int64)
+    return factorized(labels)[1]

@@ -183,17 +183,6 @@ def _joined(parts: list[IntArray]) -> IntArray:
     return np.concatenate(parts) if parts else np.zeros(0, dtype=np.int64)
 
 
-def sites_in_order_of_steps(buses: IntArray) -> tuple[IntArray, IntArray]:
-    """Return the distinct pseudonyms in the order in which they first occur, and each entry's place among them.
-
-    The order of the pseudonyms themselves follows from a region's secret. In that order, the secret would change the
-    rounding of sums, and thus the choice among equal offers.
-    """
-    distinct, first, place = np.unique(buses, return_index=True, return_inverse=True)
-    order = np.argsort(first)
-    return distinct[order], np.argsort(order)[place]
-
-
 class FactorCache:
     """The factors that a region has published, by flowgate and bus pseudonym, in 2**-40.
 

@@ -9,7 +9,7 @@ import numpy as np
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
-from coordinator.market.coupling.published import FactorCache, Published, sites_in_order_of_steps
+from coordinator.market.coupling.published import FactorCache, Published
 from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import HUB, from_bitmap, from_fine, integers, overwritten
@@ -22,7 +22,7 @@ from coordinator.market.offers import MAGNIFICATION, MarketRules
 from coordinator.market.outages import NO_OUTAGE_LIMITS
 from coordinator.market.sites import ConvertedSteps, joined_conversions
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, factorized
 
 
 @dataclass(frozen=True)
@@ -227,7 +227,9 @@ class PublishedMarket:
         site = []
         sites = 0
         for region, (cache, kept) in enumerate(zip(self.factors, self.published, strict=True)):
-            buses, place = sites_in_order_of_steps(kept.buses)
+            # Pseudonyms follow from a region's secret. In their own order, that secret would change the rounding of
+            # sums, and thus the choice among equal offers. So sites take the order of their steps.
+            buses, place = factorized(kept.buses)
             parts.append(cache.get(region, len(self.gates), buses))
             site.append(sites + place)
             sites += len(buses)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.market.certificate import largest
-from coordinator.market.coupling.published import POWER_LIMIT_W, Published, sites_in_order_of_steps
+from coordinator.market.coupling.published import POWER_LIMIT_W, Published
 from coordinator.market.coupling.region import ANGLE_LIMIT
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BEYOND_RANGE, PRICE_BITS, PRICE_LIMIT, from_fixed
@@ -19,7 +19,7 @@ from coordinator.market.offers import PRICE_LIMIT_MICRO_PER_MWH, MarketRules
 from coordinator.market.tree.layout import GroupNetwork
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray, factorized
 
 ACCEPT = b""
 """The vote of a member that has no objection."""
@@ -83,7 +83,7 @@ class Submission:
         fixed = np.frombuffer(message.factors, FACTOR_TYPE).reshape(rows, len(sites))
         expect(largest(fixed) < _FACTOR_LIMIT, member, "a factor is out of range")
         if rules.orders_sites_by_steps:
-            columns, site = sites_in_order_of_steps(site)
+            columns, site = factorized(site)
             fixed = fixed.take(columns, axis=1)
         found = Submission(
             kept, from_fixed(fixed, FACTOR_BITS), from_fine(kept.loading_fine), site[: kept.count], site[kept.count :]
