@@ -64,7 +64,8 @@ _SPAN = 1000
 class Plan(NamedTuple):
     """An optimum. `power_w`, `level_wh`, the LMP and the water value are by period and store.
 
-    `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties.
+    `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties. The `objective`
+    is the minimized money of all periods, less the value of the last energy.
     """
 
     power_w: FloatArray
@@ -75,6 +76,7 @@ class Plan(NamedTuple):
     initial_wh: FloatArray
     cost: FloatArray
     spilled_wh: FloatArray
+    objective: float
 
 
 class SoftRows(NamedTuple):
@@ -302,6 +304,7 @@ class LookAhead:
             values_w[stores.initial] + self._initial_wh,
             (paid + stores.costs(values) + fixed) * self._mean_weight_h,
             values_w[stores.spill],
+            float(money.sum()) * self._mean_weight_h,
         )
 
     def initial_values(self, initial_wh: FloatArray) -> FloatArray:

@@ -46,7 +46,7 @@ from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import anchoring_units, divided_positions_w, planned_costs, positions
 from gridaccord.simulation.day.reserve import HeldReserve
 from gridaccord.simulation.day.revised_plan import ClearWith, UnplannedStarts
-from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
+from gridaccord.simulation.day.schedules import Expected, Schedule, Standby, schedules
 from gridaccord.simulation.day.stores import RunningStores
 from gridaccord.simulation.day.switching import (
     Clear,
@@ -78,7 +78,7 @@ class _Commitment(SharedByCopies):
     day: PlannedDay
     first: int
     outages: Values
-    expected: dict[tuple[int, bool], Expected] = field(default_factory=dict)
+    expected: dict[int, Expected] = field(default_factory=dict)
 
     @cached_property
     def schedules(self) -> list[Schedule]:
@@ -254,16 +254,17 @@ class MarketDays:
         is_urgent = self._latest is not self._known_to_stores
         self._known_to_stores = self._latest
         is_short = bool(self._latest.outages) and self.day.misses
+        quick = {name for name, unit in self.units.items() if unit.is_fast_start} if self._is_plan_outdated else set()
         self.stores.open(
-            self._opened,
-            self._expected,
-            has_deviated=self.has_deviated or is_short,
-            is_urgent=is_urgent,
-            expect_plan=partial(self._expected, keeps_plan=True),
+            self._opened, self._expected, has_deviated=self.has_deviated or is_short, is_urgent=is_urgent, quick=quick
         )
 
+    @property
+    def _is_plan_outdated(self) -> bool:
+        return self.has_deviated or self._is_inexact or self._has_new_offers
+
     def _switch_units(self, clear: Clear) -> Trial | None:
-        is_plan_outdated = self.has_deviated or self._is_inexact or self._has_new_offers
+        is_plan_outdated = self._is_plan_outdated
         # The plan assumes fixed shares of the pick-up. The true shares may need further units.
         may_lack_units = self._asked_strategies or self._setting.market.case.grid.terminals
         if not self.units or not (is_plan_outdated or self._needs_corridor or may_lack_units):
@@ -417,15 +418,12 @@ class MarketDays:
         self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
         return planner.planned_day(periods, begin, known, self.stores.levels)
 
-    def _expected(self, *, keeps_plan: bool = False) -> list[Expected]:
-        """Return the open interval, and the later periods up to the end of the plan's look-ahead.
-
-        If the market `keeps_plan`, idle units start only in a shortage.
-        """
+    def _expected(self) -> list[Expected]:
+        """Return the open interval, and the later periods up to the end of the plan's look-ahead."""
         number = self._opened
         real = self._setting.market
         rules = real.parameters.rules
-        curves = {name: unit.expected_offer(rules, keeps_plan=keeps_plan) for name, unit in self.units.items()}
+        curves = {name: unit.expected_offer(rules) for name, unit in self.units.items()}
         offers = real.offers(number)
         previewed = self.previews or ()
         others = (at for at in offers if (at.id in self.bidders or at.id in previewed) and at.id not in curves)
@@ -434,18 +432,27 @@ class MarketDays:
             curves[offer.id] = real.within_budgets(offer.id, number, curves.get(offer.id, Curve.of(offer)))
         now = [curves[at.id].offer(at.id, at.bus) if at.id in curves else at for at in offers]
         now = [self.reserve.fitted_offer(number, offer) for offer in now]
+        running = {name for name, unit in self.units.items() if unit.is_on}
+        idle = {name: standby for name, unit in self.units.items() if (standby := unit.standby)}
         latest = self._latest
-        market = real.ahead or real
         periods = range(number // self._parts + 1, latest.first + next(iter(latest.day.inputs.values())).horizon)
         for period in periods:
-            if (period, keeps_plan) not in latest.expected:
-                interval = with_outages(market.intervals[period], latest.outages)
-                fitted = partial(self.reserve.fitted_offer, period * self._parts)
-                later = self._expected_offers(period, keeps_plan=keeps_plan)
-                latest.expected[period, keeps_plan] = Expected(interval, [*map(fitted, later)])
-        return [Expected(real.intervals[number], now), *(latest.expected[period, keeps_plan] for period in periods)]
+            if period not in latest.expected:
+                latest.expected[period] = self._expected_later(period)
+        return [Expected(real.intervals[number], now, running, idle), *(latest.expected[period] for period in periods)]
 
-    def _expected_offers(self, period: int, *, keeps_plan: bool) -> Iterator[Offer]:
+    def _expected_later(self, period: int) -> Expected:
+        latest = self._latest
+        place = period - latest.first
+        market = self._setting.market.ahead or self._setting.market
+        running = {schedule.unit.name for schedule in latest.schedules if schedule.on[place]}
+        off = (schedule for schedule in latest.schedules if not schedule.on[place])
+        idle = {schedule.unit.name: standby for schedule in off if (standby := schedule.standby(place))}
+        fitted = partial(self.reserve.fitted_offer, period * self._parts)
+        offers = [*map(fitted, self._expected_offers(period, idle))]
+        return Expected(with_outages(market.intervals[period], latest.outages), offers, running, idle)
+
+    def _expected_offers(self, period: int, idle: Mapping[str, Standby]) -> Iterator[Offer]:
         day = self._latest.day
         place = period - self._latest.first
         is_today = place < len(day.intervals)
@@ -464,7 +471,7 @@ class MarketDays:
                 curve = as_curve(schedule.running_output(place))
                 curve = held(curve, self._sold[name, period]) if is_today else curve
             else:
-                curve = as_curve(schedule.standby_output(place, rules, keeps_plan=keeps_plan))
+                curve = as_curve(idle[name].relaxed(rules) if name in idle else Output(0))
             yield curve.offer(name, schedule.site)
 
     def close(self, cleared: Dispatch, price: FloatArray, paid_per_h: FloatArray, offers: Book, honest: Book) -> Due:

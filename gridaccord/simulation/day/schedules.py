@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from coordinator.commitment import unit_steps
 from coordinator.commitment.bands import Band, own_limits, within
-from coordinator.commitment.costs import cost_micro_per_h, switches
+from coordinator.commitment.costs import cost_micro_per_h, start_cost_micro, switches
 from coordinator.commitment.disclosure import disclosed_order
 from coordinator.commitment.horizon import joined
 from coordinator.commitment.model import MILLION, Output, State, Unit, UnitPlan
@@ -16,11 +16,37 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 
 
+class Standby(NamedTuple):
+    """An idle unit that may run: its output, the cost of its start and stop, and its minimum up time in periods."""
+
+    output: Output
+    switching_cost_micro: int
+    min_up: int
+
+    @staticmethod
+    def of(unit: Unit, state: State, output: Output, min_up: int) -> Standby:
+        """Return the terms of a unit after this state. A unit that only puts off its stop needs no start."""
+        if state.on:
+            return Standby(output, 0, 1)
+        return Standby(output, start_cost_micro(unit, state.intervals) + unit.stop_cost_micro, min_up)
+
+    def relaxed(self, rules: MarketRules) -> Output:
+        """Return the output from 0 W on, at the average cost of full power."""
+        high_w = self.output.max_w
+        average = cost_micro_per_h(self.output, high_w) * MILLION // high_w
+        return Output(0, ((high_w, rules.capped(average)),))
+
+
 class Expected(NamedTuple):
-    """A period: its forecast with the known outages, and the offers of all resources but stores."""
+    """A period: its forecast with the known outages, and the offers of all resources but stores.
+
+    Of the planned units, those that are `idle` but may start offer any power at their average cost.
+    """
 
     interval: MarketInterval
     offers: list[Offer]
+    running: set[str]
+    idle: Mapping[str, Standby]
 
 
 class Schedule(NamedTuple):
@@ -58,24 +84,16 @@ class Schedule(NamedTuple):
             high_w = min(high_w, reach.high_w)
         return within(unit.output(period) or Output(0), Band(low_w, max(high_w, low_w)))
 
-    def standby_output(self, period: int, rules: MarketRules, *, keeps_plan: bool = False) -> Output:
-        """Return the power with which an idle unit could start in a period, from 0 W on at its `standby_price`."""
+    def standby(self, period: int) -> Standby | None:
+        """Return the terms on which an idle unit could run in a period, or None if it cannot."""
         unit = self.unit
         output = unit.output(period) or Output(0)
         high_w = min(output.max_w, unit.start_w)
         since = max((number for number, _ in switches(unit, self.on[:period])), default=-unit.before.intervals)
         state = State(self.on[period - 1] if period else unit.before.on, period - since)
         if high_w < max(output.min_w, 1) or not unit_steps.may_be_on(unit, state, period):
-            return Output(0)
-        average = cost_micro_per_h(output, high_w) * MILLION // high_w
-        return Output(0, ((high_w, standby_price(average, rules, keeps_plan=keeps_plan)),))
-
-
-def standby_price(average_micro_per_mwh: int, rules: MarketRules, *, keeps_plan: bool) -> int:
-    """Return the price from which an idle unit is expected to start: its average cost, or that of a shortage."""
-    # The average cost hides that a start needs a whole minimum. The plan has weighed that minimum, so a market that
-    # keeps its plan starts further units only in a shortage.
-    return rules.price_cap_micro_per_mwh if keeps_plan else rules.capped(average_micro_per_mwh)
+            return None
+        return Standby.of(unit, state, within(output, Band(output.min_w, high_w)), unit.min_up)
 
 
 def schedules(day: PlannedDay) -> Iterator[Schedule]:

@@ -6,9 +6,10 @@ until the day's look-ahead ends.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from copy import copy, deepcopy
 from dataclasses import replace
+from functools import partial
 from math import ceil
 
 import numpy as np
@@ -27,6 +28,7 @@ from gridaccord.scenario.look_ahead.coarse import columns_of
 from gridaccord.scenario.look_ahead.targets import Trajectory, in_whole_watts, targets_of
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.store_sites import store_limits
+from gridaccord.simulation.day.expected_starts import Solved, with_likely_starts
 from gridaccord.simulation.day.schedules import Expected
 from gridaccord_base.grouping import grouped
 from topology.arrays import FloatArray
@@ -112,11 +114,11 @@ class RunningStores:
         return award_w, price_per_mwh
 
     def open(
-        self, number: int, expect: Expect, *, has_deviated: bool, is_urgent: bool, expect_plan: Expect | None = None
+        self, number: int, expect: Expect, *, has_deviated: bool, is_urgent: bool, quick: Set[str] = frozenset()
     ) -> None:
         """Set the targets from this interval on, if they need it. `expect` returns it and the later periods.
 
-        `expect_plan` does the same for a market whose idle units start only in a shortage.
+        The `quick` units may start just to save money.
         """
         if not self._stores:
             return
@@ -124,46 +126,74 @@ class RunningStores:
         if begins_day or is_urgent or (number >= self._next_plan and (has_deviated or self._has_left_plan(number))):
             # A strategy would change a position once more, so its store needs the target of an honest one.
             is_as_planned = begins_day and not (has_deviated or self._outlook.is_steered)
-            # A store in a feeder has no position to keep. If it counted on a start, it would run empty too early.
-            expected = expect_plan() if expect_plan and is_as_planned and not self._has_positions else expect()
-            self._plan(number, expected, keeps_positions=is_as_planned and self._has_optimal_positions)
+            self._plan(number, expect(), quick, keeps_positions=is_as_planned and self._has_optimal_positions)
 
     def _has_left_plan(self, number: int) -> bool:
         drifts = (abs(self.bidders[name].level - targets[number - 1].level) for name, targets in self.targets.items())
         return max(drifts) > ROUNDING_W * self._duration_s * PER_MILLE
 
-    def _plan(self, number: int, expected: Sequence[Expected], *, keeps_positions: bool) -> None:
-        """Solve the look-ahead. Its first period is the rest of the present one."""
-        parts = self._market.parts
-        first, passed = divmod(number, parts)
-        left = parts - passed
-        stop = self._outlook.within_stretch(range(first, first + len(expected))).stop
-        periods = [*map(self._period, range(first, stop), expected)]
-        periods[0] = periods[0]._replace(hours=periods[0].hours * left, weight_h=periods[0].weight_h * left)
+    def _limits(self, number: int, period_count: int) -> StoreLimits:
+        """Return the real limits in the rest of the present period, and the expected ones after it."""
+        first, passed = divmod(number, self._market.parts)
+        left = self._market.parts - passed
         now = store_limits(self._stores, range(number, number + left)).merged(np.arange(left))
-        limits = StoreLimits.joined([now, store_limits(self._forecast, range(first + 1, stop))])
-        levels = [max(self.bidders[store.name].level, 0) for store in self._stores]
-        initial_wh = np.array([level / UNITS_PER_WH for level in levels])
-        terminal = list(self._outlook.terminal_values(stop).values())
-        sites = self._outlook.followers
-        doubt = OUTAGE_DOUBT if self._market.forced_outages.get(number) else 0.0
-        program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules, doubt=doubt)
-        rest_of_day = slice(first - self._numbers.start // parts, None)
-        position_w = self._position_w[rest_of_day]
-        program.prefer(position_w)
-        if number:
-            values = [self.target(store.name, number - 1).value_micro_per_mwh for store in self._stores]
-            program.remember_values(np.array(values) / MICRO)
-        least_wh = limits.least_wh[: len(position_w)].copy()
+        return StoreLimits.joined([now, store_limits(self._forecast, range(first + 1, first + period_count))])
+
+    def _rest_of_day(self, number: int) -> slice:
+        return slice((number - self._numbers.start) // self._market.parts, None)
+
+    def _callable_down_to_wh(self, number: int, limits: StoreLimits) -> FloatArray:
+        """Return the lowest level after a call of reserve, by store and by period of the rest of the day."""
+        first = number // self._market.parts
+        least_wh = limits.least_wh[: self._numbers.stop // self._market.parts - first].copy()
         for column, store in enumerate(self._forecast):
             # A call of reserve may take the energy that a recorded store keeps only for the end of the day.
             if store.name in self._recorded:
                 least_wh[-1, column] = min(
                     least_wh[-1, column], store.limits_in(max(first + len(least_wh) - 2, 0)).least_wh
                 )
+        return least_wh
+
+    def _solve(
+        self, number: int, limits: StoreLimits, levels: Sequence[int], expected: Sequence[Expected], *, is_priced: bool
+    ) -> Solved:
+        """Solve the look-ahead. Its first period is the rest of the present one."""
+        first, passed = divmod(number, self._market.parts)
+        left = self._market.parts - passed
+        stop = first + len(expected)
+        periods = [*map(self._period, range(first, stop), expected)]
+        periods[0] = periods[0]._replace(hours=periods[0].hours * left, weight_h=periods[0].weight_h * left)
+        initial_wh = np.array([level / UNITS_PER_WH for level in levels])
+        terminal = list(self._outlook.terminal_values(stop).values())
+        sites = self._outlook.followers
+        doubt = OUTAGE_DOUBT if self._market.forced_outages.get(number) else 0.0
+        program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules, doubt=doubt)
+        rest_of_day = self._rest_of_day(number)
+        program.prefer(self._position_w[rest_of_day])
+        if number:
+            values = [self.target(store.name, number - 1).value_micro_per_mwh for store in self._stores]
+            program.remember_values(np.array(values) / MICRO)
+        least_wh = self._callable_down_to_wh(number, limits)
         for is_down, (award_w, reserve_price) in self._awards.items():
             program.keep_awards(award_w[rest_of_day], reserve_price[rest_of_day], least_wh, is_down=is_down)
-        plan = program.plan(prices_last_mw=not keeps_positions)
+        return Solved(periods, program, program.plan(prices_last_mw=is_priced))
+
+    def _plan(self, number: int, expected: Sequence[Expected], quick: Set[str], *, keeps_positions: bool) -> None:
+        """Set the targets for the rest of the day."""
+        parts = self._market.parts
+        rules = self._outlook.rules
+        first = number // parts
+        expected = expected[: self._outlook.within_stretch(range(first, first + len(expected))).stop - first]
+        limits = self._limits(number, len(expected))
+        levels = [max(self.bidders[store.name].level, 0) for store in self._stores]
+        solve = partial(self._solve, number, limits, levels, is_priced=not keeps_positions)
+        # Positions come from a plan that has weighed its starts. And a run of an earlier protocol version must repeat
+        # its offers when it is resumed.
+        weighs_starts = rules.has_anchors and not keeps_positions
+        periods, program, plan = with_likely_starts(expected, solve, quick, rules) if weighs_starts else solve(expected)
+        rest_of_day = self._rest_of_day(number)
+        position_w = self._position_w[rest_of_day]
+        least_wh = self._callable_down_to_wh(number, limits)
         reserved_wh = program.reserved_wh(plan)
         power_w = position_w if keeps_positions else plan.power_w
         price_per_mwh = self._price_per_mwh if keeps_positions else plan.price_per_mwh
@@ -187,7 +217,7 @@ class RunningStores:
             self.targets[store.name][number:] = self._with_reserve(
                 store, number, targets, up_w, least_wh[period_of, column]
             )
-        effort = ceil(len(periods) * columns_of(periods[0], sites) / _COLUMNS_PER_INTERVAL)
+        effort = ceil(len(periods) * columns_of(periods[0], self._outlook.followers) / _COLUMNS_PER_INTERVAL)
         self._next_plan = number + (1 if keeps_positions or effort == 1 else effort * parts)
 
     def _with_reserve(
