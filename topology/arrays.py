@@ -37,4 +37,4 @@ def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> In
 
     edges = sp.csr_matrix((np.ones(len(from_bus)), (from_bus, to_bus)), shape=(bus_count, bus_count))
     _, labels = sp.csgraph.connected_components(edges, directed=False)
-    return factorized(labels)[1]
+    return factorized(labels.astype(np.int64))[1]
