@@ -3,6 +3,7 @@
 codes          the codes of diagnostics
 merging        merges the diagnostics of many results into a few
 refilling      lets batteries end with their first energy
+resuming       decides whether stored results are continued, set aside or refused
 tasks/         independent tasks on this machine's cores or on a Ray cluster
 clearing/      `clear` and `couple`: the intervals of a case, with or without regions
 study_folder/  keeps the results of a simulation as Parquet, part by part

@@ -24,7 +24,8 @@ from coordinator.ledger.storage.files import replace_file
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.inputs import USED_KEYS
 from gridaccord.studies.adequacy.result import FIGURES, SHORTAGE, Adequacy, Records, empty_records
-from gridaccord.studies.study_folder.folder import EARLIER, StudyFolder, set_aside
+from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
+from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord_base.diagnostics import Diagnostic, restored
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
@@ -32,6 +33,7 @@ from gridaccord_base.stamps import Format
 
 SUBFOLDER = "adequacy"
 _FORMAT = Format("adequacy")
+_FOLDER = FolderKind("samples", not_empty_error=ConfigurationError)
 _DESCRIPTION = ("name", "seed", "hours", "region_names", "weather_years", "input_warnings")
 
 
@@ -47,23 +49,20 @@ class AdequacyFolder:
 
     def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool, say: Say = quiet) -> None:
         """Describe the coming result, or check that the folder has samples of it. Raises GridAccordError."""
-        if resume and self._manifest.exists():
-            before = self.made_from()
-            changed = [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]
-            if inputs := [key for key in changed if key not in code_versions()]:
-                problem = f"these have changed since its samples were drawn: {', '.join(inputs)}"
-                raise ConfigurationError(f"{self.path}: {problem}; give a new folder, or remove this one")
-            if (finished := self._finished_count()) > result.sample_count:
-                raise ConfigurationError(f"{self.path}: it has {finished:,} samples; ask for at least as many")
-            if changed:
-                set_aside(self.path, say)
-        elif any(entry.name != EARLIER for entry in self.path.iterdir()):
-            remedy = "" if resume else ", or resume to continue its samples (--resume)"
-            raise ConfigurationError(f"{self.path}: not empty; give a new folder{remedy}")
-        content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}
+        start = how_to_start(self.path, _FOLDER, made_from, self._origin, resume=resume)
+        if (finished := self._finished_count()) > result.sample_count:
+            raise ConfigurationError(f"{self.path}: it has {finished:,} samples; ask for at least as many")
+        if start is Start.AGAIN:
+            set_aside(self.path, _FOLDER, say)
+        content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": {**made_from, **code_versions()}}
         content["input_diagnostics"] = [diagnostic.record() for diagnostic in result.input_warnings]
         replace_file(self._manifest, json_text(_FORMAT.stamped(content), indent=2).encode() + b"\n")
         self._done.mkdir(exist_ok=True)
+
+    def _origin(self) -> Origin:
+        inputs = self.made_from()
+        versions = {key: inputs.pop(key, None) for key in code_versions()}
+        return Origin(inputs, versions)
 
     def _finished_count(self) -> int:
         try:

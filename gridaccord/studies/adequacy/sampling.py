@@ -10,7 +10,6 @@ from statistics import fmean
 
 import numpy as np
 
-from actors.cluster.sources import code_versions
 from coordinator.commitment.stage import Say
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
@@ -70,7 +69,7 @@ def assess(
         return _filled(result, years, screen, pool, None, say)
     folder = AdequacyFolder(output)
     with locked_folder(folder.path, create=True):
-        folder.begin(result, {**inputs.identity(), "screen": screen, **code_versions()}, resume=resume, say=say)
+        folder.begin(result, {**inputs.identity(), "screen": screen}, resume=resume, say=say)
         result = _filled(result, years, screen, pool, folder, say)
         folder.finish(result)
     return result

@@ -41,7 +41,7 @@ def choose_sizes(
     inputs = inputs_of(scenario, case, weather)
     candidates = inputs.expansion.candidates
     with locked_folder(output, create=True) if output else nullcontext():
-        journal = Journal(output, inputs.identity(), resume=tasks.resume) if output else None
+        journal = Journal(output, inputs.identity(), resume=tasks.resume, say=tasks.say) if output else None
         kept = journal.rounds if journal else []
         resumed = f", after {count_of(len(kept), '[round|rounds]')}" * bool(kept)
         years = count_of(len(inputs.years), "weather [year|years]")

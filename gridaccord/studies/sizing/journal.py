@@ -3,53 +3,62 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from actors.cluster.sources import code_versions
+from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
+from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
 from gridaccord.studies.sizing.master import Round
 from gridaccord.studies.sizing.search import Bounds
 from gridaccord.studies.sizing.year import Cut
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
-from gridaccord_base.release import VERSION
 
-_FILE = "rounds.jsonl"
+_FOLDER = FolderKind("search for sizes", manifest="rounds.jsonl")
 
 
 class Journal:
     """`rounds` and `course` are those of an earlier search. Raises FileExistsError, ConfigurationError."""
 
-    def __init__(self, folder: Path, made_from: Mapping[str, Any], *, resume: bool) -> None:
-        self._file = folder / _FILE
-        self._first_line = json_text({**made_from, "release": VERSION}).encode() + b"\n"
+    def __init__(self, folder: Path, made_from: Mapping[str, Any], *, resume: bool, say: Say = quiet) -> None:
+        self._file = folder / _FOLDER.manifest
+        self._first_line = json_text({**made_from, "versions": code_versions()}).encode() + b"\n"
         self.rounds: list[Round] = []
         self.course: list[Bounds] = []
-        if any(folder.iterdir()) and not resume:
-            raise FileExistsError(f"{folder}: not empty; give a new folder, or --resume to continue its search")
-        if self._file.is_file():
+        start = how_to_start(folder, _FOLDER, made_from, self._origin, resume=resume)
+        if start is Start.AGAIN:
+            set_aside(folder, _FOLDER, say)
+        elif start is Start.CONTINUE:
             self._read()
-        elif any(not path.name.lstrip(".").startswith(_FILE) for path in folder.iterdir()):
-            raise ConfigurationError(f"{folder}: this folder has no search for sizes; give a new folder")
+
+    def _origin(self) -> Origin:
+        with self._refusing_damage():
+            inputs = json.loads(self._file.read_bytes().partition(b"\n")[0])
+            # Release 0.9.0 stored only its number.
+            versions = {"gridaccord": inputs.pop("release")} if "release" in inputs else inputs.pop("versions")
+        return Origin(inputs, versions)
 
     def _read(self) -> None:
-        made_from = json.loads(self._first_line)
         # A kill may have cut off the last line.
         content = self._file.read_bytes().rpartition(b"\n")[0]
-        try:
-            stored, *records = map(json.loads, content.split(b"\n"))
-            changed = sorted(key for key in {*stored, *made_from} if stored.get(key) != made_from.get(key))
+        with self._refusing_damage():
+            _, *records = map(json.loads, content.split(b"\n"))
             self.rounds = [_round(record) for record in records if "cuts" in record]
             self.course = [Bounds(**record) for record in records if "cuts" not in record]
+        replace_file(self._file, content + b"\n")
+
+    @contextmanager
+    def _refusing_damage(self) -> Iterator[None]:
+        try:
+            yield
         except (ValueError, TypeError, AttributeError, KeyError):
             raise ConfigurationError(f"{self._file}: the file is damaged; begin again in a new folder") from None
-        if changed:
-            problem = f"its search was made with other inputs ({', '.join(changed)})"
-            raise ConfigurationError(f"{self._file.parent}: {problem}; restore them, or give a new folder")
-        replace_file(self._file, content + b"\n")
 
     def keep(self, tried: Round) -> None:
         cuts = {str(year): cut._asdict() for year, cut in tried.cuts.items()}

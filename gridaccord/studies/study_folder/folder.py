@@ -10,11 +10,9 @@ A part exists once its JSON file does, which is written last. So a kill at any m
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import count
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -27,10 +25,10 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import checksum, replace_file
 from gridaccord.figures.totals import joined_totals
 from gridaccord.locking import now_iso
-from gridaccord.scenario.scenario import PACE_KEYS
 from gridaccord.simulation.result import StudyResult
 from gridaccord.studies import codes
 from gridaccord.studies.merging import merged
+from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
 from gridaccord.studies.study_folder.cost_errors import CostErrors
 from gridaccord.studies.study_folder.parquet import FrameWriter, frames_of
 from gridaccord.studies.study_folder.part import Part, Seam, joined_table, result_of, stored_security
@@ -45,13 +43,14 @@ _RECORD = Format("study-part")
 _MANIFEST_KEYS = {"kind", "name", "made_from", "versions", "parts", "state", "seams", "warnings"}
 _RUNNING = "running"
 _COMPLETE = "complete"
-EARLIER = "earlier"
-_ALLOWED_IN_NEW_FOLDER = ("adequacy", EARLIER, "manifest.json.new")
 RESUME = "repeat the command that made it, with --resume"
 
 
 class StudyFolderError(GridAccordError, ValueError):
     """A folder holds no study, another study, or one that is unfinished or damaged."""
+
+
+_FOLDER = FolderKind(_KIND, guests=("adequacy",), error=StudyFolderError)
 
 
 class StudyFolder:
@@ -74,24 +73,17 @@ class StudyFolder:
         Raises FileExistsError, StudyFolderError, FormatError.
         """
         self.path.mkdir(parents=True, exist_ok=True)
-        study = {"name": name, "made_from": json.loads(_text(made_from)), "versions": code_versions(), "parts": parts}
-        if resume and self._is_of_other_versions(study):
-            set_aside(self.path, say)
-        if all(entry.name.startswith(_ALLOWED_IN_NEW_FOLDER) for entry in self.path.iterdir()):
+        start = how_to_start(self.path, _FOLDER, {**made_from, "parts": parts}, self._origin, resume=resume)
+        if start is Start.AGAIN:
+            set_aside(self.path, _FOLDER, say)
+        if start is not Start.CONTINUE:
+            study = {"name": name, "made_from": dict(made_from), "versions": code_versions(), "parts": parts}
             self._write_manifest(study, kind=_KIND, state=_RUNNING, started=now_iso(), seams=[], warnings=[])
-        elif not resume:
-            raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue its study")
-        elif changed := _differences(self.manifest(), study):
-            problem = f"this study began with other values of {', '.join(changed)}"
-            raise StudyFolderError(f"{self.path}: {problem}; restore them, or give a new folder")
         self._records.mkdir(exist_ok=True)
 
-    def _is_of_other_versions(self, study: Mapping[str, Any]) -> bool:
-        """Return whether the folder has this study, but other code has computed it."""
-        if not self._manifest.is_file():
-            return False
-        stored = self.manifest()
-        return stored["versions"] != study["versions"] and not _differences(stored, study)
+    def _origin(self) -> Origin:
+        manifest = self.manifest()
+        return Origin({**manifest["made_from"], "parts": manifest["parts"]}, manifest["versions"])
 
     def keep(self, number: int, part: Part) -> None:
         """Store a part, or replace it."""
@@ -275,20 +267,6 @@ def read_study(folder: str | PathLike[str]) -> StudyResult:
     return StudyFolder(Path(folder)).result()
 
 
-def set_aside(folder: Path, say: Say) -> None:
-    """Move the results of other versions into a subfolder, so that they are neither lost nor mixed with new ones.
-
-    The manifest moves last, so a repetition completes a move that was interrupted.
-    """
-    numbered = (folder / EARLIER / str(number) for number in count(1))
-    target = next(path for path in numbered if not (path / "manifest.json").exists())
-    target.mkdir(parents=True, exist_ok=True)
-    for entry in sorted(folder.iterdir(), key=lambda entry: entry.name == "manifest.json"):
-        if not entry.name.startswith(_ALLOWED_IN_NEW_FOLDER):
-            entry.rename(target / entry.name)
-    say(f"other versions of GridAccord or its libraries began {folder}, so it begins again; {target} has their results")
-
-
 def _stored_diagnostics(document: Mapping[str, Any]) -> list[Diagnostic]:
     """Return the diagnostics in a manifest or the record of a part. Releases up to 0.6.0 stored only their texts."""
     return [*map(restored, document.get("diagnostics", document["warnings"]))]
@@ -300,9 +278,3 @@ def _damaged(path: Path) -> StudyFolderError:
 
 def _text(content: Mapping[str, Any]) -> bytes:
     return json_text(dict(content)).encode() + b"\n"
-
-
-def _differences(*manifests: Mapping[str, Any]) -> list[str]:
-    """Return the settings in which two studies differ. A study has no chains, so their pace does not count."""
-    before, now = ({**study["made_from"], "parts": study["parts"]} for study in manifests)
-    return [key for key in before | now if key not in PACE_KEYS and before.get(key) != now.get(key)]

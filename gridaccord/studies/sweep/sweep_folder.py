@@ -5,7 +5,7 @@ done/<key>.json    the row of a finished combination, with the settings, case an
 results.parquet    all rows, once every combination is finished
 studies/<key>/     with `hourly` or `part_days`: the folder of a combination's study, under the start of its key
 runs/<key>/        with `chains`: the folder of a combination's run
-earlier/<hash>/    the manifest and table of a finished sweep that other versions have since resumed
+earlier/1/         the manifest and table, as other versions had stored them before the sweep was resumed
 
 A resumed sweep uses a finished row again only if its settings, case and versions are still the same. It runs all other
 combinations.
@@ -14,7 +14,6 @@ combinations.
 from __future__ import annotations
 
 import hashlib
-import shutil
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -24,8 +23,10 @@ import pyarrow.parquet as pq
 from pydantic import JsonValue
 
 from actors.cluster.sources import code_versions
+from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.locking import now_iso
+from gridaccord.studies.resuming import FolderKind, Origin, Start, how_to_start, set_aside
 from gridaccord.studies.sweep.combinations import Combination, Sweep
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
@@ -33,6 +34,7 @@ from gridaccord_base.stamps import Format, FormatError
 
 _KIND = "sweep"
 _MANIFEST, _ROW = Format(_KIND), Format("sweep-row")
+_FOLDER = FolderKind(_KIND, lasting=("done", "studies", "runs"))
 RUNNING, COMPLETE = "running", "complete"
 
 
@@ -44,7 +46,7 @@ class SweepFolder:
         self.path = path
         self._options = options or {}
         self._done = path / "done"
-        self._finished_before: Sweep | None = None
+        self._postponed: tuple[Sweep, Start, Say] | None = None
         self._looked_up: dict[int, dict[str, JsonValue]] = {}
 
     @property
@@ -52,24 +54,23 @@ class SweepFolder:
         """The path of the table."""
         return self.path / "results.parquet"
 
-    def begin(self, sweep: Sweep, *, resume: bool) -> None:
+    def begin(self, sweep: Sweep, *, resume: bool, say: Say = quiet) -> None:
         """Create the folder, or continue in it. Raises FileExistsError, ConfigurationError.
 
         A finished sweep keeps its manifest until there is a new result.
         """
         self.path.mkdir(parents=True, exist_ok=True)
-        if resume and any(self.path.iterdir()):
-            if self._manifest().get("kind") != _KIND:
-                raise ConfigurationError(
-                    f"{self.path}: not the folder of a sweep; give a sweep's folder, or a new folder"
-                )
-        elif any(self.path.iterdir()):
-            raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue its sweep")
+        # Each row has its own inputs, so a sweep continues with any.
+        start = how_to_start(self.path, _FOLDER, {}, self._origin, resume=resume)
         self._done.mkdir(exist_ok=True)
-        if self._manifest().get("state") == COMPLETE:
-            self._finished_before = sweep
-        else:
-            self._write_manifest(sweep, RUNNING, started=now_iso())
+        self._postponed = sweep, start, say
+        if self._manifest().get("state") != COMPLETE:
+            self._reopen()
+
+    def _origin(self) -> Origin | None:
+        manifest = self._manifest()
+        versions = {key: manifest.get(key) for key in code_versions()}
+        return Origin({}, versions) if manifest.get("kind") == _KIND else None
 
     def row(self, combination: Combination) -> dict[str, JsonValue] | None:
         """Return the row of a combination if it was computed with the same settings, case and versions, else None."""
@@ -122,16 +123,13 @@ class SweepFolder:
         self._write_manifest(sweep, COMPLETE, ended=now_iso())
 
     def _reopen(self) -> None:
-        """Mark a finished sweep as running again. If other versions made its results, keep a copy of them."""
-        sweep, self._finished_before = self._finished_before, None
-        if sweep is None:
+        """Mark the sweep as running, once after `begin`. If other versions made its table, keep that."""
+        if self._postponed is None:
             return
-        manifest = self._manifest()
-        if self.results.is_file() and any(manifest.get(key) != now for key, now in code_versions().items()):
-            earlier = self.path / "earlier" / hashlib.sha256(_text(manifest).encode()).hexdigest()[:12]
-            earlier.mkdir(parents=True, exist_ok=True)
-            for file in (self.results, self.path / "manifest.json"):
-                shutil.copy2(file, earlier)
+        sweep, start, say = self._postponed
+        self._postponed = None
+        if start is Start.AGAIN:
+            set_aside(self.path, _FOLDER, say)
         self._write_manifest(sweep, RUNNING, started=now_iso())
 
     def _path(self, made_from: Mapping[str, JsonValue]) -> Path:

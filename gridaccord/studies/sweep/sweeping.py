@@ -158,7 +158,7 @@ def _sweep(
     listener: Callable[[Finished], None],
     notice: Callable[[str], None],
 ) -> list[Row]:
-    kept.begin(plan, resume=resume)
+    kept.begin(plan, resume=resume, say=notice)
     rows: dict[int, Row] = {}
     waiting: dict[int, Combination] = {}
     without_row = []

@@ -36,7 +36,7 @@ def test_a_folder_resumes_only_the_same_study(tmp_path):
         read_adequacy(tmp_path)
     with pytest.raises(GridAccordError, match="not empty"):
         adequacy(study, output=tmp_path)
-    with pytest.raises(GridAccordError, match="since its samples were drawn: seed;"):
+    with pytest.raises(GridAccordError, match="its samples began with other values of seed;"):
         adequacy(Study(two_towns(), seed=1), output=tmp_path, resume=True)
     lines = []
     resumed = adequacy(study, 50, output=tmp_path, resume=True, say=lines.append)

@@ -211,7 +211,7 @@ def test_a_killed_search_resumes_with_its_cuts(tmp_path, monkeypatch):
     monkeypatch.setattr(SizedYear, "cut", counted)
     with pytest.raises(FileExistsError):
         study.size(weather=YEARS, output=tmp_path, workers=1)
-    with pytest.raises(ga.GridAccordError, match=r"other inputs \(co2_price\)"):
+    with pytest.raises(ga.GridAccordError, match="other values of co2_price;"):
         ga.Study(PLAN, co2_price=9).size(weather=YEARS, output=tmp_path, resume=True, workers=1)
     sizing = study.size(weather=YEARS, output=tmp_path, resume=True, workers=1)
     assert sizing.sizes == pytest.approx(BEST)

@@ -93,7 +93,7 @@ def test_a_folder_is_new_or_a_sweeps(tmp_path: Path) -> None:
     plan, case = small_sweep(tmp_path)
     with pytest.raises(FileExistsError, match="not empty; give a new folder, or --resume"):
         SweepFolder(case).begin(plan, resume=False)
-    with pytest.raises(ConfigurationError, match="not the folder of a sweep"):
+    with pytest.raises(ConfigurationError, match="this folder has no sweep"):
         SweepFolder(case).begin(plan, resume=True)
     assert {path.name for path in case.iterdir() if path.suffix != ".csv"} == set()
 
