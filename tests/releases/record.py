@@ -27,9 +27,10 @@ from gridaccord.backup.recovering import WAITING_CODE
 from gridaccord.cli import app
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.studies.parts import jobs
+from gridaccord.studies.sizing.journal import Journal
 
 HERE = Path(__file__).resolve().parent
-LEFT_OUT = ("keys", "tls", "authority", "report.html")
+LEFT_OUT = ("keys", "tls", "authority", "report.html", "benefit.html")
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 FINISHED_RUNS = ("run", "voltage")
 ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite")
@@ -71,7 +72,7 @@ def interrupt(scenario, output, intervals=2, options=""):
 
 
 def make_runs_with_stores():
-    for scenario in ("plain", "commitment", "day_ahead", "committees"):
+    for scenario in ("plain", "commitment", "day_ahead", "committees", "feeders"):
         interrupt(scenario, scenario)
         with TemporaryDirectory() as folder:
             gridaccord(f"run inputs/{scenario}.yaml -o {folder}/run --in-process")
@@ -113,6 +114,25 @@ def make_studies():
 
     with patch.object(jobs, "run_part", stop_at_the_third):
         gridaccord(f"{command} study", (130,))
+    return printed
+
+
+def make_searches():
+    """Finish a search for sizes with the studies of its benefit. Stop the same search after its first rounds."""
+    command = "study inputs/expansion/plan.yaml --weather inputs/expansion/years.yaml --workers 1 --json -o"
+    printed = json.loads(gridaccord(f"{command} finished/search"))
+    gridaccord(f"{command} finished/search --resume --benefit")
+    keep = Journal.keep
+    rounds = []
+
+    def keep_and_stop(journal, tried):
+        keep(journal, tried)
+        rounds.append(tried)
+        if len(rounds) == 5:
+            raise KeyboardInterrupt
+
+    with patch.object(Journal, "keep", keep_and_stop):
+        gridaccord(f"{command} search", (130,))
     return printed
 
 
@@ -197,7 +217,7 @@ def make_town():
         with serving_town():
             connect_neighbours(folder)
             trade_for_an_hour(15)
-            gridaccord("invoice neighbours --month 2025-06")
+            gridaccord("invoice neighbours --month 2025-06 --accept contract-not-cleared")
         for name in ("town", "neighbours"):
             shutil.copytree(name, f"{folder}/{name}")
         with chdir(folder), serving_town():
@@ -216,6 +236,7 @@ def make_data():
         printed["invoice"] = make_invoices()
         printed["send"] = make_bank_orders()
     printed |= make_studies()
+    printed["search"] = make_searches()
     gridaccord("study inputs/secured.yaml --workers 1 -o finished/secured")
     finish(printed)
 
@@ -231,6 +252,8 @@ def finish(printed):
             shutil.rmtree(f"{run}/consortium/{name}")
     for file in Path().glob("*/scenario.yaml"):
         file.write_text(file.read_text().replace(str(Path.cwd()), ".."))
+    sized = Path("finished/search/sized.yaml")
+    sized.write_text(sized.read_text().replace(str(Path.cwd()), "../.."))
     gridaccord("report run")
     subprocess.run([sys.executable, HERE / "json_keys.py", "keys.json"], check=True)
 

@@ -20,16 +20,21 @@ ledgers/       nodes from other uses of the release: a consortium with new terms
                reserve, and an invoice folder with components, a credit note and a quarter. In 0.6.0, the consortium has
                a deviation and a recovery instead of new terms, and the invoice folder has a final invoice. In 0.7.0,
                a validator rotates its key, a contract has `pays`, and payments have `id` and `for`. In 0.8.0, a node
-               that has erased old blocks takes the place of the reserve
+               that has erased old blocks takes the place of the reserve. In 0.9.0, the consortium has bidding feeders,
+               a node has approvers, and the invoices have formulas and sales
 finished/secured/
                (from 0.6.0) a study with plans that secures the outage of a unit
 committees/    (from 0.8.0, as all below) like `day_ahead/`, with a reserve, and two validators for each of two regions
 town/          the nodes of a market after one hour. A supplier pays for two houses, whose contract is still running
 neighbours/    that supplier's invoice folder after June
+feeders/       (from 0.9.0, as all below) a run with two bidding feeders and a contract between their households,
+               stopped after two intervals. `finished/feeders/` has its tables without an interruption
+search/        a search for sizes, stopped after five rounds. `finished/search/` has all, and the studies of its benefit
 
 keys.json      see `json_keys.py`
-printed.json   what `--json` printed for commands that need running nodes, for studies, for the invoices of July,
-               for the orders of January, for the town's next hour, and under `read` for commands that read ledgers
+printed.json   what `--json` printed for commands that need running nodes, for studies and searches, for the invoices
+               of July, for the orders of January, for the town's next hour, and under `read` for commands that read
+               ledgers
 
 `record.py` makes an archive. The archives have no signing keys.
 Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
@@ -56,8 +61,8 @@ from coordinator.node.setup.identity import certificate_pem, key_pem, make_autho
 from tests.support import simulation
 
 HERE = Path(__file__).parent
-RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc", "c7608ae", "ac6dc2b", "ed146ec")
-FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7, RELEASE_0_8 = RELEASES
+RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc", "c7608ae", "ac6dc2b", "ed146ec", "ae2efb9")
+FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9 = RELEASES
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 
@@ -97,9 +102,9 @@ def restore_keys(home):
         write_private(home / "keys" / key, hashlib.sha256(f"{home.name}/{key}".encode()).hexdigest().encode())
 
 
-def equip(consortium, members=MEMBERS):
+def equip(consortium, members=MEMBERS, now=None):
     """Give the nodes their keys, new TLS certificates and free ports."""
-    now = datetime.now(UTC)
+    now = now or datetime.now(UTC)
     authority = make_authority("test", now, 30)
     (consortium / "authority").mkdir()
     write_private(consortium / "authority/authority.key", key_pem(authority.key))

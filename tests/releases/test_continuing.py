@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pyarrow.parquet as pq
@@ -140,6 +141,16 @@ def test_a_run_with_stores_resumes_under_its_own_rules(since_0_4, scenario):
 
 def test_a_run_with_committees_resumes_under_its_own_rules(since_0_8):
     assert_resumes_alike(since_0_8, "committees")
+
+
+def test_a_run_with_bidding_feeders_resumes_under_its_own_rules(since_0_9):
+    simulated_now = datetime(2000, 1, 1, tzinfo=UTC)
+    equip(since_0_9 / "feeders/consortium", ("alpha", "dunes-operator", "village-operator"), simulated_now)
+    Path("feeders/logs").mkdir(exist_ok=True)
+    assert resume("feeders", "feeders")["verified"]
+    stored = tables("finished/feeders")
+    compared = ("prices", "dispatch", "bidding_feeders", "contracts")
+    assert_same({name: stored[name] for name in compared}, tables("feeders"))
 
 
 def assert_resumes_alike(folder, scenario):

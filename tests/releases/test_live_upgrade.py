@@ -20,14 +20,31 @@ from gridaccord.runs.results.checks.economy import check_contracts
 from gridaccord.runs.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
-from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7, RELEASE_0_8
+from tests.releases.stored import (
+    FORMAT_3,
+    FORMAT_4,
+    RELEASE_0_4,
+    RELEASE_0_5,
+    RELEASE_0_6,
+    RELEASE_0_7,
+    RELEASE_0_8,
+    RELEASE_0_9,
+)
 from tests.support.programs import program
 from tests.support.shortcuts import shortcuts
 
 pytestmark = pytest.mark.slow
 
 DURATION_S = 15
-OLDER_UPGRADES = ((FORMAT_3, 1), (FORMAT_4, 2), (RELEASE_0_4, 3), (RELEASE_0_5, 4), (RELEASE_0_6, 5), (RELEASE_0_7, 6))
+OLDER_UPGRADES = (
+    (FORMAT_3, 1),
+    (FORMAT_4, 2),
+    (RELEASE_0_4, 3),
+    (RELEASE_0_5, 4),
+    (RELEASE_0_6, 5),
+    (RELEASE_0_7, 6),
+    (RELEASE_0_8, 7),
+)
 """Each release with the protocol version of its chains."""
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
 CONTROL = {"csv": {"file": "chp.csv"}, "lowest_w": 0, "highest_w": 90 * 10**6, "safe_w": 0}
@@ -135,12 +152,12 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
-@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_8])
+@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_9])
 @pytest.mark.parametrize(
     ("commit", "old_version"),
     [
         *(pytest.param(*older, marks=pytest.mark.processes) for older in OLDER_UPGRADES),
-        pytest.param(RELEASE_0_8, 7, marks=pytest.mark.processes(ci="upgrade")),
+        pytest.param(RELEASE_0_9, 8, marks=pytest.mark.processes(ci="upgrade")),
     ],
 )
 def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path):

@@ -20,6 +20,7 @@ PRICES = [20, 50] * 6
 COST = 6 * (10_100 + 11_500 + 12_900)
 STUDY = ("study", "inputs/study.yaml", "--workers", "1", "--resume", "--json", "-o")
 ADEQUACY = ("adequacy", "inputs/study.yaml", "--workers", "1", "--resume", "--json", "-o", "finished/study")
+SEARCH = ("study", "inputs/expansion/plan.yaml", "--weather", "inputs/expansion/years.yaml", *STUDY[2:])
 
 
 def assert_right(folder):
@@ -101,3 +102,21 @@ def test_samples_of_adequacy_are_drawn_again_and_the_old_ones_kept(since_0_5):
     assert resumed.json["eens_mwh"] == pytest.approx(released["eens_mwh"])
     assert files("finished/study/adequacy/earlier/1") == before
     assert_right("finished/study")
+
+
+@pytest.mark.parametrize("folder", ["search", "finished/search"])
+def test_a_search_for_sizes_begins_again_and_keeps_its_old_rounds(since_0_9, folder):
+    before = files(folder)
+    released = read_json("printed.json")["search"]
+    assert "other values of weather, weights;" in gridaccord(*SEARCH[:2], *SEARCH[4:], folder).err
+    assert files(folder) == before
+
+    resumed = gridaccord(*SEARCH, folder)
+    assert f"{folder}/earlier/1 has their results" in resumed.err
+    assert keys(resumed.json) >= keys(released)
+    assert resumed.json["sizes"] == pytest.approx({"wind": 625, "tie": 250, "battery": 50})
+    assert resumed.json["total_cost"] == pytest.approx(released["total_cost"], rel=1e-4)
+    benefit = gridaccord(*SEARCH, folder, "--benefit")
+    assert "begins again" not in benefit.err
+    assert benefit.json["benefit"] == pytest.approx(164_250_000, abs=50)
+    assert files(f"{folder}/earlier/1") == before
