@@ -142,6 +142,8 @@ class RoundResult:
     shadow_price: IntArray
     violation_w: IntArray
     balanced: bool
+    cost_price: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    """The shadow prices of the rows with a cost."""
 
 
 @dataclass(frozen=True)

@@ -493,7 +493,11 @@ class RegionAgent(OfferingRegion):
         zones = len(self._public.loss_zones)
         lines = np.arange(zones) if of_losses else np.r_[zones : rows.lasting, count : len(rows)]
         if of_losses and self._result is not None:
-            weights = sp.csr_matrix(rows.stated_losses(self._result.shadow_price))
+            # The opening after an agreement may add flowgates, which moves the rows with a cost.
+            shadow_price = np.zeros(count, dtype=np.int64)
+            shadow_price[:zones] = self._result.shadow_price[:zones]
+            shadow_price[rows.lasting :] = self._result.cost_price
+            weights = sp.csr_matrix(rows.stated_losses(shadow_price))
         else:
             weights = sp.csr_matrix(sp.vstack([sp.eye(count), rows.outages.matrix(count)]))[lines]
         gates = [
@@ -566,6 +570,7 @@ class RegionAgent(OfferingRegion):
             shadow_price=shadow_price,
             violation_w=violation_w,
             balanced=not any(result.imbalance_w),
+            cost_price=shadow_price[self._rows.costs.gate],
         )
         injection = self._reduction.boundary_injection(self._round_result.injection_w + network.shift_injection_w)
         reply = pb.IntervalInjection(interval=state.interval, injection_fine=to_fine(injection).tolist())
