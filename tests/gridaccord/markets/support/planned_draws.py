@@ -1,0 +1,152 @@
+"""Draws markets of three buses that cross midnight, with four or five features at once.
+
+Even seeds have round numbers, which cause ties. Odd seeds have decimals, which make the optimum unique.
+"""
+
+from dataclasses import replace
+from random import Random
+
+from tests.gridaccord.markets.support.planned_markets import HEAT_BUS, HeatPump, Line, Market, Store, Unit
+from tests.gridaccord.markets.support.planned_reference import optimum_of
+
+_ATTEMPTS = 50
+
+
+class Dice(Random):
+    def __init__(self, seed):
+        super().__init__(seed)
+        self.is_round = seed % 2 == 0
+
+    def number(self, *round_numbers, digits=2):
+        """Return one of the round numbers, or a decimal in their range."""
+        if self.is_round:
+            return self.choice(round_numbers)
+        return round(self.uniform(min(round_numbers), max(round_numbers)), digits)
+
+
+def _plain_market(dice, hours_by_day):
+    levels = [dice.number(0, 1, 2, 3, 4, digits=1) for _ in range(sum(hours_by_day))]
+    demand_mw = {
+        "a": [dice.number(0, 50)] * len(levels),
+        "b": [round(50 + dice.number(20, 30) * level, 2) for level in levels],
+        "c": [round(100 + 50 * level, 2) for level in levels],
+    }
+    lines = [
+        Line(
+            from_bus,
+            to_bus,
+            reactance_pu=dice.number(0.1, 0.1, 0.2, digits=3),
+            resistance_pu=dice.number(0.005, 0.01, 0.02, digits=4),
+            rating_mw=dice.choice([dice.number(100, 150, 200), dice.number(200, 300, 500)]),
+        )
+        for from_bus, to_bus in ("ab", "bc", "ac")
+    ]
+    units = [
+        Unit("coal", "a", dice.number(200, 300, 400), dice.number(15, 20, 25)),
+        Unit("lignite", "b", dice.number(50, 100), dice.number(24, 30)),
+        Unit("gas", dice.choice("bc"), dice.number(100, 200), dice.number(40, 50)),
+        Unit("turbine", dice.choice("abc"), 100, dice.number(45, 60)),
+        # These two can serve their buses alone, so no demand is shed.
+        Unit("oil_b", "b", 400, 90),
+        Unit("oil_c", "c", 500, dice.number(80, 100)),
+    ]
+    return Market(24 - hours_by_day[0], demand_mw, lines, units)
+
+
+def _with_unit(market, name, **changes):
+    return replace(market, units=[replace(unit, **changes) if unit.name == name else unit for unit in market.units])
+
+
+def _add_store(market, dice):
+    store = Store(dice.choice("bc"), dice.number(100, 200), dice.number(50, 100), dice.number(0.8, 0.9, 1))
+    return replace(market, store=store)
+
+
+def _add_starts(market, dice):
+    market = _with_unit(
+        market, "gas", min_mw=dice.number(40, 60), start_cost=dice.number(500, 1000, 2000), min_up_h=dice.randint(1, 3)
+    )
+    return _with_unit(
+        market, "turbine", min_mw=dice.number(20, 50), start_cost=dice.number(100, 300), min_up_h=dice.randint(1, 2)
+    )
+
+
+def _add_ramps(market, dice):
+    market = _with_unit(market, "coal", ramp_mw_per_h=dice.number(60, 80, 100))
+    return _with_unit(market, "lignite", ramp_mw_per_h=dice.number(20, 40))
+
+
+def _add_reserve(market, dice):
+    for name in ("coal", "lignite", "gas", "turbine"):
+        market = _with_unit(market, name, holds_reserve=True)
+    return replace(market, reserve_mw=dice.number(30, 60, 100))
+
+
+def _add_heat_pump(market, dice):
+    return replace(
+        market,
+        demand_mw=market.demand_mw | {HEAT_BUS: [dice.number(30, 60, 90) for _ in market.hours]},
+        units=[*market.units, Unit("boiler", HEAT_BUS, 200, dice.number(15, 25))],
+        heat_pump=HeatPump(dice.choice("bc"), dice.number(20, 40), dice.number(2, 3)),
+    )
+
+
+def _add_strategies(market, dice):
+    bidder = dice.choice(["unit", "store", "both", "both"]) if market.store else "unit"
+    if bidder != "unit":
+        market = replace(market, store=replace(market.store, mark_up_per_mwh=0.01))
+    if bidder != "store":
+        market = _with_unit(market, dice.choice(["coal", "lignite"]), mark_up_per_mwh=dice.number(2, 5))
+    return market
+
+
+def _add_quadratic_cost(market, dice):
+    return _with_unit(market, dice.choice(["coal", "lignite", "gas"]), quadratic_cost=dice.number(0.01, 0.02, digits=4))
+
+
+def _add_phase_shifter(market, dice):
+    shifter = replace(market.lines[-1], shift_range_deg=dice.number(2, 5, 10))
+    return replace(market, lines=[*market.lines[:-1], shifter])
+
+
+FEATURES = {
+    "store": _add_store,
+    "losses": lambda market, _: replace(market, has_losses=True),
+    "n-1": lambda market, _: replace(market, is_secured=True),
+    "starts": _add_starts,
+    "ramps": _add_ramps,
+    "reserve": _add_reserve,
+    "heat pump": _add_heat_pump,
+    "strategies": _add_strategies,
+    "coupled regions": lambda market, _: replace(market, is_coupled=True),
+    "quadratic cost": _add_quadratic_cost,
+    "phase shifter": _add_phase_shifter,
+}
+_NEED_A_PLAN = {"store", "starts", "ramps", "reserve"}
+
+
+def _draw_features(dice, on_chains):
+    while True:
+        features = dice.sample(list(FEATURES), dice.choice([4, 5]))
+        # By the market's rules, chains keep a shifter's angle, and no shifter turns to lower the losses.
+        has_held_shifter = "phase shifter" in features and (on_chains or "losses" in features)
+        if _NEED_A_PLAN.intersection(features) and not has_held_shifter:
+            return [feature for feature in FEATURES if feature in features]
+
+
+def draw_market(seed, on_chains=False):
+    """Return the features and the market of a seed. Each day has two hours on chains, and otherwise two or three.
+
+    If the reference has no answer, the seed keeps its features and draws other numbers.
+    """
+    dice = Dice(seed)
+    features = _draw_features(dice, on_chains)
+    for _ in range(_ATTEMPTS):
+        hours_by_day = (2, 2) if on_chains else (dice.choice([2, 3]), dice.choice([2, 3]))
+        market = _plain_market(dice, hours_by_day)
+        for feature in features:
+            market = FEATURES[feature](market, dice)
+        optimum = optimum_of(market)
+        if optimum and not optimum.burns_power:
+            return features, market
+    raise AssertionError(f"the reference has no answer for {_ATTEMPTS} markets with {', '.join(features)}")
