@@ -66,6 +66,13 @@ UNUSED_RESERVE_SERIES = Code(
     "the case has a series of required reserve, which only unit commitment uses",
     "set `commitment` or `day_ahead`",
 )
+UNUSED_COMMITMENT_FOLDER = Code(
+    "unused-commitment-folder",
+    Kind.EVENT,
+    "the case has tables in its folder `commitment`, but a market commits no units by default",
+    "set `commitment` or `day_ahead`",
+    is_note=True,
+)
 QUADRATIC_COST_STEPS = Code(
     "quadratic-cost-steps",
     Kind.INEXACT_RESULT,

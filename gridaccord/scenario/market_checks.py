@@ -136,6 +136,9 @@ def warnings_about(
     if case.stores and scenario.idle_stores and not scenario.commitment and len(intervals) == 1:
         problem = "[store stays|stores stay] idle, but would bid in runs, sweeps, studies and `couple --bidding-stores`"
         yield codes.STORES_IN_ONE_INTERVAL.counted(problem, [store.id for store in case.stores])
+    if case.commitment_tables and not scenario.commitment:
+        remedy = "set `commitment` or `day_ahead` to keep its rules"
+        yield codes.UNUSED_COMMITMENT_FOLDER("the folder `commitment` is not used", case.commitment_tables, remedy)
     if not scenario.day_ahead:
         yield from unbought_warnings(case, is_planned=scenario.commitment)
         if case.actual is not None:

@@ -66,6 +66,7 @@ _WITHOUT_EFFECT = (
     market_codes.FIXED_COST_IN_OFFER,
     market_codes.TIED_INVERTERS,
     market_codes.UNBOUGHT_RESERVES,
+    market_codes.UNUSED_COMMITMENT_FOLDER,
     SERIES_IN_OTHER_CURRENCY,
 )
 """In a shortage, every available unit runs and reserve is used, whatever that costs or emits."""

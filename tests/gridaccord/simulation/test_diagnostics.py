@@ -84,7 +84,8 @@ def test_a_diagnostic_goes_with_its_cause(code, subject, tables, keys, remedy):
 
 
 def test_a_reserve_of_zero_is_not_missed():
-    assert study({"commitment/series": series({"reserve:all": [0, 0]})}).simulate().diagnostics == ()
+    result = study({"commitment/series": series({"reserve:all": [0, 0]})}).simulate()
+    assert codes_of(result.diagnostics) == ["unused-commitment-folder"]
 
 
 def test_stores_that_end_as_they_began_or_fuller_on_request_have_exact_costs():
@@ -199,7 +200,7 @@ def test_a_strict_environment_fails_as_soon_as_it_has_a_doubt():
     accepting = study(SPIN, strict=True, accept=["unbought-reserves"]).environment()
     accepting.reset()
     accepting.step({})
-    assert codes_of(accepting.diagnostics) == ["unbought-reserves"]
+    assert codes_of(accepting.diagnostics) == ["unused-commitment-folder", "unbought-reserves"]
 
     environment = study(commitment=True, strict=True).environment(["gas"], strategies={"coal": Generating})
     environment.reset()
