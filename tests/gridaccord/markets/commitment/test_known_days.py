@@ -20,6 +20,7 @@ STORE_BESIDE_RAMP = Market(
         Unit("gas", "b", max_mw=1000, cost_per_mwh=80),
     ],
     store=Store("b", max_mwh=100, power_mw=100, charge_efficiency=0.8),
+    has_two_regions=True,
 )
 FULL_LINE_BEFORE_MIDNIGHT = Market(
     first_hour=22,
@@ -30,6 +31,7 @@ FULL_LINE_BEFORE_MIDNIGHT = Market(
         Unit("gas", "b", max_mw=1000, cost_per_mwh=80),
     ],
     store=Store("b", max_mwh=1000, power_mw=500, charge_efficiency=0.9),
+    has_two_regions=True,
     has_losses=True,
 )
 THREE_DAYS = Market(
@@ -44,6 +46,7 @@ THREE_DAYS = Market(
         Unit("gas", "b", max_mw=1000, cost_per_mwh=80),
     ],
     store=Store("b", max_mwh=400, power_mw=60, charge_efficiency=0.9),
+    has_two_regions=True,
     has_losses=True,
 )
 SECURED_WITH_LOSSES = Market(

@@ -20,7 +20,7 @@ MARKET = Market(
         Unit("coal", "a", max_mw=200, cost_per_mwh=20, ramp_mw_per_h=30),
         Unit("gas", "b", max_mw=100, cost_per_mwh=50, min_mw=10, start_cost=100, min_up_h=1),
     ],
-    is_coupled=True,
+    has_two_regions=True,
 )
 COMMANDS = {
     "clear": ("clear", "grid"),

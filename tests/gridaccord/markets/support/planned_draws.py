@@ -118,7 +118,7 @@ FEATURES = {
     "reserve": _add_reserve,
     "heat pump": _add_heat_pump,
     "strategies": _add_strategies,
-    "coupled regions": lambda market, _: replace(market, is_coupled=True),
+    "coupled regions": lambda market, _: replace(market, has_two_regions=True, is_coupled=True),
     "quadratic cost": _add_quadratic_cost,
     "phase shifter": _add_phase_shifter,
 }

@@ -74,8 +74,10 @@ class Market:
     reserve_mw: float = 0
     has_losses: bool = False
     is_secured: bool = False
-    is_coupled: bool = False
+    has_two_regions: bool = False
     """Whether the first bus is a region of its own."""
+    is_coupled: bool = False
+    """Whether a study couples the regions in each interval, as a run does."""
 
     @property
     def hours(self):
@@ -128,7 +130,7 @@ def tables_of(market):
 def _bus_row(market, bus):
     return {
         "id": bus,
-        "area": "west" if market.is_coupled and bus == market.buses[0] else "east",
+        "area": "west" if market.has_two_regions and bus == market.buses[0] else "east",
         "carrier": "heat" if bus == HEAT_BUS else "electricity",
     }
 
