@@ -16,7 +16,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
-from coordinator.market.component_balance import ComponentBalance
+from coordinator.market.component_balance import balance_of, column_bounds_w
 from coordinator.market.curved_losses import MOST_PASSES, PER_MWH, CurvedLosses, Moves
 from coordinator.market.earlier_prices import duals_alone
 from coordinator.market.errors import InfeasibleError, SolverError
@@ -24,6 +24,7 @@ from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, t
 from coordinator.market.flowgate_prices import solve_flowgates
 from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum
 from coordinator.market.last_mw import SolvedMarket, Supply, is_penalty
+from coordinator.market.leftovers import least_leftover_w
 from coordinator.market.limits import Limits, Withdrawal
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
 from coordinator.market.losses import Losses
@@ -65,6 +66,8 @@ class CentralSolution:
     others: tuple[Limits, ...] = ()
     has_curvature: BoolArray | bool = False
     """True for each line whose losses cost money. Equal offers must not move its flow."""
+    leftover_w: FloatArray | float = 0.0
+    """The surplus that each component keeps (see `leftovers`)."""
 
 
 Choice = Callable[[Problem, CentralSolution, FloatArray], tuple[CentralSolution, FloatArray]]
@@ -178,17 +181,26 @@ def _given_limits(problem: Problem, outages: OutageLimits) -> list[Limits]:
     return sorted(limits, key=lambda one: one.withdrawal is not None)
 
 
-def _solve_angles(problem: Problem, limits: Sequence[Limits], algorithm: Algorithm) -> tuple[_AngleProgram, Solution]:
+def _solve_angles(
+    problem: Problem, limits: Sequence[Limits], algorithm: Algorithm, leftover_w: FloatArray | float = 0.0
+) -> tuple[_AngleProgram, Solution]:
     """Return the program with these limits, and its optimum."""
-    hard = _AngleProgram(problem, limits, elastic=False, algorithm=algorithm)
+    hard = _AngleProgram(problem, limits, elastic=False, algorithm=algorithm, leftover_w=leftover_w)
     try:
         solution = hard.program.solve()
         if hard.largest_shadow_price(solution) <= problem.rules.line_violation_micro_per_mwh:
             return hard, solution
     except InfeasibleError:
-        pass
-    elastic = _AngleProgram(problem, limits, elastic=True, algorithm=algorithm)
+        if not np.any(leftover_w) and (least_w := _leftover_w(problem)).any():
+            return _solve_angles(problem, limits, algorithm, least_w)
+    elastic = _AngleProgram(problem, limits, elastic=True, algorithm=algorithm, leftover_w=leftover_w)
     return elastic, elastic.program.solve()
+
+
+def _leftover_w(problem: Problem) -> FloatArray:
+    balance = balance_of(problem)
+    base_w = sums_by(problem.network.components, _fixed_w(problem), balance.components)
+    return least_leftover_w(problem.rules, balance, base_w, *column_bounds_w(problem))
 
 
 def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO_OUTAGE_LIMITS) -> ProgramArrays:
@@ -202,7 +214,9 @@ def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO
     return _angle_program(problem, _given_limits(problem, outages), elastic)
 
 
-def _angle_program(problem: Problem, limits: Sequence[Limits], elastic: bool) -> ProgramArrays:
+def _angle_program(
+    problem: Problem, limits: Sequence[Limits], elastic: bool, leftover_w: FloatArray | float = 0.0
+) -> ProgramArrays:
     network, steps = problem.network, problem.steps
     limited, low_w, high_w = _limited_flows(network, [one for one in limits if one.withdrawal is None])
     count = limited.shape[0]
@@ -215,6 +229,7 @@ def _angle_program(problem: Problem, limits: Sequence[Limits], elastic: bool) ->
     bounds = [flows, sp.csr_matrix((count, steps.count + links))]
     bounds.append(sp.hstack([stretch, -stretch]) if elastic else sp.csr_matrix((count, 0)))
     demand = (-_fixed_w(problem) - network.shift_injection_w) / POWER_UNIT_W
+    demand[network.references] += leftover_w / POWER_UNIT_W
     shift = limited @ network.shift_flow_w
     low = _unbounded((low_w - shift) / POWER_UNIT_W)
     high = _unbounded((high_w - shift) / POWER_UNIT_W)
@@ -288,12 +303,21 @@ def _fixed_w(problem: Problem) -> IntArray:
 class _AngleProgram:
     """The linear program of `angle_program`, loaded into the solver."""
 
-    def __init__(self, problem: Problem, limits: Sequence[Limits], *, elastic: bool, algorithm: Algorithm) -> None:
+    def __init__(
+        self,
+        problem: Problem,
+        limits: Sequence[Limits],
+        *,
+        elastic: bool,
+        algorithm: Algorithm,
+        leftover_w: FloatArray | float = 0.0,
+    ) -> None:
         self._problem, self._limits, self._elastic = problem, limits, elastic
         self._limited = np.flatnonzero(_is_limited(problem.network))
         buses, rows = problem.network.bus_count, sum(len(one) for one in limits if one.withdrawal is None)
         self._limit_rows = slice(buses, buses + len(self._limited) + rows)
-        self._arrays = _angle_program(problem, limits, elastic)
+        self._leftover_w = leftover_w
+        self._arrays = _angle_program(problem, limits, elastic, leftover_w)
         self.program = LinearProgram(*self._arrays, algorithm=algorithm)
 
     def curved_optimum(self, series: CurvedLosses | None, step_curvature: FloatArray | None) -> Solution:
@@ -329,7 +353,7 @@ class _AngleProgram:
         """Return the optimum with the duals of the price rule. A component is eased at its reference bus."""
         network = self._problem.network
         rules = self._problem.rules
-        balance = _component_balance(self._problem)
+        balance = balance_of(self._problem)
         is_offer = rules.are_offers(self._problem.steps.price_micro_per_mwh)
         is_offer = np.pad(is_offer, (network.bus_count, len(network.link_ids)), constant_values=True)
         rows: list[tuple[Limits | None, int]] = [(None, line) for line in self._limited.tolist()]
@@ -386,6 +410,7 @@ class _AngleProgram:
             outages=outages,
             losses=losses,
             others=others,
+            leftover_w=self._leftover_w,
         )
 
 
@@ -406,7 +431,7 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
         return solve_central(problem)
     transfer = PowerTransferFactors(network)
     step_count, link_count = steps.count, len(network.link_ids)
-    balance = _component_balance(problem)
+    balance = balance_of(problem)
     nothing = np.zeros(balance.components, dtype=np.int64)
     gates = np.zeros(0, dtype=np.int64)
     rows = np.zeros((0, network.bus_count))
@@ -460,6 +485,7 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
                 objective_micro_per_h=cost / MICRO + steps.offset_micro_per_h,
                 seconds=time.perf_counter() - started,
                 rounds=number,
+                leftover_w=optimum.leftover_w,
             )
         gates = np.concatenate([gates, violated])
         likely = np.concatenate([optimum.shadow_price != 0, np.zeros(len(violated), dtype=np.bool_)])
@@ -472,18 +498,6 @@ def _check_balanced(problem: Problem, optimum: Optimum) -> None:
         network = problem.network
         first = network.bus_ids[int(np.flatnonzero(network.components == component)[0])]
         raise InfeasibleError(f"the AC component of bus {first} cannot balance; check its links' minimum flows")
-
-
-def _component_balance(problem: Problem) -> ComponentBalance:
-    network, site = problem.network, problem.steps.bus
-    component, components = network.components, int(network.components.max()) + 1
-    return ComponentBalance.of(
-        components,
-        component_at_sites(component, components, network)[site],
-        component[network.link_from],
-        component[network.link_to],
-        converted_steps(network, site, component),
-    )
 
 
 def _flows(problem: Problem, transfer: PowerTransferFactors, accepted: FloatArray, link: FloatArray) -> FloatArray:
@@ -507,6 +521,7 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     drawn_w = np.where(group == components, np.rint(solution.accepted_w).astype(np.int64), 0)
     loss_w = 0 if solution.losses is None else solution.losses.bus_w
     target = sums_by(component, loss_w - problem.injection_w(drawn_w, link_w), components)
+    target += np.rint(solution.leftover_w).astype(np.int64)
     slack = rounding_w(components, converted_steps(network, steps.bus, component))
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
     transfer = PowerTransferFactors(network)

@@ -4,7 +4,7 @@
 
 1. range       each offer step's accepted power is between 0 and the step's width, and each link is within its limits;
 2. balance     accepted injections sum to zero exactly in each AC component, except for a few watts caused by
-               rounding at converters (`sites.rounding_w`);
+               rounding at converters (`sites.rounding_w`) and at links with a minimum flow (`leftovers`);
 3. bus         at every bus the injection equals the outgoing flows within `tolerance_w`, and angles are within
                ANGLE_BOX_RAD;
 4. limit       every flow is within its limit, allowing for `tolerance_w` and for any violation that the clearing
@@ -46,6 +46,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem, first_limits
+from coordinator.market.component_balance import balance_of, column_bounds_w
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import (
     ANGLE_BITS,
@@ -57,10 +58,11 @@ from coordinator.market.fixed_point import (
     multiply,
     widened,
 )
+from coordinator.market.leftovers import LEFTOVER_BITS, most_leftover_w
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, Objective, StepKind
-from coordinator.market.sites import converted_steps, price_at_sites, rounding_w
+from coordinator.market.sites import price_at_sites
 from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
 
@@ -275,7 +277,8 @@ def _check_balance(problem: Problem, clearing: Clearing) -> None:
         )
     net = np.zeros(int(network.components.max()) + 1, dtype=np.int64)
     np.add.at(net, network.components, clearing.injection_w(problem))
-    allowed_w = rounding_w(len(net), converted_steps(network, problem.steps.bus, network.components))
+    balance = balance_of(problem)
+    allowed_w = balance.rounding_w + most_leftover_w(problem.rules, balance, *column_bounds_w(problem))
     for component in np.flatnonzero(np.abs(net) > allowed_w):
         first = network.bus_ids[int(np.flatnonzero(network.components == component)[0])]
         raise CertificateError(
@@ -314,8 +317,14 @@ def _bus_residual(
         magnitude.low >> (ANGLE_BITS - _RESIDUAL_BITS)
     )
     scaled += magnitude.low > 0
-    worst = int(scaled.argmax()) if size else 0
-    if size and scaled[worst] > problem.rules.tolerance_w << _RESIDUAL_BITS:
+    excess = scaled - (problem.rules.tolerance_w << _RESIDUAL_BITS)
+    if problem.rules.allows_leftovers and (excess > 0).any():
+        # The leftover of a link of several GW can exceed the tolerance. It stays at the link's end, which has no lines.
+        by_links_w = injection_w - problem.injection_w(clearing.accepted_w, np.zeros_like(clearing.link_w))
+        by_links_w[np.concatenate([network.from_bus, network.to_bus, ties.bus])] = 0
+        excess -= np.abs(by_links_w) >> LEFTOVER_BITS << _RESIDUAL_BITS
+    worst = int(excess.argmax()) if size else 0
+    if size and excess[worst] > 0:
         miss = residual.at(worst) / (1 << ANGLE_BITS)
         raise CertificateError(
             "bus", f"bus {network.bus_ids[worst]}", f"injection minus outgoing flow is {miss:.1f} W, not 0"

@@ -13,8 +13,9 @@ from functools import cached_property
 import numpy as np
 import scipy.sparse as sp
 
+from coordinator.market.clearing import Problem
 from coordinator.market.fixed_point import scaled
-from coordinator.market.sites import NO_CONVERTED_STEPS, ConvertedSteps, rounding_w
+from coordinator.market.sites import NO_CONVERTED_STEPS, ConvertedSteps, component_at_sites, converted_steps, rounding_w
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.units import RATIO_BITS
 
@@ -124,3 +125,23 @@ class ComponentBalance:
         rows = np.concatenate([self.row, own, own])
         columns = np.concatenate([self.column, self.columns + own, self.columns + self.components + own])
         return sp.csc_matrix((values, (rows, columns)), shape=(self.components, self.columns + 2 * self.components))
+
+
+def balance_of(problem: Problem) -> ComponentBalance:
+    """Return the balance rows of a whole network."""
+    network, site = problem.network, problem.steps.bus
+    component, components = network.components, int(network.components.max()) + 1
+    return ComponentBalance.of(
+        components,
+        component_at_sites(component, components, network)[site],
+        component[network.link_from],
+        component[network.link_to],
+        converted_steps(network, site, component),
+    )
+
+
+def column_bounds_w(problem: Problem) -> tuple[IntArray, IntArray]:
+    """Return the lower and the upper bound of each column of `balance_of`."""
+    width_w = problem.steps.width_w
+    network = problem.network
+    return np.append(np.zeros_like(width_w), network.link_min_w), np.append(width_w, network.link_max_w)

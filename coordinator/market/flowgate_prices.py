@@ -9,8 +9,17 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.market.earlier_prices import displaced_optimum
-from coordinator.market.flowgate_program import BUS_ROW, LOSS_ROW, FlowgateProgram, LazyProgram, Optimum, denoised
+from coordinator.market.flowgate_program import (
+    BUS_ROW,
+    LOSS_ROW,
+    FlowgateProgram,
+    LazyProgram,
+    LazySolution,
+    Optimum,
+    denoised,
+)
 from coordinator.market.last_mw import FAR, Moves, Room, SolvedMarket, Supply, Unpublished, choose_prices, is_penalty
+from coordinator.market.leftovers import least_leftover_w
 from coordinator.market.row_costs import CurvedProgram
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -39,14 +48,14 @@ def solve_flowgates(
 
     `finished` may share and round the solver's quantities before they are priced.
     """
-    toll = np.zeros(len(program.gate_base_w))
-    model: LazyProgram
-    if program.costs.gate.size:
-        model = CurvedProgram(program, likely)
-        solved, toll[program.costs.gate] = model.solve_with_costs()
-    else:
-        model = LazyProgram(program, likely, first)
-        solved = model.solve_or_relax(np.zeros(len(program.row_names)))
+    model, solved, toll = _solved(program, likely, first)
+    leftover_w = np.zeros(program.component_count)
+    if model.unable_to_balance(solved.imbalance_w).any():
+        bounds_w = program.lower_w, program.upper_w
+        leftover_w = least_leftover_w(program.last_mw_rules, program.balance, program.base_w, *bounds_w)
+    if leftover_w.any():
+        program = replace(program, base_w=program.base_w - leftover_w)
+        model, solved, toll = _solved(program, likely, first)
     if not (program.last_mw_rules and program.last_mw_rules.has_grain):
         return displaced_optimum(program, model, solved, seed)
     ceiling = program.line_violation_micro_per_mwh
@@ -58,6 +67,7 @@ def solve_flowgates(
         imbalance_w=solved.imbalance_w,
         violation_w=solved.violation_w,
         balance_sign=np.zeros(program.component_count, dtype=np.int64),
+        leftover_w=leftover_w,
     )
     dispatch = finished(plain) if finished else dispatched(program, plain.quantity_w, plain.imbalance_w)
     moves = []
@@ -78,6 +88,19 @@ def solve_flowgates(
         violation_w=plain.violation_w * is_penalty(solved.shadow_price, ceiling),
         moves=tuple(moves),
     )
+
+
+def _solved(
+    program: FlowgateProgram, likely: BoolArray | None, first: IntArray | None
+) -> tuple[LazyProgram, LazySolution, FloatArray]:
+    """Return the solver with its solution, and the shadow prices of the rows with a cost."""
+    toll = np.zeros(len(program.gate_base_w))
+    if program.costs.gate.size:
+        curved = CurvedProgram(program, likely)
+        solved, toll[program.costs.gate] = curved.solve_with_costs()
+        return curved, solved, toll
+    model = LazyProgram(program, likely, first)
+    return model, model.solve_or_relax(np.zeros(len(program.row_names))), toll
 
 
 def dispatched(

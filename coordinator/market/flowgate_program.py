@@ -186,6 +186,8 @@ class Optimum:
     violation_w: FloatArray
     balance_sign: IntArray
     moves: tuple[FloatArray, ...] = ()
+    leftover_w: FloatArray | float = 0.0
+    """The surplus that each component keeps without a price (see `leftovers`)."""
 
 
 @dataclass(frozen=True)

@@ -64,6 +64,7 @@ class MarketRules:
     `ignores_rounding` is False without `Rule.GRAIN`. A watt that comes from rounding may then set a price.
     `has_anchors` is False without `Rule.ANCHORS`. Stores then set their prices with steps of a few watts.
     `has_curved_losses` is False without `Rule.CURVED_LOSSES`. Passes then average their slopes, and miss the optimum.
+    `allows_leftovers` is False without `Rule.LEFTOVERS`. A link's minimum flow may then be refused for a few watts.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -81,6 +82,7 @@ class MarketRules:
     ignores_rounding: bool = True
     has_anchors: bool = True
     has_curved_losses: bool = True
+    allows_leftovers: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh

@@ -9,10 +9,13 @@ import numpy as np
 import scipy.sparse as sp
 from scipy.sparse.csgraph import connected_components
 
+from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.direct.program import Optimum, Rows, StepProgram
+from coordinator.market.errors import InfeasibleError
 from coordinator.market.last_mw import NO_ANCHORS
+from coordinator.market.leftovers import least_leftover_w
 from coordinator.market.offers import MICRO, MarketRules
-from coordinator.market.sites import values_at_sites
+from coordinator.market.sites import component_at_sites, converted_steps, values_at_sites
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.flow_based import Domain, FlowRules, first_of
 from topology.arrays import FloatArray, IntArray
@@ -164,6 +167,9 @@ class ZonalMarket:
         balances = Rows(values_at_sites(network, in_zone), in_zone[:, end] - in_zone[:, start], zero, zero)
         penalty = rules.line_violation_micro_per_mwh / MICRO
         self._pricing, self._dispatching = (StepProgram(balances, low_w, high_w, penalty) for _ in range(2))
+        self._network = network
+        self._link_zones = self._zone[start], self._zone[end]
+        self._link_bounds_w = low_w, high_w
         is_own = np.array([bus not in (link_ends or {}) for bus in network.bus_ids])
         is_own[network.real_bus_count :] = False
         self._names = tuple(one for one in dict.fromkeys(name) if one is not None)
@@ -184,7 +190,11 @@ class ZonalMarket:
         columns = Columns.of(book, self._rules)
         site, width_w, price = self._site[columns.owner], columns.width_w, columns.price_per_mwh
         fixed_w = np.asarray(np.bincount(self._site, columns.lowest_w, self._sites), dtype=np.float64)
-        optimum = self._solve(self._pricing, site, width_w, price, fixed_w, book.anchors)
+        try:
+            optimum = self._solve(self._pricing, site, width_w, price, fixed_w, book.anchors)
+        except InfeasibleError:
+            fixed_w = self._without_leftovers_w(site, width_w, fixed_w)
+            optimum = self._solve(self._pricing, site, width_w, price, fixed_w, book.anchors)
         prices = self._pricing.with_chosen_prices(optimum, self._rules).duals[self._zone]
         kept_w = np.minimum(accepted_columns_w(book, final_w), width_w)
         preferred = np.concatenate([price - _PREFERENCE_PER_MWH, price + _PREFERENCE_PER_MWH])
@@ -199,6 +209,19 @@ class ZonalMarket:
                 self._margins_w / W_PER_MW
             )
         return ZonalResult(self._names, self._means @ prices, self._exports @ sold_w / W_PER_MW, margins_mw)
+
+    def _without_leftovers_w(self, site: IntArray, width_w: FloatArray, fixed_w: FloatArray) -> FloatArray:
+        """Return the fixed injection of each site, less the leftover of each zone at its first bus."""
+        zones = len(self._zero)
+        zone_of_step = component_at_sites(self._zone, zones, self._network)[site]
+        converted = converted_steps(self._network, site, self._zone)
+        balance = ComponentBalance.of(zones, zone_of_step, *self._link_zones, converted)
+        base_w = self._pricing.rows.at_site[:zones] @ fixed_w
+        low_w, high_w = self._link_bounds_w
+        bounds_w = np.append(np.zeros_like(width_w), low_w), np.append(width_w, high_w)
+        leftover_w = least_leftover_w(self._rules, balance, base_w, *bounds_w)
+        first_bus = np.unique(self._zone, return_index=True)[1]
+        return fixed_w - np.bincount(first_bus, leftover_w, self._sites)
 
     def _solve(
         self,

@@ -64,6 +64,7 @@ _MARKET_RULES = {
     Rule.GRAIN: b"grain",
     Rule.ANCHORS: b"anchors",
     Rule.CURVED_LOSSES: b"curved_losses",
+    Rule.LEFTOVERS: b"leftovers",
 }
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -234,6 +235,7 @@ class HubIntervals:
             ignores_rounding=applies[Rule.GRAIN],
             has_anchors=applies[Rule.ANCHORS],
             has_curved_losses=applies[Rule.CURVED_LOSSES],
+            allows_leftovers=applies[Rule.LEFTOVERS],
         )
 
     @property

@@ -1,9 +1,9 @@
 """Checks a round result announced by another hub node, so that this node can adopt it without solving the round.
 
 The checks use integer arithmetic on the public problem of the round. Quantities must be within their bounds. The
-announced imbalances must follow from the quantities exactly, except for rounding at converters. The announced line
-overloads must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
-quantities must be optimal at these prices, up to the permitted gap.
+announced imbalances must follow from the quantities exactly, except for rounding at converters and `leftovers`. The
+announced line overloads must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and
+the accepted quantities must be optimal at these prices, up to the permitted gap.
 
 The checks also catch a node that invents a shortage or a surplus. For example, a result with a shortage must have an
 extremely high price. Any supply is worth accepting at that price, so unused supply makes the optimality check fail.
@@ -26,6 +26,7 @@ from coordinator.market.coupling.round_problem import DisplacedProblem, RoundPro
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import PRICE_BITS, dot, exact_sum, multiply
+from coordinator.market.leftovers import most_leftover_w
 from coordinator.market.limits import refuse_first
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.row_costs import cost_errors
@@ -59,7 +60,8 @@ def _check_quantities(problem: RoundProblem, announced: Announcement, rules: Mar
         limits = f"{displaced.lower_w[first]} W and {displaced.upper_w[first]} W"
         raise CertificateError("range", element, f"{quantity[first]} W is not between {limits}")
     missed = displaced.base_w + displaced.balance.exact_sums(quantity) - announced.imbalance_w
-    for row in np.flatnonzero(np.abs(missed) > displaced.balance.rounding_w)[:1]:
+    leftover_w = most_leftover_w(rules, displaced.balance, displaced.lower_w, displaced.upper_w)
+    for row in np.flatnonzero(np.abs(missed) > displaced.balance.rounding_w + leftover_w)[:1]:
         reason = f"its imbalance is {announced.imbalance_w[row] + missed[row]} W, not {announced.imbalance_w[row]} W"
         raise CertificateError("balance", displaced.row_names[row], reason)
     _check_violations(displaced, announced, quantity, rules)

@@ -27,7 +27,7 @@ class Announcement:
     """The hub's result of a round, decoded into arrays.
 
     Energy prices are per component. Shadow prices and violations are per flowgate. Quantities are per published offer
-    step and per link. Imbalances are per component, and do not include the few watts caused by rounding at converters.
+    step and per link. Imbalances are per component, and include neither the rounding at converters nor leftovers.
     """
 
     message: pb.IntervalResult
@@ -64,7 +64,7 @@ def _in_whole_watts(public: PublicNetwork, problem: RoundProblem, optimum: Optim
     """Return the rounded steps and links. Raises SolverError if they cannot be rounded."""
     steps, displaced = problem.step_count, problem.displaced
     lower, upper = displaced.lower_w, displaced.upper_w
-    imbalance = np.rint(optimum.imbalance_w).astype(np.int64)
+    imbalance = np.rint(optimum.imbalance_w + optimum.leftover_w).astype(np.int64)
     link_w = np.clip(np.rint(optimum.quantity_w[steps:]).astype(np.int64), lower[steps:], upper[steps:])
     links = link_w, lower[steps:], upper[steps:]
     at_converter = np.append(problem.component, np.zeros_like(link_w)) == public.component_count

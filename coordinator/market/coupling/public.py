@@ -200,6 +200,13 @@ class PublicNetwork:
         """Number of AC components."""
         return self.impedance.component_count
 
+    def link_components(self) -> tuple[IntArray, IntArray]:
+        """Return the component at the start of each link, and that at its end."""
+        link_from, link_to = np.zeros((2, len(self.interconnection.link_ids)), dtype=np.int64)
+        for end in self.link_ends:
+            (link_to if end.sign > 0 else link_from)[end.link] = end.component
+        return link_from, link_to
+
     def links_into(self, regions: Collection[int]) -> BoolArray:
         """Return True for controllable links that end in one of these regions."""
         ends = np.zeros(len(self.interconnection.link_ids), dtype=np.bool_)

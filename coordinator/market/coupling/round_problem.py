@@ -255,10 +255,7 @@ class PublishedMarket:
 
     def _balance(self, component: IntArray) -> ComponentBalance:
         public = self.public
-        link_from, link_to = np.zeros((2, len(public.interconnection.link_ids)), dtype=np.int64)
-        for end in public.link_ends:
-            (link_to if end.sign > 0 else link_from)[end.link] = end.component
-        return ComponentBalance.of(public.component_count, component, link_from, link_to, self._converted())
+        return ComponentBalance.of(public.component_count, component, *public.link_components(), self._converted())
 
     def _converted(self) -> ConvertedSteps:
         """Return the conversion ratios of all published offer steps at converters.

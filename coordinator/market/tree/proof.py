@@ -15,10 +15,12 @@ import numpy as np
 
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.market.certificate import gap_micro_per_h
+from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.wire import HUB, expect, integers, parse
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import dot, exact_sum
+from coordinator.market.leftovers import most_leftover_w
 from coordinator.market.offers import MarketRules, Objective
 from coordinator.market.tree.layout import GroupNetwork
 from coordinator.market.tree.messages import Certified, Result, digest
@@ -140,7 +142,9 @@ def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules
         top.public.interconnection,
         top.public.link_ends,
     )
-    for component in np.flatnonzero(whole.export_w):
+    of_links = ComponentBalance.of(len(whole.export_w), integers(()), *top.public.link_components())
+    leftover_w = most_leftover_w(rules, of_links, lines.link_min_w, lines.link_max_w)
+    for component in np.flatnonzero(np.abs(whole.export_w) > leftover_w):
         element, surplus_w = (
             f"component of bus {lines.boundary_ids[top.boundary[component]]}",
             whole.export_w[component],

@@ -98,9 +98,8 @@ class TopGroup(GroupHub):
         imbalance_w, zero = np.rint(optimum.imbalance_w).astype(np.int64), np.zeros_like(pool.base_w)
         link_w = np.rint(optimum.quantity_w[steps + buses :]).astype(np.int64)
         links = np.clip(link_w, lines.link_min_w, lines.link_max_w), lines.link_min_w, lines.link_max_w
-        accepted_w, link_w = rounded_with_links(
-            public, quantity_w, pool.width_w, pool.component, links, imbalance_w - pool.base_w, zero
-        )
+        total_w = imbalance_w + np.rint(optimum.leftover_w).astype(np.int64) - pool.base_w
+        accepted_w, link_w = rounded_with_links(public, quantity_w, pool.width_w, pool.component, links, total_w, zero)
         result = Result(
             angle=zero,
             price=to_fixed_price(optimum.energy_price),
@@ -170,8 +169,8 @@ class TopGroup(GroupHub):
         network, pool, free, gates = self.network, self._pooled, self._free, self.gates
         lines, ends, components = network.public.interconnection, network.public.link_ends, len(pool.base_w)
         link, sign, links = integers(end.link for end in ends), integers(end.sign for end in ends), len(lines.link_ids)
-        link_ends, sites = np.zeros((2, links), dtype=np.int64), pool.factors.shape[1]
-        link_ends[(sign + 1) // 2, link] = [end.component for end in ends]
+        link_ends = network.public.link_components()
+        sites = pool.factors.shape[1]
         by_link = pool.factors @ sp.csc_matrix((sign, (pool.link_site, link)), (sites, links))
         by_angle = sp.vstack([-network.laplacian, self._angle_rows], format="csc")[:, free] / POWER_UNIT_W
         distinct = sp.csc_matrix(sp.hstack([pool.factors, by_angle, by_link], format="csc"))[self._rows]

@@ -231,7 +231,7 @@ def test_a_quorum_schedules_a_version_that_older_software_refuses() -> None:
     block, _ = chain.machine.build(chain.state, [], chain.state.header.time_ms + 1)
     assert block.header.version == NEWEST_VERSION + 1
     with pytest.raises(
-        InvalidBlock, match="protocol version 9, but this release knows only 1, 2, 3, 4, 5, 6, 7, 8"
+        InvalidBlock, match="protocol version 10, but this release knows only 1, 2, 3, 4, 5, 6, 7, 8, 9"
     ) as caught:
         chain.machine.apply(chain.state, block)
     assert caught.value.field == "version"

@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+import numpy as np
 import pytest
 from hypothesis import given, settings
 
+from coordinator.market import central, flowgate_prices
+from coordinator.market.certificate import verify
 from coordinator.market.coupling.hub import Decision, Hub
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.errors import CertificateError, FixedPointRangeError, ProtocolError, SolverError
+from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.market.test_protocol import market, two_islands
 from tests.support.coupling import MW, STANDARD_WINDOW, MessageByMessage, couple, generator, interval, small_market
@@ -280,3 +284,21 @@ def test_votes_before_a_boundary_state_are_rejected() -> None:
     stage.hub.adopt(stage.all("Submission", stage.last), stage.sent["CouplingResult", -1, stage.last])
     with pytest.raises(ProtocolError, match="boundary state"):
         stage.hub.tally(stage.all("Vote", stage.last))
+
+
+@pytest.mark.parametrize(("surplus_w", "allows_leftovers"), [(3, False), (49, True)])
+def test_a_leftover_is_refused_without_its_rule_or_beyond_its_size(
+    surplus_w: int, allows_leftovers: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rules = MarketRules(allows_leftovers=allows_leftovers)
+    offers = [generator("coal", 0, (200 * MW, 20))]
+    fixed = small_market([], "ab", offers, {1: 100 * MW - surplus_w}, links=[(0, 1, 100, 100)], rules=rules)
+    monkeypatch.setattr(flowgate_prices, "least_leftover_w", lambda *_: np.array([0.0, surplus_w]))
+    session = CouplingSession(fixed.cut(), rules)
+    session.hub = HubPair(session)
+    with pytest.raises(CertificateError, match=f"its imbalance is {surplus_w} W, not 0 W"):
+        couple(session, fixed)
+    problem = fixed.problem()
+    monkeypatch.setattr(central, "least_leftover_w", lambda *_: np.array([0.0, surplus_w]))
+    with pytest.raises(CertificateError, match=f"injections sum to {surplus_w} W, not 0"):
+        verify(problem, central.rounded_clearing(problem, central.solve_central(problem)))

@@ -54,6 +54,8 @@ _FLOOR_EUR_PER_H = RULES.gap_floor_micro_per_h / MICRO
 """The market allows this gap at any objective. Bids may cancel the costs, but not the rounding to whole watts."""
 _PRICE_EUR_PER_MWH = 1e-6
 _TOLERANCE_W = float(RULES.tolerance_w)
+_LEFTOVER_SHARE = 2.0**-22
+"""The share of a link's minimum flow that its rounded efficiency may leave over."""
 _LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
 
 
@@ -306,8 +308,15 @@ class MarketChecks:
     def _balance(self, part: Part, outcome: IntervalOutcome) -> None:
         sums = np.zeros(int(part.network.components.max()) + 1, dtype=np.int64)
         np.add.at(sums, part.network.components, part.injection_w)
+        network = part.network
+        least_flow_w = np.maximum(0, np.maximum(network.link_min_w, -network.link_max_w))
+        starts = network.components[network.link_from]
+        ends = network.components[network.link_to]
+        forced_w = np.bincount(np.append(starts, ends), np.tile(least_flow_w * (starts != ends), 2), len(sums))
         for component, missing in enumerate(sums.tolist()):
-            self.balance.add_deviation(abs(missing), outcome.interval, "", f"{part.name}, component {component}")
+            allowed_w = _TOLERANCE_W + _LEFTOVER_SHARE * forced_w[component]
+            element = f"{part.name}, component {component}"
+            self.balance.add_deviation(abs(missing), outcome.interval, "", element, allowed_w)
 
     def _limits(self, part: Part, outcome: IntervalOutcome) -> None:
         """Check that every flow is within its limit, and that only full lines have a shadow price.
