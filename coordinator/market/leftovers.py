@@ -47,8 +47,8 @@ def least_leftover_w(
         matrix=balance.matrix_with_slacks(),
         row_lower=-base_w / W_PER_MW,
         row_upper=-base_w / W_PER_MW,
-        column_lower=np.append(lower_w, np.zeros_like(most_w)) / W_PER_MW,
-        column_upper=np.append(upper_w, most_w) / W_PER_MW,
+        column_lower=np.append(lower_w, np.zeros_like(most_w)).astype(np.float64) / W_PER_MW,
+        column_upper=np.append(upper_w, most_w).astype(np.float64) / W_PER_MW,
     )
     try:
         added_mw, absorbed_mw = program.solve().columns[balance.columns :].reshape(2, -1)
