@@ -60,8 +60,11 @@ def quadratic_optimum(
     limits = np.concatenate([upper, upper, -lower])[is_kept]
     solution = clarabel.DefaultSolver(hessian * size, arrays.cost, matrix, limits, cones, settings).solve()
     optimum = np.array(solution.x) * size
-    if not np.isfinite(optimum).all():
-        raise SolverError(f"the market with losses has no optimum ({solution.status}); check the data of the lines")
+    # An almost solved program is within 1e-4 of its optimum, which is enough for a guide.
+    has_converged = solution.status in (clarabel.SolverStatus.Solved, clarabel.SolverStatus.AlmostSolved)
+    if not (has_converged and np.isfinite(optimum).all()):
+        problem = f"Clarabel has found no optimum with losses or quadratic costs (status {solution.status})"
+        raise SolverError(f"{problem}; check the resistances of the lines and the costs of the units")
     duals = np.zeros(len(is_kept))
     duals[is_kept] = solution.z
     of_equal, of_upper, of_lower = duals.reshape(3, -1)[:, :rows]

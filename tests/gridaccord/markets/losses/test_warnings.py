@@ -3,8 +3,10 @@
 import warnings
 from itertools import pairwise
 
+import clarabel
 import pytest
 
+from coordinator.market.errors import SolverError
 from tests.gridaccord.markets.support.markets import Market, hourly, market_of
 from tests.gridaccord.markets.support.payers import TWO_REGIONS, unit
 from tests.gridaccord.markets.support.warned_amounts import in_both_ways, lane
@@ -139,3 +141,13 @@ def test_a_feeder_on_a_larger_transmission_grid_gets_the_warning_too(tmp_path, s
         result = Market(tmp_path / "lane").with_keys(losses=True).study().simulate()
     assert result.dispatch.sum(axis=1).item() == pytest.approx(0.075, abs=0.002)
     assert sum("at 1 pu (bar, end)" in str(one.message) for one in caught) == 1
+
+
+@pytest.mark.parametrize("keys", [{}, {"batteries": [{"name": "b", "bus": "s", "power_mw": 5, "energy_mwh": 5}]}])
+def test_a_solver_that_has_not_converged_gives_no_result_and_names_its_status(monkeypatch, keys):
+    """Both offers share the demand, which takes the curvature of losses. With a battery, its plan fails first."""
+    settings = clarabel.DefaultSettings()
+    settings.max_iter = 1
+    monkeypatch.setattr(clarabel, "DefaultSettings", lambda: settings)
+    with pytest.raises(SolverError, match=r"Clarabel has found no optimum .* \(status MaxIterations\)"):
+        with_losses(52.5, 10).with_keys(**keys).study().simulate()
