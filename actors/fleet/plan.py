@@ -261,6 +261,9 @@ class Target(NamedTuple):
 
     `value_micro_per_mwh` is the marginal value of its energy: the water value. `highest_micro_per_mwh` is the highest
     such value before the store next runs empty, and `lowest_micro_per_mwh` the lowest before it is next full.
+
+    With losses or voltages, the market may miss the power by `tolerance_w`. If the store will be marginal as it next
+    runs empty, `until_bound` counts the intervals until then. It is negative if the store runs full instead.
     """
 
     power_w: int
@@ -271,6 +274,13 @@ class Target(NamedTuple):
     value_micro_per_mwh: int
     highest_micro_per_mwh: int
     lowest_micro_per_mwh: int
+    tolerance_w: int = 0
+    until_bound: int = 0
+
+    def __repr__(self) -> str:
+        """Leave out a tolerance of 0, so that the fleets of earlier runs keep their digests."""
+        names = self._fields if self.tolerance_w else self._fields[: self._fields.index("tolerance_w")]
+        return f"Target({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -433,7 +443,7 @@ class FleetPlan:
     has_anchors: bool = False
     """True if stores state their expected prices as anchors. The chains of runs before 0.9.0 take none."""
     has_losses: bool = False
-    """True if stores leave room for the tolerance of the market's losses (see `store_offers`)."""
+    """True if marginal stores offer their slack even if their targets state no tolerance, as in runs of 0.9.0."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)

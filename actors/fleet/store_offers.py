@@ -36,8 +36,8 @@ _SLIVER_MICRO_PER_MWH = 2
 price, and absorb the rounding of the plan, even beyond a limit of the level."""
 _POWER_PER_SLACK = 1000
 _SLACK_MICRO_PER_MWH = 4000
-"""With losses, the market meets a plan only within the tolerance of its losses, which is beyond the grain. So a
-marginal store offers this fraction of its power on both sides of the plan, this near to the planned price."""
+"""A market meets a plan only within the target's tolerance, which is beyond the grain. So a marginal store offers twice
+that tolerance, or this fraction of its power if more, on both sides of the plan and this near to the planned price."""
 _LADDER = (64, 8)
 """The value of energy changes at distances from the planned level that are these fractions of the `daily_energy`."""
 _HOURS_PER_DAY = 24
@@ -121,6 +121,10 @@ def drift_w(discharge_w: int) -> int:
     return discharge_w // MILLION
 
 
+def sign(number: int) -> int:
+    return (number > 0) - (number < 0)
+
+
 def sloped_value(value_micro: int, surplus: int, scale: int) -> int:
     """Return the value at `surplus` above the planned level. It is zero at `scale` above, and double as far below."""
     return value_micro - abs(value_micro) * min(surplus, scale) // scale
@@ -139,8 +143,10 @@ def _bids(
         return power_for(physics, end_level - left, duration_s)
 
     planned_w = int(charging_w(store, number, target.power_w))
+    # A store that runs empty or full just as it fills a limit sets the price only if it could go on.
+    spare = sign(target.until_bound) * target.tolerance_w * duration_s * PER_MILLE * 3 // 2
     # Subtracting half a watt rounds to the nearest one.
-    aimed_w = reaching(target.level - duration_s * PER_MILLE // 2)
+    aimed_w = reaching(target.level + spare - duration_s * PER_MILLE // 2)
     if target.level >= capacity or plans_to_spill(store, number, target):
         aimed_w = max(aimed_w, planned_w)
     expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
@@ -179,7 +185,17 @@ def _bids(
     ladder_w = [reaching(target.level + side * scale // part) for part in _LADDER for side in (-1, 1)]
     sliver_from_w = planned_w
     sliver_to_w = planned_w
-    if is_on_plan and rules.has_anchors:
+    slack_w = max(limits.charge_w, limits.discharge_w) // _POWER_PER_SLACK
+    clear_w = ROUNDING_W if target.tolerance_w else slack_w
+    is_marginal = clear_w < abs(planned_w) and -limits.discharge_w + clear_w < planned_w < limits.charge_w - clear_w
+    way = sign(planned_w if abs(planned_w) > clear_w else spare)
+    break_even = _at_bus(physics, limits.costs, target.value_micro_per_mwh, is_charging=way > 0)
+    is_marginal |= bool(spare) and abs(break_even - expected) < HELD_MICRO_PER_MWH
+    if target.tolerance_w and planned_w > 0 and target.level <= target.lowest_level + UNITS_PER_WH:
+        # A store that charges just what its owner needs buys no more to fill a limit.
+        is_marginal = False
+        planned_w = min(planned_w, aimed_w)
+    if is_on_plan and rules.has_anchors and not (is_marginal and target.tolerance_w):
         # The grain spares a step of a few watts, so beside the plan, such a step would set the price.
         near_w = beyond_w + min(max(limits.charge_w, limits.discharge_w) // _POWER_PER_NEAR, ROUNDING_W)
         at_w = min(max(planned_w, least_w), most_w)
@@ -191,20 +207,28 @@ def _bids(
         # If the store is marginal, the market needs the power of the plan, without the correction of its rounding.
         sliver_from_w = min(planned_w, uncorrected_w) - _SLIVER_W
         sliver_to_w = max(planned_w, uncorrected_w) + _SLIVER_W
-    slack_w = max(limits.charge_w, limits.discharge_w) // _POWER_PER_SLACK
-    is_marginal = slack_w < abs(planned_w) and -limits.discharge_w + slack_w < planned_w < limits.charge_w - slack_w
     margin = _SLIVER_MICRO_PER_MWH
-    if has_losses and is_marginal:
-        sliver_from_w = planned_w - slack_w
-        sliver_to_w = planned_w + slack_w
+    if (target.tolerance_w or has_losses) and is_marginal:
+        # A store that runs empty must not be left with more than it has to allow for.
+        slack_w = max(2 * target.tolerance_w, 0 if target.tolerance_w and aimed_w <= least_w else slack_w)
+        # Beyond idling, the other efficiency gives another price.
+        sliver_from_w = max(planned_w - slack_w, 0) if way > 0 else planned_w - slack_w
+        sliver_to_w = min(planned_w + slack_w, 0) if way < 0 else planned_w + slack_w
         margin = _SLACK_MICRO_PER_MWH
+    # A corner of the offer at the planned power would lie on the limit, and a market could stop there without its row.
+    flat_w = target.tolerance_w // 2 if is_marginal and least_w < aimed_w < most_w else 0
     cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, sliver_from_w, sliver_to_w, *ladder_w}
+    cuts_w |= {aimed_w - flat_w, aimed_w + flat_w}
 
     def bid_for(low_w: int, high_w: int) -> int:
         if high_w <= reserved_w:
             return rules.price_cap_micro_per_mwh
         if sliver_from_w <= low_w and high_w <= sliver_to_w:
-            return expected + (margin if low_w < planned_w else -margin)
+            if aimed_w - flat_w <= low_w and high_w <= aimed_w + flat_w:
+                return expected
+            side = 1 if low_w < (aimed_w if target.tolerance_w else planned_w) else -1
+            # Of two stores that want spare energy or room, the one that needs it first bids more.
+            return expected + side * margin + (margin // target.until_bound if side == sign(spare) else 0)
         if high_w <= min(planned_w, aimed_w):
             return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + max(HELD_MICRO_PER_MWH, margin))
         if low_w >= max(planned_w, aimed_w):

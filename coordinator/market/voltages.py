@@ -242,6 +242,16 @@ class Voltages(Limits):
     def rows(self) -> list[tuple[FeederRows, Row]]:
         return [(one, row) for one in self.feeders for row in one.rows]
 
+    def tolerance_w(self, bus_count: int) -> FloatArray:
+        """Return how far two final passes with these rows may differ in the injection that they allow at each bus."""
+        tolerance_w = np.zeros(bus_count)
+        for placed, row in self.rows:
+            nominal = placed.feeder.rating_of(row.bound) if placed.feeder.kinds[row.bound] == CURRENT else 1
+            slopes = np.where(row.slopes[1:], np.abs(row.slopes[1:]), np.inf)
+            # Each pass may miss a bound by a quarter of the margin that a proof allows.
+            np.maximum.at(tolerance_w, placed.bus, row.scale * nominal / (2 << MARGIN_BITS) / slopes)
+        return tolerance_w
+
     def at(self, operation: Operation) -> Voltages:
         return replace(self, dispatch=FeederDispatch(operation))
 

@@ -24,12 +24,15 @@ from coordinator.commitment.programs.grid_rows import GridRows, Rows
 from coordinator.commitment.programs.periods import Period, PlacedStore, Spreads, StoreLimits
 from coordinator.commitment.programs.store_rows import StoreColumns
 from coordinator.market.central import MAXIMUM_ROUNDS
+from coordinator.market.curved_losses import LOSS_TOLERANCE
 from coordinator.market.last_mw import SolvedMarket, Supply
+from coordinator.market.limits import Operation
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepKind
 from coordinator.market.quadratic_program import exact_optimum
 from coordinator.market.sites import injection_at_buses
-from topology.arrays import BoolArray, FloatArray, IntArray
+from coordinator.market.voltages import Voltages
+from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 from topology.units import W_PER_MW
 
 OUTAGE_DOUBT = 0.5
@@ -43,9 +46,8 @@ _NUDGE_PER_MWH = 1e-3
 _SPARE_W = 0.1
 """Levels may fall this far below their limits. Energy that just suffices then lacks the price of lost load."""
 _OVERDRAWN_W = 6
-_CAUTION = 0.005
-"""Rows for losses and voltages are estimates. With them, stores count as taking this share more and giving it less."""
-_CAUTION_WITH_TRUE_LOSSES = 2e-5
+_MOST_TOLERANCE = 0.01
+"""A store allows for at most this share of its power, so that a house does not hedge the losses of a country."""
 RESERVED_MARGIN = 0.1
 """Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
 _OFFERS_IN_RESERVING = 1e-4
@@ -65,7 +67,8 @@ class Plan(NamedTuple):
     """An optimum. `power_w`, `level_wh`, the LMP and the water value are by period and store.
 
     `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties. The `objective`
-    is the minimized money of all periods, less the value of the last energy.
+    is the minimized money of all periods, less the value of the last energy. A market finds losses and voltages only
+    to a tolerance, so it may miss the power of each store by `tolerance_w`.
     """
 
     power_w: FloatArray
@@ -77,6 +80,7 @@ class Plan(NamedTuple):
     cost: FloatArray
     spilled_wh: FloatArray
     objective: float
+    tolerance_w: IntArray
 
 
 class SoftRows(NamedTuple):
@@ -140,10 +144,8 @@ class LookAhead:
         self._terminal_steps, self._shortfall = self._stores.add_terminal_values(
             terminal, self._energy_weight, cap_per_mwh
         )
-        is_estimated = any(kind.follows_dispatch or kind.withdrawal for kind in self._grid.kinds[0])
-        has_only_true_losses = self._grid.passes and not any(kind.follows_dispatch for kind in self._grid.kinds[0])
-        caution = _CAUTION_WITH_TRUE_LOSSES if has_only_true_losses else _CAUTION
-        self._connect_stores(caution if is_cautious and is_estimated else 0.0)
+        self._most_tolerance_w = is_cautious * _MOST_TOLERANCE * np.maximum(limits.charge_w, limits.discharge_w)
+        self._connect_stores()
         self._soft_rows: list[SoftRows] = []
         self._preferred_w = np.zeros(limits.kept.shape)
         self._unheld: list[int] = []
@@ -209,6 +211,8 @@ class LookAhead:
         Without `prices_last_mw`, the solver chooses among optimal prices.
         """
         solution = self._solve(is_estimate=False)
+        if self._leave_room_for_needs(self._plan_of(solution)):
+            solution = self._solve(is_estimate=False)
         if scarce := self._count_scarce(solution):
             self._lower_limits(_OVERDRAWN_W)
             if self._count_scarce(solution := self._solve(is_estimate=False)) >= scarce:
@@ -216,6 +220,16 @@ class LookAhead:
                 solution = self._solve(is_estimate=False)
         self._solution = replace(solution, duals=self._chosen_duals(solution)) if prices_last_mw else solution
         return self._plan_of(self._solution)
+
+    def _leave_room_for_needs(self, plan: Plan) -> bool:
+        """Add demand beside stores that must charge, so that a narrower limit sheds nothing. Return whether any do."""
+        has_needs = (self._limits.used_wh > 0).any(axis=0) | (self._limits.least_wh > self._initial_wh).any(axis=0)
+        is_charging = has_needs & (plan.power_w < -1)
+        # They share half of their tolerance, and a marginal store takes it up in the market.
+        room_w = is_charging * plan.tolerance_w / 2 / is_charging.sum(axis=1, keepdims=True).clip(1)
+        np.subtract.at(self._fixed_mw.reshape(-1, self._buses).T, self._store_bus, room_w.T / W_PER_MW)
+        self._is_loaded = not room_w.any()
+        return not self._is_loaded
 
     def clearings(self) -> list[PlannedClearing | None]:
         """Return the clearing of each period in the last `plan`, which must have `prices_last_mw`."""
@@ -247,6 +261,10 @@ class LookAhead:
 
     def _injection_w(self, values_w: FloatArray) -> FloatArray:
         return np.asarray(self._feeds @ values_w + self._fixed_mw * W_PER_MW).reshape(-1, self._buses)
+
+    def _loss_w(self, values_w: FloatArray) -> FloatArray:
+        of_zones_w = values_w[self._program.column_count : self._feeds.shape[1]]
+        return np.asarray(self._loss_shares @ of_zones_w).reshape(-1, self._buses)
 
     def _count_scarce(self, solution: Solution) -> int:
         return int(np.count_nonzero(self._is_scarce(self._water_values(solution))))
@@ -305,7 +323,15 @@ class LookAhead:
             (paid + stores.costs(values) + fixed) * self._mean_weight_h,
             values_w[stores.spill],
             float(money.sum()) * self._mean_weight_h,
+            self._tolerance_w(values_w),
         )
+
+    def _tolerance_w(self, values_w: FloatArray) -> IntArray:
+        voltages = (kind for kinds in self._grid.kinds for kind in kinds if isinstance(kind, Voltages))
+        at_bus_w = np.max([np.zeros(self._buses), *(kind.tolerance_w(self._buses) for kind in voltages)], axis=0)
+        at_bus_w += LOSS_TOLERANCE * np.abs(self._loss_w(values_w)).sum(axis=1).max()
+        at_bus_w[at_bus_w > 0] += self._rules.tolerance_w // 2
+        return to_whole(np.minimum(at_bus_w[self._store_bus], self._most_tolerance_w.max(axis=0)))
 
     def initial_values(self, initial_wh: FloatArray) -> FloatArray:
         """Return the value per MWh of the stores' first energy, if they begin at these levels. Raises SolverError."""
@@ -412,12 +438,12 @@ class LookAhead:
                 (period[place] * self._buses + entries.row, columns[place], entries.data * factor[place])
             )
 
-    def _connect_stores(self, caution: float) -> None:
+    def _connect_stores(self) -> None:
         """Let the stores inject, and miss their limits if the grid cannot deliver or take their energy."""
         stores = self._stores
         period = np.arange(len(self._periods))[:, None]
         rows = period * self._buses + self._store_bus
-        self._injections += ((rows, columns, sign - caution) for columns, sign in stores.power_terms)
+        self._injections += ((rows, columns, sign) for columns, sign in stores.power_terms)
         cost, low, high = self._program.variables
         lost_per_mwh = self._rules.value_of_lost_load_micro_per_mwh / MICRO * (self._weight / self._hours).max()
         cost[stores.missing] = 2 * lost_per_mwh / np.minimum(self._limits.charge_efficiency, 1)
@@ -512,12 +538,17 @@ class LookAhead:
         """Add the limits of the grid that a solution exceeds, and return whether there are any."""
         values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
         injection_w = self._injection_w(values_w)
-        loss_w = (self._loss_shares @ values_w[self._program.column_count :]).reshape(-1, self._buses)
+        loss_w = self._loss_w(values_w)
         accepted_w = [values_w[columns] for columns in self._steps]
         added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=refines_losses)
         # New limits change the flows, so they come before the losses.
-        if refines_losses and added == [] and self._grid.refine_losses(injection_w, loss_w, self._lmp(solution)):
-            added = None
+        if refines_losses and added == [] and (passes := self._grid.passes):
+            for number, kinds in enumerate(self._grid.kinds):
+                powers_w = to_whole(accepted_w[number]), to_whole(injection_w[number] + loss_w[number])
+                operation = Operation(self._periods[number].steps, *powers_w)
+                # A feeder has its AC losses, as in the market.
+                passes.losses[number] = passes.losses[number].beside(kind.at(operation) for kind in kinds)
+            added = None if self._grid.refine_losses(injection_w, loss_w, self._lmp(solution)) else []
         if added is None:
             self._load()
         elif added:

@@ -9,7 +9,7 @@ import numpy as np
 
 from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, charging_w, stored_and_spilled
-from actors.fleet.store_offers import ROUNDING_W
+from actors.fleet.store_offers import ROUNDING_W, sign
 from coordinator.commitment.programs.look_ahead import Plan
 from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import FloatArray, IntArray, to_whole
@@ -30,6 +30,7 @@ class Trajectory(NamedTuple):
     spreads_per_mwh: Sequence[Sequence[float]] = ()
     spilled_wh: Sequence[float] = ()
     whole_w: Sequence[int] = ()
+    tolerance_w: int = 0
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -37,7 +38,9 @@ class Trajectory(NamedTuple):
             table[:, column].tolist() for table in (plan.power_w, plan.price_per_mwh, reserved_wh)
         )
         spilled_wh = plan.spilled_wh[:, column].tolist()
-        return Trajectory(power_w, price, reserved, float(plan.value_per_mwh[-1, column]), spilled_wh=spilled_wh)
+        value = float(plan.value_per_mwh[-1, column])
+        tolerance_w = plan.tolerance_w.item(column)
+        return Trajectory(power_w, price, reserved, value, spilled_wh=spilled_wh, tolerance_w=tolerance_w)
 
 
 def in_whole_watts(power_w: FloatArray, rules: MarketRules) -> IntArray:
@@ -70,6 +73,7 @@ def targets_of(
             spilled += early
         ends.append((level, spilled))
     targets: list[Target] = []
+    until_bound = 0
     value = highest = least = trajectory.last_value_per_mwh * MICRO
     for place, (level, spilled) in reversed(list(enumerate(ends))):
         number = first + place
@@ -78,7 +82,8 @@ def targets_of(
         price = round(trajectory.price_per_mwh[place] * MICRO)
         spreads = trajectory.spreads_per_mwh[place] if trajectory.spreads_per_mwh else (0, 0)
         buying, selling = (price + round(spread * MICRO) for spread in spreads)
-        costs = store.limits_in(number).costs
+        limits = store.limits_in(number)
+        costs = limits.costs
         # At a kink of the cost, any value between those of its two sides explains the power.
         sides = {costs.marginal_at(power_w - ROUNDING_W), costs.marginal_at(power_w + ROUNDING_W)}
         values = [
@@ -88,17 +93,22 @@ def targets_of(
         value = min(max(value, min(values)), max(values))
         if spilled > rounding:
             value = -costs.spill
-        is_empty = level <= store.limits_in(number).least_wh * UNITS_PER_WH + rounding
+        is_empty = level <= limits.least_wh * UNITS_PER_WH + rounding
         highest = value if is_empty else max(highest, value)
         if is_empty and not targets:
             # The plan needs no more than it has, and knows no use for a surplus.
             least = 0
-        least = value if level >= physics.capacity_wh * UNITS_PER_WH - rounding else min(least, value)
+        is_full = level >= physics.capacity_wh * UNITS_PER_WH - rounding
+        least = value if is_full else min(least, value)
         reserved = min(round(trajectory.reserved_wh[place]) * UNITS_PER_WH, level)
         offered_w = trajectory.whole_w[place] if trajectory.whole_w else power_w
-        targets.append(
-            Target(offered_w, price, level, reserved, lowest[place], round(value), round(highest), round(least))
-        )
+        side = (level <= lowest[place] + rounding) - is_full
+        target = Target(offered_w, price, level, reserved, lowest[place], round(value), round(highest), round(least))
+        targets.append(target._replace(tolerance_w=trajectory.tolerance_w, until_bound=0 if side else until_bound))
+        is_marginal = power_w and -limits.discharge_w < charging_w(store, number, power_w) < limits.charge_w
+        until_bound += sign(until_bound)
+        if side:
+            until_bound = side if is_marginal and trajectory.tolerance_w else 0
         kept = physics.kept_ppm / MILLION
         before = store.limits_in(number - 1).costs
         holding = (before.holding + before.shadow) * duration_s / SECONDS_PER_HOUR

@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from tests.gridaccord.markets.support.store_markets import lost_profits, store_market
+from tests.gridaccord.markets.support.store_markets import lane_market, lost_profits, store_market
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 SEEDS = range(300)
@@ -99,6 +99,34 @@ def test_the_laws_hold_with_losses(seed, tmp_path):
 @pytest.mark.parametrize("seed", [4, 17])
 def test_the_laws_hold_with_losses_on_chains(seed, tmp_path):
     check_laws_with_losses(seed, "chains", tmp_path)
+
+
+LANES_WITH_REGRET = {12, 20, 43}
+"""Two stores share a limit here, or a price misses the plan by more than their slack (see `limits.md`)."""
+
+
+def check_lane(seed, way, folder, **keys):
+    """A market may miss a voltage limit by 0.1 % of its flow. A store regrets that share of a spread of 180."""
+    market = lane_market(seed).with_keys(voltage=True, **keys)
+    check_equilibrium(market, stages(market, way, folder), 0.18)
+
+
+@pytest.mark.sample(3, keep=[0, 3, 4, 8, 19])
+@pytest.mark.parametrize("seed", [seed for seed in SEEDS[:100] if seed not in LANES_WITH_REGRET])
+def test_nobody_regrets_the_prices_with_voltage(seed, tmp_path):
+    check_lane(seed, "central", tmp_path)
+    check_lane(seed, "hub", tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("seed", "keys"),
+    [
+        pytest.param(11, {"losses": True}, id="a feeder has its AC losses"),
+        pytest.param(18, {"bid_in_parent": ["village"]}, id="a corner of an offer lies beside the limit"),
+    ],
+)
+def test_nobody_regrets_the_prices_with_voltage_and_another_key(seed, keys, tmp_path):
+    check_lane(seed, "central", tmp_path, **keys)
 
 
 @pytest.mark.heavy(keep=["16"])

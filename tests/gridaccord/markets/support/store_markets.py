@@ -72,12 +72,61 @@ def store_market(seed, *, for_tree=False):
     return market.with_keys(security="n-1") if is_secure else market
 
 
+def lane_market(seed):
+    """Return a lane behind a grid with changing prices. Its stores fill a cable or a voltage limit in both directions.
+
+    The lane has 100 kW or 10 MW. At that flow, its voltage changes by 5 %, or by 1 % if its cable is the limit.
+    """
+    random = np.random.default_rng(seed)
+    size_mw = (0.1, 10)[seed % 2]
+    has_weak_cable = seed % 4 < 2
+    hours = 6
+
+    def mw(*values, count=None):
+        return np.round(random.choice(values, count) * size_mw, 6)
+
+    units = {
+        "plant": ("grid", "gas", 0, 100 * size_mw, 0, 50),
+        "roof": ("end", "solar", 0, 2 * size_mw, 0, 0),
+        "engine": ("end", "oil", 0, 2 * size_mw, 0, 300),
+    }
+    series = {
+        "marginal_cost:plant": random.permutation([20, 30, 50, 80, 120, 200]),
+        "available:roof": mw(0, 0, 0, 0.5, 1.5, count=hours),
+        "demand:grid": 10 * size_mw,
+        "demand:end": mw(0, 0, 0.2, 0.6, 1.4, count=hours),
+    }
+    impedance_pu = (0.005 if has_weak_cable else 0.025) / size_mw
+    lines = {
+        "cable": ("grid", "middle", impedance_pu, size_mw * (1 if has_weak_cable else 10)),
+        "spur": ("middle", "end", impedance_pu, 10 * size_mw),
+    }
+    stores = {}
+    for number in range(random.choice([1, 1, 2])):
+        max_mwh = mw(1.5, 2.5, 4)
+        power_mw = mw(0.8, 1.5, 2)
+        efficiencies = random.choice([0.9, 1], 2)
+        bus = random.choice(["middle", "end", "end"]).item()
+        stores[f"s{number}"] = (bus, max_mwh, max_mwh * random.choice([0, 0.5, 1]), power_mw, power_mw, *efficiencies)
+    areas = {"grid": "north", "middle": "village", "end": "village"}
+    market = market_of(areas, units, series, lines)
+    tables = {
+        "system": pd.DataFrame({"key": ["base_mva"], "value": [1]}),
+        "branches": market.tables["branches"].assign(resistance_pu=impedance_pu),
+        "stores": rows(STORE_COLUMNS, **stores),
+        "ac/buses": pd.DataFrame({"demand_mvar": 0, "min_voltage_pu": 0.95, "max_voltage_pu": 1.05}, list(areas)),
+        "ac/units": pd.DataFrame({"voltage_pu": 1}, ["plant"]),
+    }
+    return market.with_tables(**tables).with_keys(devices={"flexible_share": 0})
+
+
 def lost_profits(market, prices, dispatch):
     """Return how much more each resource could have earned at these prices. Both frames have a row for each hour."""
     tables = market.tables
     lost = {}
     for name, unit in tables["units"].iterrows():
-        margin = prices[unit.bus].to_numpy() - tables["cost_polynomials"].c1[name]
+        cost = np.asarray(tables["series"].get(f"marginal_cost:{name}", tables["cost_polynomials"].c1[name]))
+        margin = prices[unit.bus].to_numpy() - cost
         available_mw = np.asarray(tables["series"].get(f"available:{name}", unit.max_mw))
         lost[name] = (margin.clip(0) * available_mw - margin * dispatch[name].to_numpy()).sum()
     for name, converter in tables.get("converters", pd.DataFrame()).iterrows():

@@ -1,0 +1,81 @@
+"""A battery that fills a limit sets the price, although a market finds losses and voltages only to a tolerance."""
+
+import pandas as pd
+import pytest
+
+from actors.fleet.plan import Target
+from tests.gridaccord.markets.support.markets import market_of, rows
+from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS
+from tests.support.diagnostics import codes_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+CENT = 0.01
+KEYS = {
+    "voltage": {"voltage": True},
+    "losses": {"losses": True},
+    "both": {"voltage": True, "losses": True},
+    "bidding": {"voltage": True, "bid_in_parent": ["village"]},
+}
+
+
+def lane(grid_prices, initial_mwh, demand_mw=0, *, impedance_pu=0.001, rating_mw=0.1):
+    """Return a battery of 150 kW and 150 kWh behind a cable. An engine beside it costs 300."""
+    units = {"plant": ("grid", "gas", 0, 20, 0, 100), "engine": ("lane", "oil", 0, 1, 0, 300)}
+    series = {"marginal_cost:plant": grid_prices, "demand:grid": 10, "demand:lane": demand_mw}
+    lines = {"cable": ("grid", "lane", impedance_pu, rating_mw)}
+    market = market_of({"grid": "north", "lane": "village"}, units, series, lines)
+    tables = {
+        "system": pd.DataFrame({"key": ["base_mva"], "value": [1]}),
+        "branches": market.tables["branches"].assign(resistance_pu=impedance_pu),
+        "stores": rows(STORE_COLUMNS, shed=("lane", 0.15, initial_mwh, 0.15, 0.15, 1, 1)),
+        "ac/buses": pd.DataFrame({"min_voltage_pu": 0.95, "max_voltage_pu": 1.05}, ["grid", "lane"]),
+        "ac/units": pd.DataFrame({"voltage_pu": 1}, ["plant"]),
+    }
+    return market.with_tables(**tables).with_keys(devices={"flexible_share": 0})
+
+
+def check_sale(result, keys):
+    """The last kWh leaves the lane at 50 kW and gets 120. With losses, 2 * 0.001 * 0.05 of it does not arrive."""
+    price = 120 * (1 - 2 * 0.001 * 0.05 * ("losses" in keys))
+    assert result.prices["lane"].tolist() == pytest.approx([price] * 2, abs=CENT)
+    assert result.prices["lane"] @ result.dispatch["storage-shed"] == pytest.approx(18, abs=CENT)
+    assert "store-price-in-feeder" not in codes_of(result.diagnostics)
+
+
+@pytest.mark.parametrize("keys", KEYS.values(), ids=KEYS)
+def test_a_battery_that_fills_its_cable_gets_the_price_of_its_last_sale(keys):
+    result = lane([200, 120], 0.15).with_keys(**keys).study().simulate()
+    check_sale(result, keys)
+    assert result.dispatch["storage-shed"].sum() == pytest.approx(0.15, abs=3e-6)
+
+
+def test_a_run_verifies_that_price(tmp_path):
+    check_sale(lane([200, 120], 0.15).with_keys(**KEYS["both"]).run(tmp_path), KEYS["both"])
+
+
+def test_a_bidding_feeder_with_losses_has_that_price_too():
+    """Its curve has few points, which miss the marginal losses of 0.012."""
+    result = lane([200, 120], 0.15).with_keys(**KEYS["bidding"], losses=True).study().simulate()
+    assert result.prices["lane"].tolist() == pytest.approx([119.988] * 2, abs=2 * CENT)
+    assert result.prices["lane"] @ result.dispatch["storage-shed"] == pytest.approx(18, abs=CENT)
+
+
+@pytest.mark.parametrize("limit", [{}, {"impedance_pu": 0.5, "rating_mw": 1}], ids=["cable", "voltage"])
+@pytest.mark.parametrize(
+    ("grid_prices", "initial_mwh", "demand_mw", "price"),
+    [
+        pytest.param([200, 120], 0.15, 0, 120, id="it sells through the limit"),
+        pytest.param([120, 200], 0.15, 0, 120, id="it runs empty at the limit"),
+        pytest.param([20, 50, 200], 0, [0, 0, 0.2], 50, id="it buys through the limit"),
+        pytest.param([50, 20, 200], 0, [0, 0, 0.2], 50, id="it runs full at the limit"),
+        pytest.param([50, 20], 0, [0, 0.12], 50, id="it covers the demand beyond the limit"),
+    ],
+)
+def test_both_hours_have_the_price_of_the_hour_without_a_limit(grid_prices, initial_mwh, demand_mw, price, limit):
+    result = lane(grid_prices, initial_mwh, demand_mw, **limit).with_keys(voltage=True).study().simulate()
+    assert result.prices["lane"].tolist()[:2] == pytest.approx([price] * 2, abs=CENT)
+
+
+def test_a_target_without_a_tolerance_has_the_text_from_which_earlier_runs_took_their_digest():
+    assert repr(Target(1, 2, 3, 4, 5, 6, 7, 8)).endswith("highest_micro_per_mwh=7, lowest_micro_per_mwh=8)")
+    assert repr(Target(1, 2, 3, 4, 5, 6, 7, 8, 9, -1)).endswith("tolerance_w=9, until_bound=-1)")
