@@ -210,7 +210,7 @@ def _bids(
     margin = _SLIVER_MICRO_PER_MWH
     if (target.tolerance_w or has_losses) and is_marginal:
         # A store that runs empty must not be left with more than it has to allow for.
-        slack_w = max(2 * target.tolerance_w, 0 if target.tolerance_w and aimed_w <= least_w else slack_w)
+        slack_w = max(2 * target.tolerance_w, 0 if target.tolerance_w and aimed_w <= least_w + clear_w else slack_w)
         # Beyond idling, the other efficiency gives another price.
         sliver_from_w = max(planned_w - slack_w, 0) if way > 0 else planned_w - slack_w
         sliver_to_w = min(planned_w + slack_w, 0) if way < 0 else planned_w + slack_w
