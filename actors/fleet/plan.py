@@ -105,6 +105,14 @@ class PlannedStrategy:
     prices_minimum: bool = field(default=False, kw_only=True)
 
 
+class PlannedPrice(NamedTuple):
+    """The power and the price that a plan expects of a unit. The market may miss that power by `slack_w`."""
+
+    power_w: int
+    price_micro_per_mwh: int
+    slack_w: int
+
+
 @dataclass(frozen=True, slots=True)
 class Position:
     """What a unit has sold a day ahead for an interval. `price` has the unit of schedules.
@@ -115,7 +123,7 @@ class Position:
 
     A ramp may be exceeded by `tolerance_w` to reach the position, which is rounded. As far as its ramps allow, the
     unit stays in `corridor_w`, from which it can follow its later schedule. If no offer is marginal at the positions,
-    one unit `anchors` the day-ahead price.
+    one unit `anchors` the day-ahead price. A unit at the end of a ramp offers that price as `planned`.
     """
 
     power_w: int
@@ -127,6 +135,7 @@ class Position:
     tolerance_w: int = 0
     corridor_w: tuple[int, int] | None = None
     anchors: bool = False
+    planned: PlannedPrice | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +187,8 @@ class PlannedResource:
     strategy: PlannedStrategy | None = None
     course: Course | None = None
     running: Sequence[Curve] = ()
+    planned_prices: Mapping[int, PlannedPrice] = field(default_factory=dict)
+    """By the number of each interval in which a plan holds the unit for a ramp or for reserve."""
 
     @property
     def meters(self) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from actors.fleet.bidders import bidder_of
+from actors.fleet.bidders import at_plan, bidder_of
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import FleetPlan
 from coordinator.interval.statements.schedules import Curve, Offers
@@ -24,6 +24,7 @@ class Resources:
         """Raises FleetError if a unit's strategy cannot be used."""
         self._plan = plan
         self._bidders = {entry.name: bidder_of(plan, entry) for entry in plan.entries}
+        self._planned_prices = {resource.name: resource.planned_prices for resource in plan.resources}
         self.names = tuple(self._bidders)
         self._operated = 0
 
@@ -45,7 +46,8 @@ class Resources:
 
     def curve(self, name: str) -> Curve:
         """Return the offer of a resource for the next interval."""
-        return self._bidders[name].offer(self._operated)
+        offer = self._bidders[name].offer(self._operated)
+        return at_plan(offer, self._planned_prices.get(name, {}).get(self._operated))
 
     def idle_w(self) -> IntArray:
         """Return the power at which each resource runs if it gets no instruction."""

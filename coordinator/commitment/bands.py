@@ -16,7 +16,8 @@ from coordinator.commitment.storage import last_energies_wh
 
 _LONGEST = 2**32 - 1
 _NEARLY = 0.975
-"""With losses, a plan leaves 2 % of each ramp to the market."""
+"""With fixed losses, a plan leaves 2 % of each ramp to the market."""
+_POWER_PER_SLACK = 5000
 
 
 class Band(NamedTuple):
@@ -68,6 +69,22 @@ def bands(unit: Unit, plan: UnitPlan) -> list[Band]:
     for top, bottom, most_w in ramps:
         highest[top] = min(highest[top], low[bottom] + most_w)
     return [Band(*ends) for ends in zip(low, highest, strict=True)]
+
+
+def slack_w(output: Output) -> int:
+    """Return how far from its planned power a unit is still at the plan. This covers the margins of a plan."""
+    return output.max_w // _POWER_PER_SLACK
+
+
+def held_intervals(unit: Unit, plan: UnitPlan) -> list[int]:
+    """Return the intervals in which a band keeps a unit from passing its planned power, for a ramp or for reserve."""
+    held = []
+    for number, (power_w, band) in enumerate(zip(plan.power_w, bands(unit, plan), strict=True)):
+        if plan.on[number] and (output := unit.output(number)):
+            is_held_up = output.min_w < band.low_w >= power_w - slack_w(output)
+            is_held_down = output.max_w > band.high_w <= power_w + slack_w(output)
+            held += [number] * (is_held_up or is_held_down)
+    return held
 
 
 def tight_intervals(unit: Unit, plan: UnitPlan) -> Iterator[int]:

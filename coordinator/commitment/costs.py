@@ -6,6 +6,7 @@ pay the rest. From protocol version 6 on, those of all regions share the part th
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -121,3 +122,17 @@ def store_costs_micro_per_h(store: Store, power_w: Sequence[int], unused: Unused
         exact += sum(rise * max(amounts[kink_w > 0] - abs(kink_w), 0) for kink_w, rise in store.kinks)
         costs.append(divide_half_even(exact, MILLION))
     return costs
+
+
+def divided_w(outputs: Sequence[Output], sold_w: int) -> list[int]:
+    """Return the power of each offer, if their steps together sell this much. Equal prices share by their widths."""
+    powers_w, levels = [one.min_w for one in outputs], dict[int, Counter[int]]()
+    for place, output in enumerate(outputs):
+        for width_w, price in output.steps:
+            levels.setdefault(price, Counter())[place] += width_w
+    for _, widths_w in sorted(levels.items()):
+        taken_w = min(sold_w, widths_w.total())
+        for place, part_w in zip(widths_w, shares_micro(taken_w, list(widths_w.values())), strict=True):
+            powers_w[place] += part_w
+        sold_w -= taken_w
+    return powers_w

@@ -84,6 +84,9 @@ def binding_part(unit: Unit, plan: UnitPlan, count: int, next_reserve_w: int) ->
         return day
     low_w, high_w = last.min_w, unit.stop_w
     if plan.on[count]:
-        low_w = max(low_w, min(plan.power_w[count] + next_reserve_w - unit.ramp_up_w, day.power_w[-1]))
-        high_w = plan.power_w[count] + unit.ramp_down_w
+        # As within a day, each of the two intervals gets half of the ramp that the plan leaves unused.
+        power_w = day.power_w[-1]
+        rise_w = plan.power_w[count] - power_w
+        low_w = max(low_w, power_w - max(unit.ramp_up_w - next_reserve_w - rise_w, 0) // 2)
+        high_w = power_w + (unit.ramp_down_w + rise_w) // 2
     return day if low_w == last.min_w and high_w >= last.max_w else replace(day, end_w=(low_w, min(high_w, last.max_w)))

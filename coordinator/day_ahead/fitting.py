@@ -79,7 +79,8 @@ def _within_plan(
     """Yield the offers of the units and stores in a plan without prices."""
     region = RegionIntervals(context)
     number = planned.intervals.index(gate)
-    bidding = planned.assets.stores if DayAhead(context.records).rules(planned.day).has(Rule.PLANNED_STORES_BID) else ()
+    rules = DayAhead(context.records).rules(planned.day)
+    bidding = planned.assets.stores if rules.has(Rule.PLANNED_STORES_BID) else ()
     store_limits = {store.name: Band(*power_range_w(store, number)) for store in bidding}
     for name, output in _planned_offers(planned, number):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
@@ -91,6 +92,9 @@ def _within_plan(
         if curve is None and band.low_w > band.high_w:
             continue
         curve = curve or _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
+        if band.low_w == band.high_w and name in given and rules.has(Rule.HELD_ANCHORS):
+            # Ramps can leave a unit a single power. Its anchor then brings their cost into the price.
+            curve = curve.anchored_at(given[name].anchor_micro_per_mwh)
         yield name, OwnOffer(resource.owner, curve)
 
 

@@ -11,14 +11,12 @@ from collections.abc import Callable, Collection, Generator, Iterator, Mapping, 
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
-from coordinator.commitment.pricing.refinement import PlanRefinement, Refinement
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
-from coordinator.commitment.stage import Planned, Say, quiet, region_stage
+from coordinator.commitment.stage import Planned, Protocol, Say, quiet, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.day_grids import ComingGrids, DayGrids
@@ -66,6 +64,7 @@ def talk(
     grids: DayGrids | None = None,
     expect: Callable[[], Sequence[Trade]] | None = None,
     finds_borders: bool = False,
+    has_one_program: bool = False,
     say: Say = quiet,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
@@ -77,9 +76,10 @@ def talk(
     """
     names = known.public.interconnection.region_names
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
+    protocol = Protocol(looking is not None, prices_losses, finds_borders, has_one_program)
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present, looking, prices_losses, grids, expect, finds_borders, say)
+        attempt = _attempt(known, day, ties_out, present, looking, grids, expect, protocol, say)
         try:
             said = next(attempt)
             while True:
@@ -103,10 +103,9 @@ def _attempt(
     ties_out: Sequence[tuple[str, ...]],
     present: Sequence[str],
     looking: Looking | None,
-    prices_losses: bool,
     grids: DayGrids | None,
     expect: Callable[[], Sequence[Trade]] | None,
-    finds_borders: bool,
+    protocol: Protocol,
     say: Say,
 ) -> Generator[bytes, Heard, Outcome]:
     if looking is not None:
@@ -121,15 +120,6 @@ def _attempt(
     # All regions must count the same networks, so feeders that only this one knows to differ are kept apart.
     unshared = [version.known for version in grids.versions] if grids else knowledge
     feeders = [private.grid.network.feeders for private in unshared]
-    stage = partial(
-        _stage,
-        feeders=feeders,
-        present=present,
-        is_plain=looking is None,
-        prices_losses=prices_losses,
-        finds_borders=finds_borders,
-        say=say,
-    )
     candidates: list[RegionDay] = []
     if expect is not None and any(lines):
         heard = yield Expectation.of(day, expect()).encode()
@@ -140,7 +130,7 @@ def _attempt(
         idle = [tuple(sorted(_links_to_absent(network, present).union(ties))) for network, ties in pairs]
         networks = _without_ties(knowledge, idle)
     for candidate in candidates or [day]:
-        planned = yield from stage(candidate, networks)
+        planned = yield from _stage(candidate, networks, feeders, present, protocol, say)
         if planned.turn.missing_w <= TOLERANCE_W:
             break
     return Outcome(planned, {}, candidate, any(lines) and not candidates, bool(candidates))
@@ -166,22 +156,11 @@ def _stage(
     networks: Sequence[RegionKnowledge],
     feeders: Sequence[tuple[Feeder, ...]],
     present: Sequence[str],
-    *,
-    is_plain: bool,
-    prices_losses: bool,
-    finds_borders: bool,
+    protocol: Protocol,
     say: Say,
 ) -> Generator[bytes, Heard, Planned]:
     hours = [_Coupling(known, number, feeders[number], present) for number, known in enumerate(networks)]
-    stage = region_stage(
-        day,
-        present,
-        networks[0].rules,
-        say,
-        is_plain=is_plain,
-        prices_losses=prices_losses,
-        finds_borders=finds_borders,
-    )
+    stage = region_stage(day, present, networks[0].rules, say, protocol)
     reply: Any = None
     while True:
         try:
@@ -189,7 +168,6 @@ def _stage(
         except StopIteration as end:
             planned: Planned = end.value
             return planned
-        assert not isinstance(request, Refinement | PlanRefinement), "owners have registered their steps"
         reply = (yield from _side_by_side(hours, request)) if isinstance(request, Rehearsal) else (yield request)
 
 

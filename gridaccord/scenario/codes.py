@@ -161,7 +161,7 @@ PLAN_SHORTFALL = Code(
 PLAN_NOT_SETTLED = Code(
     "plan-not-settled",
     Kind.INEXACT_RESULT,
-    "limits or losses still changed after the last rehearsal of a plan",
+    "limits or losses still changed in the last pass of a plan",
     "check the day's dispatch for overloads and shed demand, which a better plan might avoid",
     MARKET,
 )
@@ -178,6 +178,13 @@ STORE_OUTSIDE_PLAN = Code(
     "a plan takes the power of some stores as given, so these stores cannot save a start or ease a ramp",
     "raise the protocol version to 7, or begin a new run",
     MARKET,
+)
+STORE_STRATEGY_OUTSIDE_PLAN = Code(
+    "store-strategy-outside-plan",
+    Kind.EVENT,
+    "a store's strategy is no constant mark-up, so plans cannot use the store to save a start or to ease a ramp",
+    "add one amount to all prices of the store, or allow for a higher cost",
+    is_note=True,
 )
 FEEDER_OUTSIDE_PLAN = Code(
     "feeder-outside-plan",

@@ -22,7 +22,7 @@ from gridaccord.scenario.day_ahead.inputs import (
     committed_units,
 )
 from gridaccord.scenario.day_ahead.look_ahead import days_seen, hours_after, look_ahead_hours, looking_ahead
-from gridaccord.scenario.day_ahead.offered import with_strategies
+from gridaccord.scenario.day_ahead.offered import with_marked_up_stores, with_strategies
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
@@ -94,7 +94,8 @@ class DayPlanner:
         return self._with_given_stores(day)
 
     def _with_given_stores(self, day: PlannedDay) -> PlannedDay:
-        return replace(day, given_stores=self.market.outlook().unrecordable)
+        outlook = self.market.outlook()
+        return replace(day, given_stores=outlook.unrecordable, steered_stores=tuple(sorted(outlook.steered)))
 
     def updated(self, numbers: range, update: Update, levels: Mapping[str, int]) -> NewerForecast:
         """Return a newer forecast of these intervals, given the real `levels` as they begin."""
@@ -156,8 +157,7 @@ class DayPlanner:
             day_end, end = (outline[market.intervals[stop - 1].start_s].worths for stop in (later.start, later.stop))
             if end:
                 return {name: replace(day_end[name], least_wh=worth.least_wh) for name, worth in end.items()}
-        is_priced = market.planning.is_priced or market.planning.prices_ramps
-        return market.outlook().recorded_values(later.stop, later.start if is_priced else None, weight)
+        return market.outlook().recorded_values(later.stop, later.start if market.planning.is_priced else None, weight)
 
     def as_offered(self, day: RegionDay, first: int, *, is_ahead: bool = False) -> RegionDay:
         """Return the day that begins with this interval, with the previews of strategies and budgets' prices."""
@@ -175,6 +175,7 @@ class DayPlanner:
 
         strategic = {name for name in names if previews and name in previews}
         offered = with_strategies(day, {*strategic, *self.market.budgeted}, ask)
+        offered = with_marked_up_stores(offered, self.market.outlook().mark_ups)
         unrefined = {*strategic, *self.market.marked_up_in_plans}
         if allotment := self.market.allotment:
             assets = allotment.committed(

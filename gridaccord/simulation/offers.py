@@ -354,7 +354,7 @@ class Bidders:
         The resources in `instead` have these honest offers. They must not be in tables.
         """
         offered = self.offers(number, instead)
-        if self._offer_at_cost and not self._tables.market.ramp_anchors(number):
+        if self._offer_at_cost and not self._tables.market.held_units(number):
             return offered, offered
         return offered, self.costs(number, {name: Curve.of(offer) for name, offer in instead.items()})
 

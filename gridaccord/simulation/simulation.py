@@ -248,7 +248,7 @@ class Simulation:
         offer = self.setting.market.within_budgets(name, number, offer)
         if self.stages:
             return self.stages.reserve.fitted(name, number, offer)
-        return self.setting.market.with_ramp_price(name, number, offer)
+        return self.setting.market.with_planned_price(name, number, offer)
 
     def _target(self, name: str, number: int) -> Target:
         return self.setting.target(name, number)

@@ -12,7 +12,7 @@ settlement   the payments that follow
 sharing      what a plan says about the charges that its regions share
 solving      finds the optimum for all regions
 step         a region's part in the last round of the stage
-ramps        the prices of binding ramps in a day without this market
+planned      the prices of a day and its look-ahead, from the program that has planned them
 refinement   places the steps of quadratic costs at the positions
 borders      the flows between regions that the positions cause, and their worth
 sold_losses  the flows and losses of a region's positions

@@ -6,50 +6,35 @@ each unit runs. In a consortium, owners register their steps before the stage, s
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import zip_longest
-from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.disclosure import RegionDay, Turn, disclosed_order, disclosure_of, own_plan, site_aliases
-from coordinator.commitment.model import MILLION, Output, Plan, Unit
-from coordinator.commitment.pricing.solving import Market
-from coordinator.commitment.pricing.step import Grid, market_of
-from coordinator.commitment.programs.day_program import DayProgram, is_in_doubt
+from coordinator.commitment.disclosure import (
+    RegionDay,
+    Running,
+    disclosed_order,
+    site_aliases,
+)
+from coordinator.commitment.model import MILLION, Output, Unit
+from coordinator.commitment.programs.day_program import DayProgram
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.solver import Program, Solved
-from coordinator.commitment.rehearsal import rehearsal
-from coordinator.commitment.turn.deciding import dispatch, rounded_turn
+from coordinator.commitment.programs.true_grid import TrueGrid
+from coordinator.commitment.turn.deciding import dispatch
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.direct.refinement import MOST_PASSES, Refiner, focused, has_settled
+from coordinator.market.direct.refinement import MOST_PASSES, focused, has_settled
 from coordinator.market.errors import SolverError
 from coordinator.market.offers import MarketRules, Offer, Step
 from topology.arrays import FloatArray
-from topology.dc import DcNetwork
 
 _GROWTH, _FINAL_GROWTH = 2, 16
 """How fast steps widen with the distance from the focus. Once that is right, few steps are enough."""
 Focus = Mapping[str, Sequence[int | None]]
 """The power at which a resource has its narrowest steps in each interval. With None, all its steps are equal."""
-
-
-class Refinement(NamedTuple):
-    """A region's request for the focus of its `curved` resources. `plan` is its part of the last turn."""
-
-    day: RegionDay
-    grid: Grid
-    plan: Plan
-
-
-class PlanRefinement(NamedTuple):
-    """In a day without prices: a region's request for the plans of the last `turn` at true costs, and for its focus."""
-
-    day: RegionDay
-    grid: Grid
-    turn: Turn
 
 
 def with_true_cost(day: RegionDay, number: int, banded: Offer) -> Offer:
@@ -67,64 +52,28 @@ def with_focus(day: RegionDay, focus_w: Focus | None, rules: MarketRules) -> Reg
     return _offering(day, _stepped(day, focus_w, rules)) if focus_w else day
 
 
-def refine(requests: Sequence[Refinement], rules: MarketRules) -> list[Focus]:
-    """Return for each region the focus at which its positions lie. Raises InfeasibleError, SolverError."""
-    days = [_without_curved_costs(request.day, rules) for request in requests]
-    disclosures = [disclosure_of(day, *request.grid) for day, request in zip(days, requests, strict=True)]
-    market = market_of(disclosures, [request.plan for request in requests], rules)
-    by_region = [dict(_curves(market, place, day, rules)) for place, day in enumerate(days)]
-    return _settle(market.program, market.optimum, by_region, rules)
+def refined_dispatch(
+    grid: TrueGrid, decided: Mapping[str, Sequence[Running]], rules: MarketRules
+) -> tuple[list[RegionDay], DayProgram, Solved, Focus]:
+    """Return the cheapest dispatch of a commitment at true costs: its days, its program, and the focus.
 
-
-def refine_plans(
-    requests: Sequence[PlanRefinement], networks: Sequence[DcNetwork], rules: MarketRules
-) -> list[tuple[Turn, Focus]]:
-    """Return for each region the turn with the cheapest powers for its decisions, and the expected dispatch.
-
-    `networks` has the whole grid of each interval. Raises InfeasibleError, SolverError.
+    Raises InfeasibleError, SolverError.
     """
-    in_order = sorted(requests, key=lambda request: request.day.region)
-    days = [_without_curved_costs(request.day, rules) for request in in_order]
+    days = [_without_curved_costs(day, rules) for day in grid.days]
     days = [replace(day, ahead=day.ahead and _without_curved_costs(day.ahead, rules)) for day in days]
     days = [replace(day, apart=day.apart | (day.ahead or day).apart) for day in days]
-    disclosures = [disclosure_of(day, *request.grid) for day, request in zip(days, in_order, strict=True)]
-    turn = requests[0].turn
-    decided = {decision.region: decision.on for decision in turn.decisions}
+    grid = grid.with_days(days)
     powers_w: dict[DayProgram, list[Focus]] = {}
 
     def solve(program: DayProgram) -> Solved:
-        by_region = [_planned_curves(program, place, day, turn, rules) for place, day in enumerate(days)]
+        by_region = [_planned_curves(program, place, day, rules) for place, day in enumerate(days)]
         powers_w[program] = _settle(program.program, lambda: program.without_waste().values, by_region, rules)
         return program.relaxed()
 
-    program, solved = dispatch(disclosures, decided, rules, solve)
-    refined = rounded_turn(disclosures, decided, program, solved)
-    turn = replace(turn, plans=refined.plans, missing_w=refined.missing_w)
-    count = days[0].assets.count
-    focus_w = {name: [*power_w[:count]] for named in powers_w[program] for name, power_w in named.items()}
-    if is_in_doubt(disclosures):
-        _follow_marginal_losses(focus_w, requests, turn, networks[:count], rules)
-    return [(turn, {name: focus_w[name] for name in request.day.curved}) for request in requests]
-
-
-def _follow_marginal_losses(
-    focus_w: Mapping[str, list[int | None]],
-    requests: Sequence[PlanRefinement],
-    turn: Turn,
-    networks: Sequence[DcNetwork],
-    rules: MarketRules,
-) -> None:
-    """Move the focus to the dispatch within the bands. A plan takes losses as fixed, but the market prices them."""
-    banded = [(day, rehearsal(day, own_plan(day, turn.encode())).offers) for day, _, _ in requests]
-    refiner = Refiner(networks[0], rules)
-    for number, network in enumerate(networks):
-        if network is not refiner.network:
-            refiner = Refiner(network, rules)
-        offers = [with_true_cost(day, number, offer) for day, in_day in banded for offer in in_day[number]]
-        planned_w = {name: power_w for name, in_day in focus_w.items() if (power_w := in_day[number]) is not None}
-        for name, power_w in refiner.refined(offers, {}, planned_w).focus_w.items():
-            if name in planned_w:
-                focus_w[name][number] = power_w
+    program, solved = dispatch(grid.disclosures, decided, rules, solve, grid)
+    regions = zip(days, powers_w[program], strict=True)
+    focus_w = {name: power_w[name][: day.assets.count] for day, power_w in regions for name in day.curved}
+    return days, program, solved, focus_w
 
 
 def _settle(
@@ -185,48 +134,27 @@ def _without_curved_costs(day: RegionDay, rules: MarketRules) -> RegionDay:
     return replace(_offering(day, stepped), apart=frozenset(stepped))
 
 
-def _curves(
-    market: Market, region: int, day: RegionDay, rules: MarketRules
-) -> Iterator[tuple[str, list[_Curve | None]]]:
-    """Yield each `curved` resource with its curve in each interval in which it runs. Units begin at their plan."""
-    planned = disclosed_order(day)
-    block_of = dict(zip([*planned, *(name for _, name in site_aliases(day))], market.placed[region], strict=True))
-    first_steps = cache(lambda offer, power_w: focused(offer, rules, power_w, 1, _FINAL_GROWTH))
-    for name, offers in day.curved.items():
-        curves: list[_Curve | None] = [None] * len(offers)
-        placed = block_of.get(name)
-        for number, offer in enumerate(offers):
-            if offer and placed:
-                choice = placed.block.choices[number]
-                stepped = first_steps(offer, placed.block.position.power_w[number])
-                least_w = choice.fixed_w if name in day.site_of else stepped.fixed_w
-                if least_w >= stepped.fixed_w:
-                    curves[number] = _Curve(stepped, least_w, placed.expression(choice.power), least_w)
-        yield name, curves
-
-
 def _planned_curves(
-    program: DayProgram, region: int, day: RegionDay, turn: Turn, rules: MarketRules
+    program: DayProgram, region: int, day: RegionDay, rules: MarketRules
 ) -> dict[str, list[_Curve | None]]:
-    """Like `_curves`, for the program of a day and its look-ahead."""
+    """Return the curve of each `curved` resource in each interval in which it runs."""
     units = dict(zip(disclosed_order(day), program.units[region], strict=False))
-    plans = dict(zip(units, turn.plans[region].units, strict=True))
     offer_at = [name for _, name in site_aliases(day)]
     column_of = {
         (offer_at[site], number): column
         for number, period in enumerate(program.disclosures[region].periods)
         for (site, _, _), column in zip(period.steps, program.step_columns[region][number], strict=True)
     }
-    first_steps = cache(lambda offer, power_w: focused(offer, rules, power_w, 1, _FINAL_GROWTH))
+    first_steps = cache(lambda offer: focused(offer, rules, None, 1, _FINAL_GROWTH))
     curves: dict[str, list[_Curve | None]] = {name: [None] * day.horizon for name in sorted(day.apart)}
     for first, span in ((0, day), (day.assets.count, day.ahead)):
         for name, offers in span.curved.items() if span else ():
             for number, offer in enumerate(offers, first):
                 if offer and name in units and units[name].most[number]:
-                    stepped = first_steps(offer, None if first else plans[name].power_w[number])
+                    stepped = first_steps(offer)
                     curves[name][number] = _Curve(stepped, 0, units[name].power[number], 0, program.weight_h[number])
                 elif offer and (name, number) in column_of:
-                    stepped = first_steps(offer, None)
+                    stepped = first_steps(offer)
                     curves[name][number] = _Curve(
                         stepped, stepped.fixed_w, [(column_of[name, number], 1)], 0, program.weight_h[number]
                     )

@@ -5,14 +5,13 @@ The solution names nobody. Each region then finds the positions of its own resou
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import numpy as np
 
-from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.costs import divided_w
 from coordinator.commitment.disclosure import (
     FACTOR_ONE,
     Disclosure,
@@ -37,7 +36,7 @@ from coordinator.commitment.pricing.result import (
     with_positions,
 )
 from coordinator.commitment.pricing.sharing import planned_uplift_micro
-from coordinator.commitment.pricing.solving import Market, Region, solve
+from coordinator.commitment.pricing.solving import Region, solve
 from coordinator.commitment.reserves import Reserves, total_requirements
 from coordinator.commitment.storage import last_energies_wh
 from coordinator.commitment.turn.reading import Checks, blaming
@@ -73,15 +72,6 @@ def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: Ma
         checked(message := solved(MOST_GRAIN_W), disclosures, plans, rules)
         return message
     return solved(0)
-
-
-def planned_prices(
-    disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules
-) -> list[list[tuple[int, ...]]]:
-    """Return the prices that the market would find, by region, disclosed site and interval. Raises SolverError."""
-    regions = _valued_regions(disclosures, plans, rules)
-    terms, _ = solve(regions, _empty_terms(disclosures), rules, MOST_GRAIN_W)
-    return [[prices for _, prices in site_prices(region.book, terms)] for region in regions]
 
 
 def _valued_regions(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> list[Region]:
@@ -146,11 +136,6 @@ def _uplift_micro(solved: Solution, disclosures: Sequence[Disclosure], plans: Se
         priced = Priced(region.book, solved.terms, positions, site_prices(region.book, solved.terms))
         total_micro += sum(planned_uplift_micro(region.assets, region.plan, priced))
     return total_micro
-
-
-def market_of(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Market:
-    """Return the unsolved program. Each region has a block for each disclosed unit, store and site, in this order."""
-    return Market([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules)
 
 
 def _empty_terms(disclosures: Sequence[Disclosure]) -> Terms:
@@ -223,7 +208,7 @@ def _own_positions(
     zeros = (0,) * day.assets.count
     for place, shared in at_site.items():
         whole = Position("", "", zeros, zeros, zeros) if place is None else disclosed[planned + place]
-        powers = (_divided([bid.output(n) for _, bid in shared], power_w) for n, power_w in enumerate(whole.power_w))
+        powers = (divided_w([bid.output(n) for _, bid in shared], power_w) for n, power_w in enumerate(whole.power_w))
         for (site, bid), power_w in zip(shared, zip(*powers, strict=True), strict=True):
             found[bid.name] = replace(whole, name=bid.name, site=site, power_w=power_w)
     return found
@@ -273,17 +258,3 @@ def _whole(factors: FloatArray) -> list[list[int]]:
     """Return the factors of each site as integers."""
     found: list[list[int]] = np.rint(factors.T * FACTOR_ONE).astype(np.int64).tolist()
     return found
-
-
-def _divided(outputs: Sequence[Output], sold_w: int) -> list[int]:
-    """Return the power of each offer, if their steps together sell this much. Equal prices share by their widths."""
-    powers_w, levels = [one.min_w for one in outputs], dict[int, Counter[int]]()
-    for place, output in enumerate(outputs):
-        for width_w, price in output.steps:
-            levels.setdefault(price, Counter())[place] += width_w
-    for _, widths_w in sorted(levels.items()):
-        taken_w = min(sold_w, widths_w.total())
-        for place, part_w in zip(widths_w, shares_micro(taken_w, list(widths_w.values())), strict=True):
-            powers_w[place] += part_w
-        sold_w -= taken_w
-    return powers_w

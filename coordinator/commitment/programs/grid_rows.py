@@ -6,14 +6,14 @@ the market, so they include outages, losses and voltages.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
 
 from coordinator.commitment.programs.loss_passes import LossPasses
-from coordinator.commitment.programs.periods import Period
 from coordinator.market.clearing import first_limits
 from coordinator.market.direct.program import limits_w
 from coordinator.market.limits import Limits, Operation
@@ -21,7 +21,8 @@ from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import public_name
 from coordinator.market.sites import site_matrix
-from topology.arrays import FloatArray, IntArray, to_whole
+from coordinator.market.voltages import Voltages
+from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
 
 _OVERLOAD_W = 0.01
@@ -83,41 +84,47 @@ class NetworkModel:
 
 
 class GridRows:
-    """The rows that the solutions of some periods have needed so far."""
+    """The rows that the solutions of some periods have needed so far. A line needs one beyond `overload_w`."""
 
-    def __init__(self, periods: Sequence[Period], rules: MarketRules) -> None:
-        self._periods = periods
-        networks = {id(period.network): period.network for period in periods}
-        model_of = {key: NetworkModel(network, rules) for key, network in networks.items()}
-        self.models = [model_of[id(period.network)] for period in periods]
-        self.kinds = [list(first_limits(period.network)) for period in periods]
-        has_passes = rules.curves_losses and periods[0].network.resistance is not None
-        self.passes = LossPasses([period.network for period in periods], rules) if has_passes else None
+    def __init__(self, networks: Sequence[DcNetwork], rules: MarketRules, overload_w: float = _OVERLOAD_W) -> None:
+        self._overload_w = overload_w
+        distinct = {id(network): network for network in networks}
+        model_of = {key: NetworkModel(network, rules) for key, network in distinct.items()}
+        self.models = [model_of[id(network)] for network in networks]
+        self.kinds = [list(first_limits(network)) for network in networks]
+        has_passes = rules.curves_losses and networks[0].resistance is not None
+        self.passes = LossPasses(networks, rules) if has_passes else None
         """Newton's method, if it finds the losses."""
-        self._has_row = [np.zeros(period.network.branch_count, dtype=np.bool_) for period in periods]
-        self._safe_w = np.full((len(periods), periods[0].network.bus_count), np.nan)
+        self._has_row = [np.zeros(network.branch_count, dtype=np.bool_) for network in networks]
+        self._safe_w = np.full((len(networks), networks[0].bus_count), np.nan)
 
     def balances(self) -> list[Rows]:
         zeros = (np.zeros(len(model.balances)) for model in self.models)
         return [Rows(period, self.models[period].balances, zero, zero) for period, zero in enumerate(zeros)]
 
-    def limits(self) -> list[Rows]:
-        rows = []
-        for period, model in enumerate(self.models):
-            if (lines := np.flatnonzero(self._has_row[period])).size:
-                rows.append(model.rows_of_lines(period, lines))
-            rows += (model.rows_of_kind(period, limits) for limits in self.kinds[period] if len(limits))
-        return rows
+    def limits_in(self, period: int) -> list[Rows]:
+        model = self.models[period]
+        lines = np.flatnonzero(self._has_row[period])
+        of_kinds = [model.rows_of_kind(period, limits) for limits in self.kinds[period] if len(limits)]
+        return [model.rows_of_lines(period, lines), *of_kinds] if lines.size else of_kinds
+
+    def renew_feeders(self) -> None:
+        """Let feeders choose their set points anew, as for another dispatch. Their rows stay."""
+        for kinds in self.kinds:
+            for place, kind in enumerate(kinds):
+                if isinstance(kind, Voltages):
+                    feeders = tuple(feeder._replace(passes=0, trend=None) for feeder in kind.feeders)
+                    kinds[place] = replace(kind, feeders=feeders)
 
     def extend(
-        self, injection_w: FloatArray, loss_w: FloatArray, accepted_w: Sequence[FloatArray], *, refines_losses: bool
-    ) -> list[Rows] | None:
-        """Return the rows that a solution shows to be missing, or None if it has changed earlier rows.
+        self, injection_w: FloatArray, operations: Mapping[int, Operation], *, refines_losses: bool = False
+    ) -> tuple[list[Rows], list[int]]:
+        """Return the rows that a solution shows to be missing, and the periods whose earlier rows it has changed.
 
-        Each argument has an entry for each period. `injection_w` is what is left after the losses `loss_w`.
+        `injection_w` is what is left after the losses in each period. Feeders need the `operations` of their periods.
         """
         added = []
-        has_changed = False
+        changed = []
         # Most periods keep their flows from one solution to the next.
         is_checked = (np.abs(injection_w - self._safe_w) < _OVERLOAD_W / injection_w.shape[1]).all(axis=1)
         for period, model in enumerate(self.models):
@@ -133,17 +140,18 @@ class GridRows:
                 known = kinds[kind]
                 are_losses = known.withdrawal is not None
                 if known.follows_dispatch:
-                    powers_w = to_whole(accepted_w[period]), to_whole(injection_w[period] + loss_w[period])
-                    known = known.at(Operation(self._periods[period].steps, *powers_w))
+                    if period not in operations:
+                        continue
+                    known = known.at(operations[period])
                 is_searched = not are_losses or (refines_losses and self.passes is None)
                 if is_searched and (better := search(known, flow_w)) is not None:
                     kinds[kind] = better
                     if are_losses or known.follows_dispatch:
-                        has_changed = True
+                        changed.append(period)
                     else:
                         added.append(model.rows_of_kind(period, better, len(known)))
                     break
-        return None if has_changed else added
+        return added, changed
 
     def flows_w(self, injection_w: FloatArray) -> list[FloatArray]:
         """Return the flows of each period."""
@@ -158,9 +166,9 @@ class GridRows:
         return True
 
     def _overloaded_lines(self, period: int, flow_w: FloatArray) -> IntArray:
-        network = self._periods[period].network
+        network = self.models[period].network
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
-        lines = np.flatnonzero((excess_w > _OVERLOAD_W) & ~self._has_row[period])
+        lines = np.flatnonzero((excess_w > self._overload_w) & ~self._has_row[period])
         worst = lines[np.argsort(-excess_w[lines], kind="stable")[:_LINES_AT_ONCE]]
         self._has_row[period][worst] = True
         return worst

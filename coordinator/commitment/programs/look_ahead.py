@@ -119,7 +119,7 @@ class LookAhead:
         self._limits = limits
         self._initial_wh = initial_wh
         self._rules = rules
-        self._grid = GridRows(periods, rules)
+        self._grid = GridRows([period.network for period in periods], rules)
         self._hours = np.array([period.hours for period in periods])[:, None]
         weight_h = np.array([period.weight_h for period in periods])[:, None]
         # Costs count in units of the mean weight, which keeps them near the prices for any length of the periods.
@@ -539,21 +539,25 @@ class LookAhead:
         values_w = solution.columns[: self._feeds.shape[1]] * self._unit_mw * W_PER_MW
         injection_w = self._injection_w(values_w)
         loss_w = self._loss_w(values_w)
-        accepted_w = [values_w[columns] for columns in self._steps]
-        added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=refines_losses)
+        operations = {
+            number: Operation(period.steps, to_whole(values_w[columns]), to_whole(injection_w[number] + loss_w[number]))
+            for number, (period, columns) in enumerate(zip(self._periods, self._steps, strict=True))
+            if period.network.feeders
+        }
+        added, changed = self._grid.extend(injection_w, operations, refines_losses=refines_losses)
+        has_changed = bool(changed)
         # New limits change the flows, so they come before the losses.
-        if refines_losses and added == [] and (passes := self._grid.passes):
-            for number, kinds in enumerate(self._grid.kinds):
-                powers_w = to_whole(accepted_w[number]), to_whole(injection_w[number] + loss_w[number])
-                operation = Operation(self._periods[number].steps, *powers_w)
+        if refines_losses and not (added or changed) and (passes := self._grid.passes):
+            for number, operation in operations.items():
                 # A feeder has its AC losses, as in the market.
+                kinds = self._grid.kinds[number]
                 passes.losses[number] = passes.losses[number].beside(kind.at(operation) for kind in kinds)
-            added = None if self._grid.refine_losses(injection_w, loss_w, self._lmp(solution)) else []
-        if added is None:
+            has_changed = self._grid.refine_losses(injection_w, loss_w, self._lmp(solution))
+        if has_changed:
             self._load()
         elif added:
             self._add_limits(added)
-        return added != []
+        return has_changed or bool(added)
 
     def _update(self, columns: IntArray) -> None:
         """Give the solver the new costs and bounds of some columns."""
@@ -597,7 +601,7 @@ class LookAhead:
         self._charge_tolls()
         for rows in self._soft_rows:
             self._add(self._no_factors(len(rows.period)), rows)
-        if limits := self._grid.limits():
+        if limits := [rows for period in range(len(self._periods)) for rows in self._grid.limits_in(period)]:
             self._add_limits(limits)
 
     def _add_limits(self, blocks: Sequence[Rows]) -> None:

@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 import highspy
 import numpy as np
+import scipy.sparse as sp
 
-from coordinator.commitment.programs.formulation import Constraints, Formulation
+from coordinator.commitment.programs.formulation import Constraints, Entries, Formulation
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.last_mw import Moves, Room, SolvedMarket, choose_prices
 from coordinator.market.linear_program import bounds_in_solver, run_solver, seen_from, set_bounds
@@ -51,18 +52,36 @@ class Program(Formulation):
         self._waiting: list[Constraints] = []
         self._passed_rows: list[int] = []
         self._passed_blocks = 0
+        self._released: list[int] = []
+        self._later_entries: list[Entries] = []
 
     def columns_in(self, rows: Sequence[int], coefficient: float) -> range:
         """Add a variable that is fixed at 0 to each of these rows, which are not lazy. Return their positions."""
         self._pass_on()
         count = len(rows)
         zeros = np.zeros(count)
+        starts = np.arange(count, dtype=np.int32)
+        self._highs.addCols(count, zeros, zeros, zeros, count, starts, self._places(rows), zeros + coefficient)
+        self._later_entries.append((np.array(rows, dtype=np.int64), self.columns(zeros, zeros), coefficient))
+        return range(self.column_count - count, self.column_count)
+
+    def release(self, rows: Sequence[int]) -> None:
+        """Take all force from some rows that are not lazy."""
+        self._pass_on()
+        endless = np.full(len(rows), np.inf)
+        self._highs.changeRowsBounds(len(rows), self._places(rows), -endless, endless)
+        self._released += rows
+
+    def _places(self, rows: Sequence[int]) -> np.ndarray:
+        """Return the positions of rows in the solver."""
         places = np.zeros(self.row_count, dtype=np.int32)
         places[self._passed_rows] = np.arange(len(self._passed_rows))
-        starts = np.arange(count, dtype=np.int32)
-        self._highs.addCols(count, zeros, zeros, zeros, count, starts, places[[*rows]], zeros + coefficient)
-        self.columns(zeros, zeros)
-        return range(self.column_count - count, self.column_count)
+        return places[[*rows]]
+
+    def all_rows(self) -> tuple[sp.csr_matrix, FloatArray]:
+        matrix, sides = super().all_rows()
+        sides[:, self._released] = [[-np.inf], [np.inf]]
+        return matrix + self.matrix(self.row_count, self._later_entries) if self._later_entries else matrix, sides
 
     def set_costs(self, columns: IntArray, costs: FloatArray) -> None:
         self._pass_on()

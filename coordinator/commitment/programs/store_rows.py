@@ -63,6 +63,7 @@ class StoreColumns:
         ]
         self.balances = self._add_balances(restarts)
         self.excess = self._add_kinks(kinks, weight)
+        self.terminals = np.zeros(0, dtype=np.int64)
 
     def as_level(self, energy_wh: FloatArray) -> FloatArray:
         return (energy_wh - self.initial_wh) / MILLION
@@ -207,13 +208,11 @@ class StoreColumns:
         return fills
 
 
-def recorded_stores(
-    program: Formulation, assets: Assets, binding: int, weight_h: FloatArray, wear_per_mwh: float = 0.0
-) -> StoreColumns:
+def recorded_stores(program: Formulation, assets: Assets, binding: int, weight_h: FloatArray) -> StoreColumns:
     """Add the stores of a plan. They reach their `final_wh` after the first `binding` intervals."""
     hours = np.full((assets.count, 1), assets.duration_s / SECONDS_PER_HOUR)
     limits = StoreLimits.of_records(assets.stores, assets.count, hours.item(0))
     limits.least_wh[binding - 1] = [store.final_wh for store in assets.stores]
     initial_wh = np.array([store.initial_wh for store in assets.stores], dtype=np.float64)
     kinks = [store.kinks for store in assets.stores]
-    return StoreColumns(program, limits, initial_wh, kinks, hours, weight_h[:, None], wear_per_mwh)
+    return StoreColumns(program, limits, initial_wh, kinks, hours, weight_h[:, None])

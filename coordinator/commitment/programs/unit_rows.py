@@ -186,8 +186,11 @@ class UnitColumns:
         if not number:
             if unit.before.on and unit.before.power_w:
                 low_w, high_w = unit.before.power_w
-                program.row([*self.power[0], (reserve, 1)], high=(low_w + unit.ramp_up_w) / MILLION)
-                program.row([*self.power[0], (on, min(unit.ramp_down_w - high_w, 0) / MILLION)], low=0)
+                # The last band of the day before has taken its half of the spare ramp.
+                up_w = (unit.ramp_up_w + self._up_w) / 2
+                down_w = (unit.ramp_down_w + self._down_w) / 2
+                program.row([*self.power[0], (reserve, 1)], high=(low_w + up_w) / MILLION)
+                program.row([*self.power[0], (on, min(down_w - high_w, 0) / MILLION)], low=0)
             return
         before = self._outputs[number - 1]
         if unit.stop_w < before.min_w:

@@ -8,11 +8,13 @@ known_grid     all rows that the rehearsals of a day have found
 """
 
 from coordinator.commitment.rehearsal.coupling import (
+    OperatingPoint,
     Rehearsal,
     Rehearsed,
     extreme_rehearsal,
     planned_outputs,
     rehearsal,
+    rehearsal_at_prices,
     rehearse,
     step_table,
 )
@@ -20,11 +22,13 @@ from coordinator.commitment.rehearsal.known_grid import KnownGrid
 
 __all__ = [
     "KnownGrid",
+    "OperatingPoint",
     "Rehearsal",
     "Rehearsed",
     "extreme_rehearsal",
     "planned_outputs",
     "rehearsal",
+    "rehearsal_at_prices",
     "rehearse",
     "step_table",
 ]

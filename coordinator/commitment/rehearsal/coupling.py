@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
@@ -17,12 +18,14 @@ from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow, RegionLimits
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.coupling.rows.own_losses import first_losses
 from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.curved_losses import PER_MWH
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, Offer, Step, StepTable, build_book, tabulate
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import FloatArray, IntArray, to_whole
 from topology.dc import UNLIMITED_W
 from topology.regions import RegionGrid
 
@@ -35,6 +38,8 @@ class Rehearsal(NamedTuple):
 
     offers: Sequence[Sequence[Offer]]
     is_extreme: bool = False
+    planned_w: Sequence[Mapping[str, int]] = ()
+    """The injection that a plan with prices expects at each site."""
 
 
 @dataclass(frozen=True)
@@ -131,6 +136,45 @@ def rehearsal(day: RegionDay, plan: Plan | None, awards_w: Mapping[str, Awards] 
     return Rehearsal([*offers, *(rehearsal(day.ahead, None).offers if day.ahead and plan is None else ())])
 
 
+def rehearsal_at_prices(
+    day: RegionDay, plan: Plan, offered_w: Mapping[tuple[str, int], int], prices: Mapping[str, Sequence[int]]
+) -> Rehearsal:
+    """Return offers in which the planned power of each resource is its best answer to the planned price.
+
+    The rehearsal then has the plan's flows and prices, and meets each limit that has a price. `offered_w` has the power
+    of the resources besides units and stores, by name and interval.
+    """
+
+    planned_w = [Counter[str]() for _ in day.offers]
+
+    def at_plan(offer: Offer, power_w: int, number: int) -> Offer:
+        planned_w[number][offer.bus] += power_w
+        if not offer.steps:
+            return offer
+        output = Output.of(offer)
+        planned = prices[offer.bus][number]
+        below = within(output, Band(output.min_w, power_w)).steps
+        above = within(output, Band(power_w, output.max_w)).steps
+        steps = [Step(width_w, min(price, planned)) for width_w, price in below if width_w]
+        steps += (Step(width_w, max(price, planned)) for width_w, price in above if width_w)
+        return replace(offer, steps=tuple(steps))
+
+    by_interval = []
+    for number, others in enumerate(day.offers):
+        offers = [at_plan(offer, offered_w.get((offer.id, number), offer.fixed_w), number) for offer in others]
+        for unit, planned in zip(day.assets.units, plan.units, strict=True):
+            output = planned.on[number] and unit.output(number)
+            offer = (output or Output(0)).offer(unit.name, day.site_of[unit.name])
+            offers.append(at_plan(offer, planned.power_w[number], number))
+        for store, power_w in zip(day.assets.stores, plan.stores, strict=True):
+            low_w, high_w = power_range_w(store, number)
+            site = day.site_of[store.name]
+            offer = Offer(store.name, site, low_w, (Step(high_w - low_w, prices[site][number]),))
+            offers.append(at_plan(offer, power_w[number], number))
+        by_interval.append(offers)
+    return Rehearsal(by_interval, planned_w=planned_w)
+
+
 def _holding(offer: Offer, awards_w: Awards, number: int) -> Offer:
     up_w, down_w = (side_w[number] for side_w in awards_w)
     output = Output.of(offer)
@@ -175,8 +219,20 @@ def step_table(offers: Sequence[Offer], grid: RegionGrid, rules: MarketRules) ->
     return tabulate(build_book(capped, {}, site_position(grid), rules), rules).steps
 
 
-def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal]) -> list[list[Rehearsed]]:
-    """Couple all regions in one process, and return the intervals of each. `sessions` has one for each interval."""
+class OperatingPoint(NamedTuple):
+    """The flow of each line of a whole network, and the price per MWh at each bus."""
+
+    flow_w: FloatArray
+    price_per_mwh: FloatArray
+
+
+def rehearse(
+    sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal], expected: Sequence[OperatingPoint] = ()
+) -> list[list[Rehearsed]]:
+    """Couple all regions in one process, and return the intervals of each. `sessions` has one for each interval.
+
+    If the losses begin at the `expected` points, they end there exactly, and not only within the market's tolerance.
+    """
     found: list[list[Rehearsed]] = [[] for _ in requests]
     latest: dict[CouplingSession, list[Rehearsed]] = {}
     for number, session in enumerate(sessions[: len(requests[0].offers)]):
@@ -185,11 +241,25 @@ def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal])
         if session.cut.joined:
             offers = [[offer for own in offers for offer in own]]
         steps = [step_table(own, grid, session.rules) for own, grid in zip(offers, grids, strict=True)]
+        if expected:
+            _expect_losses(session, expected[number])
         if session not in latest or _depends_on_offers(session):
             latest[session] = _coupled(session, number, steps)
         for own, part in zip(found, latest[session], strict=True):
             own.append(part)
     return found
+
+
+def _expect_losses(session: CouplingSession, point: OperatingPoint) -> None:
+    for grid, agent in zip(session.cut.regions, session.regions, strict=True):
+        first = first_losses(grid, session.cut.interconnection)
+        flow_w = point.flow_w[np.append(grid.branches, session.cut.tie_branches)[first.ends.line]]
+        price_per_mwh = point.price_per_mwh[grid.buses[first.ends.bus]]
+        # An end states its flow times the ratio of its own price to that of its zone.
+        zone_price = np.abs(price_per_mwh).max(initial=0) or 1.0
+        around_w = to_whole(flow_w * price_per_mwh / zone_price)
+        shadow_price = np.full(len(first), -round(zone_price * PER_MWH))
+        agent.expect_losses(replace(first, around_w=around_w, near_w=to_whole(flow_w), shadow_price=shadow_price))
 
 
 def _depends_on_offers(session: CouplingSession) -> bool:

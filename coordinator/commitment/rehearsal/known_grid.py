@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -12,28 +13,34 @@ from coordinator.commitment.model import NO_LIMIT_W
 from coordinator.commitment.rehearsal.coupling import Rehearsed, site_position
 from coordinator.commitment.rehearsal.feeder_limits import FEEDER_ROW, FeederLimits
 from coordinator.market.coupling.public import ActiveFlowgate
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.sites import values_at_sites
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray, to_whole
 from topology.regions import RegionGrid
 
 _RowParts = dict[Bounds, tuple[FloatArray, float]]
 """A region's factors and its constant in each row."""
 _Gates = Sequence[tuple[ActiveFlowgate, float]]
+_MOST_MISSED_SHARE = 1e-4
+"""A rehearsal that leaves its plan by more than this share of all injections has found another dispatch."""
 
 
 class KnownGrid:
     """All limits that a region has met in the rehearsals of a day, for each network, and the latest losses.
 
-    An interval with rows of `feeders` has a network of its own.
+    An interval with rows of `feeders` has a network of its own. If a plan has known the true grid, `exact_w` has its
+    injection at each of the region's sites in each interval.
     """
 
-    def __init__(self, planned_sites: Container[str] = ()) -> None:
+    def __init__(self, planned_sites: Container[str] = (), exact_w: Sequence[Mapping[str, int]] = ()) -> None:
+        self._exact_w = exact_w
         self._first: dict[object, Rehearsed] = {}
         self._limits: dict[object, _RowParts] = {}
         self._states: list[GridState] = []
         self.feeders = FeederLimits(planned_sites)
         self.latest: Sequence[Rehearsed] = ()
         """The intervals of the last rehearsal."""
+        self._with_losses = defaultdict[int, list[Rehearsed]](list)
         self._gates: dict[object, dict[str, _Gates]] = {}
 
     def learn(self, intervals: Sequence[Rehearsed]) -> None:
@@ -51,6 +58,8 @@ class KnownGrid:
             self._gates.setdefault(key, {}).update(row for row in named if not row[0].startswith(FEEDER_ROW))
             if one.voltages is not None:
                 self.feeders.learn(number, one.voltages, one.loss_w)
+            if one.losses is not None:
+                self._with_losses[number].insert(0, one)
             states.append(GridState(list(self._first).index(key), one.loss_w))
         self._states = [*states, *self._states[len(states) :]]
 
@@ -95,8 +104,22 @@ class KnownGrid:
         networks = self.networks
         states = list(self.states)
         for number, rehearsed in enumerate(self.latest):
-            networks.append(_with_loss_rows(networks[states[number].network], rehearsed, regions))
-            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, rehearsed.site_w if with_dispatch else None)
+            network = networks[states[number].network]
+            site_w = rehearsed.site_w
+            if self._exact_w and site_w is not None:
+                network, site_w = _through_plan(network, site_w, self._exact_w[number])
+            networks.append(_with_loss_rows(network, [rehearsed], regions, 0))
+            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, site_w if with_dispatch else None)
+        return networks, states
+
+    def with_tangents(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:
+        """Return a network and a state for each interval, in which losses lie above the tangents of all rehearsals."""
+        known = self.networks
+        networks = []
+        states = []
+        for number, state in enumerate(self.states):
+            networks.append(_with_loss_rows(known[state.network], self._with_losses[number], regions, -NO_LIMIT_W))
+            states.append(GridState(number, state.loss_w, have_tangents=True))
         return networks, states
 
     def loss_flows_w(self) -> dict[tuple[str, str], list[int]]:
@@ -132,11 +155,31 @@ class KnownGrid:
         )
 
 
-def _with_loss_rows(network: PrivateRows, rehearsed: Rehearsed, regions: Sequence[str]) -> PrivateRows:
-    """Add the market's equation for each loss zone, and a link that withdraws what the zone loses beyond the rehearsal.
+def _through_plan(network: PrivateRows, site_w: IntArray, exact_w: Mapping[str, int]) -> tuple[PrivateRows, IntArray]:
+    """Return limits that an exact plan fills as its rehearsal does, and the injections of that plan.
 
-    The constant of an equation belongs to the zone's region, which thus gets the surplus of its loss prices.
+    The market places the losses of a zone only roughly, so its flows miss the true ones by some hundred watts. An offer
+    that the plan does not need would make up for that, and would set the price.
     """
+    planned_w = site_w.copy()
+    planned_w[[network.site_position[site] for site in exact_w]] = [*exact_w.values()]
+    if np.abs(site_w - planned_w).max(initial=0) > _MOST_MISSED_SHARE * np.abs(site_w).sum():
+        return network, site_w
+    missed_w = network.site_factors @ (site_w - planned_w)
+    missed_w[: network.balances] = 0
+    return replace(network, fixed_w=network.fixed_w + missed_w), planned_w
+
+
+def _with_loss_rows(
+    network: PrivateRows, rehearsals: Sequence[Rehearsed], regions: Sequence[str], min_w: int
+) -> PrivateRows:
+    """Add a link for what each loss zone withdraws beyond the first of these rehearsals, and their rows for losses:
+
+        min_w <= tangent - losses <= 0
+
+    The constant of a row belongs to the zone's region, which thus gets the surplus of its loss prices.
+    """
+    rehearsed = rehearsals[0]
     rows = rehearsed.loss_rows
     losses = rehearsed.losses
     assert rows is not None
@@ -144,16 +187,28 @@ def _with_loss_rows(network: PrivateRows, rehearsed: Rehearsed, regions: Sequenc
     owners = np.array(rehearsed.zone_owners)
     zones = np.flatnonzero(np.isin(owners, regions))
     own_zones = np.flatnonzero(owners[zones] == rehearsed.grid.name)
-    own_rows = len(network.rows) + own_zones
-    factors = np.vstack([network.site_factors, rows.factors[zones]])
+    factors = network.site_factors
+    fixed_w = network.fixed_w
+    own_rows = []
+    for earlier in rehearsals:
+        assert earlier.loss_rows is not None
+        assert earlier.losses is not None
+        own_rows.append(len(factors) + own_zones)
+        factors = np.vstack([factors, earlier.loss_rows.factors[zones]])
+        fixed_w = np.append(fixed_w, earlier.loss_rows.fixed_w[zones])
+        limit_w = losses.limit_w
+        if earlier is not rehearsed:
+            # A row weights each line by its price, so it is no exact tangent. It must not exceed the latest losses.
+            marginal_w = from_fixed(earlier.losses.slope, FACTOR_BITS) * losses.near_w
+            at_latest_w = np.bincount(losses.zone_of_end, marginal_w, len(losses)) - losses.loss_w
+            limit_w = np.maximum(earlier.losses.limit_w, to_whole(at_latest_w.astype(np.float64)))
+        fixed_w[own_rows[-1]] -= (losses.loss_w + limit_w)[rehearsed.own_zones]
     zone_factors = np.zeros((len(factors), len(zones)))
     zone_factors[:, own_zones] = -factors[:, : len(losses.zone)] @ losses.shares()[:, rehearsed.own_zones]
-    zone_factors[own_rows, own_zones] -= 1
-    fixed_w = np.append(network.fixed_w, rows.fixed_w[zones])
-    fixed_w[own_rows] -= (losses.loss_w + losses.limit_w)[rehearsed.own_zones]
+    zone_factors[np.array(own_rows), own_zones] -= 1
     return replace(
         network,
-        rows=(*network.rows, *(Bounds(rows.names[zone], 0, 0) for zone in zones)),
+        rows=(*network.rows, *[Bounds(rows.names[zone], min_w, 0) for zone in zones] * len(rehearsals)),
         links=(*network.links, *(Bounds(rows.names[zone], -NO_LIMIT_W, NO_LIMIT_W) for zone in zones)),
         site_factors=factors,
         link_factors=np.hstack([_link_factors(rehearsed.grid, factors, len(network.links)), zone_factors]),

@@ -11,7 +11,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
-from coordinator.commitment.bands import tight_intervals
 from coordinator.commitment.disclosure import Ahead, Decision, Disclosure, Running, Turn
 from coordinator.commitment.horizon import binding_part
 from coordinator.commitment.model import (
@@ -33,6 +32,7 @@ from coordinator.commitment.programs.day_program import DayProgram, is_in_doubt
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.solver import Solved
 from coordinator.commitment.programs.store_rows import StoreColumns
+from coordinator.commitment.programs.true_grid import TrueGrid
 from coordinator.commitment.programs.unit_rows import UnitColumns
 from coordinator.commitment.rounding import StoreFlows, unit_plan, with_required_reserve
 from coordinator.commitment.turn.reading import read_disclosures
@@ -64,34 +64,27 @@ def take_turn(
     Raises MessageError, InfeasibleError, SolverError.
     """
     before = None if previous is None else Turn.decode(previous)
-    return next_turn([region], read_disclosures(messages, region, rules), before, rules, later).encode()
+    return next_turn(region, read_disclosures(messages, region, rules), before, rules, later).encode()
 
 
 def next_turn(
-    deciding: Sequence[str],
+    region: str,
     disclosures: Sequence[Disclosure],
     before: Turn | None,
     rules: MarketRules,
     later: Collection[str],
     effort: Effort = USUAL_EFFORT,
     say: Say = quiet,
-    *,
-    trusts_bound: bool = False,
 ) -> Turn:
-    """Return the turn of the regions `deciding`, as `take_turn` does for one.
-
-    A region that `trusts_bound` does not prove again that the proposal for a small day is optimal.
-    """
+    """Return a region's turn, as `take_turn` does."""
     before = before or Turn((), (), 0, 0)
     decided = _by_region(before.decisions)
-    free = {*deciding, *later}
+    free = {region, *later}
     fixed = {name: on for name, on in decided.items() if name not in free}
     search = Search(disclosures, fixed, free, rules, effort, say)
-    if trusts_bound and fixed and before.bound_micro is not None and is_small_day(disclosures):
-        search.bound = max(search.bound, before.bound_micro / MILLION)
-    solved = search.best(deciding, decided | _by_region(before.proposals))
+    solved = search.best([region], decided | _by_region(before.proposals))
     proposed = search.commitment(solved)
-    decided |= {region: proposed.pop(region) for region in deciding}
+    decided[region] = proposed.pop(region)
     if len(decided) == len(disclosures):
         turn = _without_margins(_dispatched(disclosures, decided, rules), search)
     else:
@@ -132,7 +125,7 @@ def without_loss_margins(turn: Turn, disclosures: Sequence[Disclosure], rules: M
     """
     certain = [replace(_certain(region), ahead=region.ahead and _certain(region.ahead)) for region in disclosures]
     search = Search(certain, {}, _by_region(turn.decisions), rules, effort, quiet)
-    return _with_bound_of(search, _without_margins(turn, search), effort_for(disclosures, effort))
+    return with_figures_of(search, turn, may_search=True)
 
 
 def _certain(span: _Span) -> _Span:
@@ -142,16 +135,16 @@ def _certain(span: _Span) -> _Span:
 def with_new_bound(turn: Turn, disclosures: Sequence[Disclosure], rules: MarketRules, effort: Effort) -> Turn:
     """Return a last turn with the bound of the relaxation, or with that of a search if the gap asks for it."""
     search = Search(disclosures, {}, _by_region(turn.decisions), rules, effort, quiet)
-    return _with_bound_of(search, turn, effort_for(disclosures, effort))
+    return with_figures_of(search, turn, may_search=True)
 
 
-def _with_bound_of(search: Search, turn: Turn, wanted: Effort) -> Turn:
-    turn = replace(turn, bound_micro=round(search.bound * MILLION))
+def with_figures_of(search: Search, turn: Turn, *, may_search: bool) -> Turn:
+    """Return a last turn with the cost and bound of a search. One that `may_search` tries to prove its gap."""
+    turn = replace(_without_margins(turn, search), bound_micro=round(search.bound * MILLION))
+    wanted = search.effort
     if wanted.gap is None and not search.has_many_choices:
         wanted = wanted._replace(gap=LARGE_GAP)
-    if wanted.gap is not None:
-        turn = _without_margins(turn, search)
-    if misses_gap(turn, wanted):
+    if may_search and misses_gap(turn, wanted):
         search.best([turn.decisions[0].region], _by_region(turn.decisions))
     return replace(turn, bound_micro=round(search.bound * MILLION))
 
@@ -187,6 +180,7 @@ def dispatch(
     decided: Mapping[str, Sequence[Running]],
     rules: MarketRules,
     solve: Callable[[DayProgram], Solved] = DayProgram.without_waste,
+    grid: TrueGrid | None = None,
 ) -> tuple[DayProgram, Solved]:
     """Return the dispatch of all decisions. It keeps the margins for rounding, unless they make it miss something.
 
@@ -194,14 +188,14 @@ def dispatch(
     go too, provided that the exact dispatch needs no rounding.
     """
     with suppress(InfeasibleError):
-        day = DayProgram(disclosures, decided, rules)
+        day = DayProgram(disclosures, decided, rules, grid=grid)
         if day.missing_mw(solved := solve(day)) < _NOTHING_MW:
-            if _may_be_exact(disclosures) and day.buys_remainder(solved):
-                exact = DayProgram(disclosures, decided, rules, is_exact=True)
+            if day.has_margins and day.rows.is_linear and _may_be_exact(disclosures) and day.buys_remainder(solved):
+                exact = DayProgram(disclosures, decided, rules, is_exact=True, grid=grid)
                 if _has_whole_watts(exactly_solved := solve(exact)):
                     return exact, exactly_solved
             return day, solved
-    day = DayProgram(disclosures, decided, rules, is_exact=True)
+    day = DayProgram(disclosures, decided, rules, is_exact=True, grid=grid)
     return day, solve(day)
 
 
@@ -219,22 +213,7 @@ def _has_whole_watts(solved: Solved) -> bool:
 def _dispatched(
     disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
 ) -> Turn:
-    """Return the last turn. If ramps hold units in their bands, even a margin of 1 kW on a line would set prices."""
-    day, solved = dispatch(disclosures, decided, rules)
-    turn = rounded_turn(disclosures, decided, day, solved)
-    units = (
-        pair
-        for region, plan in zip(disclosures, turn.plans, strict=True)
-        for pair in zip(region.assets.units, plan.units, strict=True)
-    )
-    if (
-        day.has_needless_margins
-        and disclosures[0].reserves is None
-        and any(any(tight_intervals(*pair)) for pair in units)
-    ):
-        exact = DayProgram(disclosures, decided, rules, is_exact=True)
-        return rounded_turn(disclosures, decided, exact, exact.without_waste())
-    return turn
+    return rounded_turn(disclosures, decided, *dispatch(disclosures, decided, rules))
 
 
 def rounded_turn(

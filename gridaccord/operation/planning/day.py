@@ -263,6 +263,7 @@ class DayInPlanning:
                 grids=self._grids if Rule.PLANS_ON_CHANGED_GRIDS.applies(hub) else None,
                 expect=expect if has_stand_ins else None,
                 finds_borders=Rule.RENT_BY_LINE.applies(hub),
+                has_one_program=Rule.ONE_PROGRAM.applies(hub),
                 say=self._say,
             )
 

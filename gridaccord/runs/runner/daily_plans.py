@@ -94,7 +94,8 @@ class DailyPlans:
     def _offers_in(self, numbers: range) -> DayOffers:
         offers = [self._planned.parameters.planned_in(self._market.intervals[number]) for number in numbers]
         curves = {name: [Curve.of(of_interval[name]) for of_interval in offers] for name in offers[0]}
-        return DayOffers(numbers.start, curves, dict(self._targets))
+        held = {number: self._planned.held_units(number) for number in numbers}
+        return DayOffers(numbers.start, curves, dict(self._targets), held)
 
 
 class _Stopped(Exception):

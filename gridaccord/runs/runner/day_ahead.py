@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.disclosure import Turn
-from coordinator.commitment.stage import Planned, Say, Stage, quiet
+from coordinator.commitment.stage import Planned, Say, quiet
+from coordinator.commitment.whole_day import Stage
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.books import PLAN, DayPlan
 from coordinator.ledger.formats.codec import Int64, Record
@@ -28,10 +29,13 @@ PLANNED_DAILY = "planned_daily"
 
 @dataclass(frozen=True, slots=True)
 class _Day(Record):
+    ADDED = 1
     plans: tuple[tuple[str, DayPlan], ...]
     turn: Turn
     reserve_w: tuple[Int64, ...]
     is_settled: bool
+    prices: tuple[tuple[str, tuple[Int64, ...]], ...] = ()
+    """The planned prices, by site."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +63,13 @@ def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:
     """Write the plans, so that the run keeps them if it is resumed with another solver."""
     common = (next(iter(day.stage.planned.values())) for day in planned)
     stored = (
-        _Day(tuple(plans_for_chains(day).items()), one.turn, one.reserve_w, one.is_settled)
+        _Day(
+            tuple(plans_for_chains(day).items()),
+            one.turn,
+            one.reserve_w,
+            one.is_settled,
+            tuple(day.stage.prices.items()),
+        )
         for day, one in zip(planned, common, strict=True)
     )
     replace_file(folder.path / _FILE, _Days(tuple(stored)).encode())
@@ -89,7 +99,8 @@ def stored_plans(folder: RunFolder, market: ScenarioMarket, *, may_lack_days: bo
             region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled, own.priced, sharing=own.sharing)
             for region, own in day.plans
         }
-        made = PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0))
+        stage = Stage(planned, 0, dict(day.prices), market.parameters.rules, market.case.grid.losses)
+        made = PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, stage)
         found.append(made.at_true_costs(given) if market.parameters.running else made)
     return found
 

@@ -14,17 +14,15 @@ from functools import reduce
 import numpy as np
 
 from coordinator.commitment.disclosure import (
-    Disclosure,
-    GridState,
-    PrivateRows,
     RegionDay,
     disclosed_order,
-    disclosure_of,
 )
 from coordinator.commitment.horizon import joined_days
 from coordinator.commitment.model import LARGE_FROM, MILLION, SEARCHED_UP_TO, Worth
 from coordinator.commitment.programs.day_program import DayProgram
+from coordinator.commitment.programs.true_grid import TrueGrid
 from coordinator.commitment.storage import discharged_w, last_energies_wh
+from coordinator.commitment.turn.search import SMALL_DAY_LOSS_SHARE
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.last_mw import MOST_GRAIN_W
 from gridaccord.scenario.day_ahead.planning import PlannedDay
@@ -87,8 +85,16 @@ class _Stage:
             if is_planned
         }
         begins_anyhow = not is_planned and outlook.number_after_cut(start_s) is not None
+        networks = [network for day in days for network in day.stage.networks[: len(day.intervals)]]
+        grid = TrueGrid(regions, networks, outlook.rules)
         self._day = DayProgram(
-            [*map(self._disclosure, regions)], decided, outlook.rules, True, begins_anyhow=begins_anyhow
+            grid.disclosures,
+            decided,
+            outlook.rules,
+            True,
+            begins_anyhow=begins_anyhow,
+            grid=grid,
+            loss_share=SMALL_DAY_LOSS_SHARE,
         )
         program = self._day.program
         for region, disclosure, stores in zip(regions, self._day.disclosures, self._day.stores, strict=True):
@@ -151,17 +157,6 @@ class _Stage:
         return replace(
             day, assets=replace(day.assets, stores=tuple(stores)), ahead=None, worth_of=worth_of, listed_as=day.listed
         )
-
-    def _disclosure(self, region: RegionDay) -> Disclosure:
-        networks: list[PrivateRows] = []
-        states: list[GridState] = []
-        for day in self._days:
-            own_networks, own_states = day.stage.grids[region.region]
-            states += (
-                state._replace(network=state.network + len(networks)) for state in own_states[: len(day.intervals)]
-            )
-            networks += own_networks
-        return disclosure_of(region, networks, states)
 
     def _by_store(self, region: RegionDay, values_per_mwh: Mapping[str, float]) -> FloatArray:
         names = disclosed_order(region)[len(region.assets.units) :]

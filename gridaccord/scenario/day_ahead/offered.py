@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
 
 from actors.fleet.bidders import as_curve, as_output
@@ -10,7 +10,7 @@ from actors.fleet.minimums import is_withheld
 from coordinator.commitment import unit_steps
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Output, State, Unit
+from coordinator.commitment.model import Output, State, Store, Unit
 from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer
@@ -47,6 +47,24 @@ def with_strategies(day: RegionDay, strategic: Container[str], ask: Callable[[st
     offers = [[offered(period, cost) for cost in costs] for period, costs in enumerate(day.offers)]
     curved = {name: costs for name, costs in day.curved.items() if name not in strategic}
     return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
+
+
+def with_marked_up_stores(day: RegionDay, mark_ups: Mapping[str, int]) -> RegionDay:
+    """Return a day whose stores add these amounts to their prices, by name.
+
+    To ask more for each MWh is to act as if selling cost that much more, and buying that much less.
+    """
+
+    def marked_up(store: Store) -> Store:
+        added = mark_ups[store.name]
+        intervals = (
+            now._replace(charge_price=now.charge_price - added, discharge_price=now.discharge_price + added)
+            for now in store.intervals
+        )
+        return store.with_intervals([*intervals])
+
+    stores = tuple(marked_up(store) if store.name in mark_ups else store for store in day.assets.stores)
+    return replace(day, assets=replace(day.assets, stores=stores))
 
 
 def _ramped_down_w(unit: Unit, periods: int) -> int:

@@ -53,6 +53,8 @@ class Guide(NamedTuple):
 
     powers_w: Sequence[Sequence[int]]
     values_micro_per_mwh: Sequence[int]
+    prices_micro_per_mwh: Sequence[Sequence[int]] = ()
+    """If the commitment has planned all stores: the prices at which each is to offer these powers."""
 
 
 class SeamState(NamedTuple):
@@ -419,6 +421,9 @@ class Outlook:
             trajectory = Trajectory.of(plan, reserved_wh, column)._replace(whole_w=whole_w[:, column].tolist())
             if guide:
                 trajectory = trajectory._replace(last_value_per_mwh=guide.values_micro_per_mwh[column] / MICRO)
+            if guide and guide.prices_micro_per_mwh:
+                prices = [price / MICRO for price in guide.prices_micro_per_mwh[column]]
+                trajectory = trajectory._replace(power_w=guide.powers_w[column], price_per_mwh=prices, whole_w=())
             if spreads:
                 trajectory = trajectory._replace(spreads_per_mwh=np.array(spreads)[:, :, column].T.tolist())
             lowest = self._lowest[column][done : done + len(window)]
@@ -466,7 +471,7 @@ class Outlook:
         if window == rest:
             return rest, len(rest), self._final
         terminal = []
-        for store, first_level, powers_w, value_micro in zip(self._stores, levels, *guide, strict=True):
+        for store, first_level, powers_w, value_micro in zip(self._stores, levels, *guide[:2], strict=True):
             level = first_level
             for number, power_w in zip(window, powers_w, strict=True):
                 level = stored_after(store, number, level, power_w, self._duration_s)

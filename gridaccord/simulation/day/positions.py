@@ -88,7 +88,7 @@ def positions(
             most_w = {offer.id: Curve.of(offer).highest_w for offer in offers if offer.id in names}
             most_w |= {unit.name: (unit.output(period) or Output(0)).max_w for unit in inputs.assets.units}
             for name, position in period_positions(day.priced[region], period, names, offered, most_w, rules):
-                yield name, period, position
+                yield name, period, replace(position, planned=day.held_units[period].get(name))
 
 
 def period_positions(

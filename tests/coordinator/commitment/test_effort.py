@@ -13,7 +13,7 @@ from coordinator.commitment import model
 from coordinator.commitment.costs import coarse, cost_micro_per_h
 from coordinator.commitment.model import Effort, Output, State, Unit
 from coordinator.commitment.reserves import Reserves
-from coordinator.commitment.stage import plan_day
+from coordinator.commitment.whole_day import plan_day
 from coordinator.market.offers import Offer
 from gridaccord.api.studies import StudyWarning
 from gridaccord.scenario.market import market_of

@@ -7,7 +7,7 @@ import pytest
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets, Output, State, Unit
 from coordinator.commitment.programs.day_program import DayProgram
-from coordinator.commitment.stage import plan_day
+from coordinator.commitment.whole_day import plan_day
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import Offer
 from tests.coordinator.commitment.test_stage import EUR, MW, RULES, in_order

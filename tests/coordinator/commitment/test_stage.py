@@ -10,8 +10,9 @@ import pytest
 from coordinator.commitment.disclosure import Ahead, Decision, Disclosure, RegionDay, Turn
 from coordinator.commitment.model import Assets, CommitmentError, Output, State, Unit
 from coordinator.commitment.rehearsal import Rehearsal, rehearse
-from coordinator.commitment.stage import plan_day, region_stage
+from coordinator.commitment.stage import region_stage
 from coordinator.commitment.turn import MessageError
+from coordinator.commitment.whole_day import plan_day
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules, Offer
 from topology.dc import build_dc_network

@@ -11,7 +11,7 @@ from coordinator.commitment.model import Assets, CommitmentError, Store, Worth
 from coordinator.commitment.pricing.certificate import check_region
 from coordinator.commitment.pricing.result import with_positions
 from coordinator.commitment.reserves import Reserves
-from coordinator.commitment.stage import plan_day
+from coordinator.commitment.whole_day import plan_day
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules, Offer, Step
 from gridaccord.scenario.market import market_of

@@ -4,7 +4,9 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
+from coordinator.commitment.stage import Protocol
 from gridaccord.runs.results.collect import read_run
+from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas
 from tests.support.diagnostics import raised
 
@@ -67,20 +69,34 @@ def test_prices_have_the_losses_of_the_flows_that_awards_cause():
     assert result.reserve_prices["up"].tolist() == pytest.approx([south - 31] * 2, abs=0.01)
 
 
-def test_a_store_that_leaves_the_rehearsed_flows_is_reported():
-    """The plan has fixed losses, so it leaves the store idle. Marginal losses then make the store level the flow."""
+def with_a_lossy_store():
     store = {"bus": "south", "max_mwh": 200, "charge_mw": 100, "discharge_mw": 100, "initial_mwh": 0}
     store |= {"charge_efficiency": 0.99, "discharge_efficiency": 1}
-    frames = two_areas(COAL, {"demand:south": [50, 250]}, stores=pd.DataFrame(store, index=["lake"]))
-    assert "marginal losses" in raised("day-ahead-loss-price", lossy(frames).simulate().diagnostics)
+    return lossy(two_areas(COAL, {"demand:south": [50, 250]}, stores=pd.DataFrame(store, index=["lake"])))
 
 
-def test_real_time_levels_the_flow_although_the_positions_of_a_store_do_not():
+def test_a_store_that_leaves_the_rehearsed_flows_is_reported(monkeypatch):
+    """Before version 9, a consortium's plan has fixed losses, and leaves the store idle. Its sale then moves it."""
+    plan_privately(monkeypatch, Protocol(has_one_program=False))
+    assert "marginal losses" in raised("day-ahead-loss-price", with_a_lossy_store().simulate().diagnostics)
+
+
+def test_a_store_sells_until_marginal_losses_eat_its_gain():
+    """The store buys x and sells 0.99 x. The south's price is 30 (1 + k f) / (1 - k f), and 0.99 of it in hour 0."""
+    result = with_a_lossy_store().simulate()
+    first, second = result.day_ahead_prices["south"]
+    assert first == pytest.approx(0.99 * second, abs=1e-4)
+    assert result.positions["storage-lake"].tolist() == pytest.approx([-88.3, 87.4], abs=0.2)
+    assert "day-ahead-loss-price" not in codes_of(result)
+
+
+def test_a_store_levels_the_flow_in_both_stages():
     """The line carries f = 150 + k f**2 / 2 in each hour, so coal makes 154.64 MW."""
     store = {"bus": "south", "max_mwh": 260, "charge_mw": 200, "discharge_mw": 200, "initial_mwh": 0}
     frames = two_areas(COAL, {"demand:south": [50, 50, 250, 250]}, stores=pd.DataFrame(store, index=["lake"]))
     result = lossy(frames).simulate()
-    assert "day-ahead-loss-price" in codes_of(result)
+    assert "day-ahead-loss-price" not in codes_of(result)
+    assert result.positions["coal"].tolist() == pytest.approx([154.64] * 4, abs=0.2)
     assert result.dispatch["coal"].tolist() == pytest.approx([154.64] * 4, abs=0.5)
     assert result.totals["total_cost"] == pytest.approx(4 * 30 * 154.64, abs=0.1)
 

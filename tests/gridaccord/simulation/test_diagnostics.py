@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment import stage
+from coordinator.commitment.programs import true_grid
 from gridaccord.figures.estimates import stored_value_warnings
 from gridaccord_base.verdicts import StrictError, doubts
 from tests.gridaccord.simulation.stages import FIRST, series, two_areas
@@ -122,9 +122,10 @@ def test_a_series_that_stops_a_unit_at_midnight_breaks_its_minimum_time():
 
 
 @pytest.mark.slow
-def test_a_plan_whose_rehearsals_run_out_says_so(monkeypatch):
-    monkeypatch.setattr(stage, "MOST_REHEARSALS", 2)
-    tables = two_areas(UNITS | {"coal": ("north", 10, 100, 20)}, DEMAND, rules={"coal": {"ramp_down_mw_per_h": 5}})
+def test_a_plan_whose_passes_run_out_says_so(monkeypatch):
+    monkeypatch.setattr(true_grid, "MOST_PASSES", 1)
+    close_offers = {"coal": ("north", 10, 100, 20), "gas": ("south", 0, 200, 21)}
+    tables = two_areas(close_offers, DEMAND, rules={"coal": {"ramp_down_mw_per_h": 50}})
     tables["branches"]["resistance_pu"] = 0.05
     result = ga.Study(tables, commitment=True, losses=True).simulate()
     assert raised("plan-not-settled", result.diagnostics).subjects == (FIRST,)

@@ -1,0 +1,66 @@
+"""The last step of a day with `day_ahead`: regions sell their plans at prices that each of them can prove."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from coordinator.commitment.disclosure import Disclosure, RegionDay, disclose
+from coordinator.commitment.outcome import Planned
+from coordinator.commitment.pricing.borders import with_borders
+from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
+from coordinator.commitment.pricing.result import LossFlow, with_positions
+from coordinator.commitment.pricing.sharing import Sharing
+from coordinator.commitment.pricing.sold_losses import loss_price_error_per_mwh, sold_losses
+from coordinator.commitment.pricing.step import price_day
+from coordinator.commitment.rehearsal import KnownGrid
+from coordinator.commitment.turn import Checks, read_disclosures
+from coordinator.market.offers import MarketRules
+
+
+class Sale(NamedTuple):
+    """The rounds of the regions in `order`. The last two fields are those of `stage.Protocol`."""
+
+    order: Sequence[str]
+    rules: MarketRules
+    checks: Checks
+    prices_losses: bool = True
+    finds_borders: bool = True
+
+    def sell(
+        self, day: RegionDay, planned: Planned, known: KnownGrid, disclosures: Sequence[Disclosure] | None = None
+    ) -> Generator[bytes, Mapping[str, bytes], Planned]:
+        """Take a region through the rounds, and return its plan with prices and positions.
+
+        The regions may have made their `disclosures` of the `known` grid already. Raises MessageError, SolverError.
+        """
+        order, rules, checks, prices_losses, finds_borders = self
+        leader = order[0]
+        plans = planned.turn.plans
+        has_loss_rows = prices_losses and known.has_losses
+        grid = known.networks, known.states
+        if has_loss_rows:
+            grid = known.with_marginal_losses(order, with_dispatch=rules.curves_losses)
+        if has_loss_rows or disclosures is None:
+            disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
+        priced, uplift_micro = yield from price_day(day, leader, disclosures, plans, grid, rules, checks)
+        if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
+            registered = priced.book.bids
+            numbers = missed if day.may_shed else ()
+            day = with_last_resort(day, numbers, rules)
+            disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
+            priced, uplift_micro = yield from price_day(day, leader, disclosures, plans, grid, rules, checks)
+            priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
+        if has_loss_rows:
+            flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
+            priced = replace(priced, loss_flows=tuple(flows))
+        if finds_borders and len(order) > 1:
+            priced = yield from with_borders(priced, known, leader, checks, may_store=day.may_store_borders)
+        turn = replace(planned.turn, missing_w=max(planned.turn.missing_w, priced.terms.missing_reserve_w))
+        losses = sold_losses(priced, known.latest) if has_loss_rows else None
+        if losses and rules.curves_losses:
+            planned = planned._replace(loss_price_error_per_mwh=loss_price_error_per_mwh(priced, losses, known.latest))
+        sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses)
+        plan = with_positions(planned.plan, priced.positions)
+        return planned._replace(plan=plan, turn=turn, priced=priced, sharing=sharing)

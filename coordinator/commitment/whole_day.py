@@ -1,0 +1,189 @@
+"""The day-ahead stage of all regions in one process, as in a study or a run. One program decides the day.
+
+disclose  each region states its units, stores and offers, as it would in a consortium
+commit    a search chooses when the units run, on the true grid
+price     the same program, with that commitment, gives the powers and prices of the day and its look-ahead
+offer     each resource offers its planned power at the planned price: in each interval, or in the day-ahead market
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from coordinator.commitment.bands import held_intervals, tight_intervals
+from coordinator.commitment.costs import divided_w
+from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn, own_plan, site_aliases
+from coordinator.commitment.model import MILLION, Output
+from coordinator.commitment.outcome import Planned, checked_day, sharing_without_prices
+from coordinator.commitment.pricing.last_resort import with_last_resort
+from coordinator.commitment.pricing.planned import SitePrices, anchored_day, planned_prices
+from coordinator.commitment.pricing.refinement import Focus, refined_dispatch, with_focus
+from coordinator.commitment.programs.day_program import DayProgram
+from coordinator.commitment.programs.solver import Solved
+from coordinator.commitment.programs.true_grid import TrueGrid, TrueRows
+from coordinator.commitment.rehearsal import KnownGrid, OperatingPoint, rehearsal_at_prices, rehearse
+from coordinator.commitment.sale import Sale
+from coordinator.commitment.turn import Checks, Say, headed, quiet, required_reserve_w
+from coordinator.commitment.turn.deciding import dispatch, rounded_turn, with_figures_of
+from coordinator.commitment.turn.search import Commitment, Search
+from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.offers import MarketRules
+from gridaccord_base.grouping import grouped
+from topology.dc import DcNetwork
+
+
+@dataclass(frozen=True)
+class Stage:
+    """The outcome of each region, and the size of the messages of the sale.
+
+    `prices` has the planned prices at the sites of units and stores, if they link the intervals. A stage that has run
+    in this process also knows the `networks` of its intervals.
+    """
+
+    planned: Mapping[str, Planned]
+    bytes_sent: int
+    prices: SitePrices = field(default_factory=dict)
+    rules: MarketRules = field(default_factory=MarketRules)
+    has_losses: bool = False
+    networks: Sequence[DcNetwork] = field(default=(), compare=False)
+
+
+class _Dispatch(NamedTuple):
+    """The optimum for a commitment. In the `days` of its program, quadratic costs have steps around `focus_w`."""
+
+    days: Sequence[RegionDay]
+    program: DayProgram
+    solved: Solved
+    focus_w: Focus | None
+    missing_w: int = 0
+    """The most by which the day misses a balance, a limit or the reserve if it sheds no demand."""
+
+
+def plan_day(
+    days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rules: MarketRules, say: Say = quiet
+) -> Stage:
+    """Take all regions through the stage. Raises CommitmentError, InfeasibleError, SolverError.
+
+    `sessions` has the coupling of the network of each interval, in the day and in its look-ahead.
+    """
+    order = [day.region for day in days]
+    days = sorted((checked_day(day, rules) for day in days), key=lambda day: day.region)
+    grid = TrueGrid(days, [session.cut.network for session in sessions[: days[0].horizon]], rules)
+    step = "all areas decide which units run"
+    say(step)
+    search = Search(grid.disclosures, {}, order, rules, days[0].effort, headed(f"{step}: ", say), grid)
+    decided = search.commitment(search.best(order, {}))
+    if is_refined := any(day.curved for day in days):
+        say("refining the steps of quadratic costs")
+    dispatched = _dispatched(grid, decided, rules)
+    turn = rounded_turn(grid.disclosures, decided, dispatched.program, dispatched.solved)
+    turn = replace(turn, missing_w=max(turn.missing_w, dispatched.missing_w))
+    is_settled = dispatched.program.rows.is_settled
+    prices: SitePrices = {}
+    if _needs_prices(grid.disclosures, turn):
+        prices = planned_prices(dispatched.program, dispatched.days, rules)
+    points = _operating_points(dispatched.program, grid)
+    if is_refined:
+        # Other steps have another bound.
+        days = [with_focus(day, dispatched.focus_w, rules) for day in days]
+        grid = grid.with_days(days)
+        search = Search(grid.disclosures, {}, order, rules, days[0].effort, quiet, grid)
+    turn = with_figures_of(search, turn, may_search=is_refined)
+    reserve_w = required_reserve_w(grid.disclosures)
+    day_of = {day.region: day for day in days}
+    days = [day_of[region] for region in order]
+    planned = {
+        day.region: Planned(own_plan(day, turn), turn, reserve_w, is_settled, None, dispatched.focus_w) for day in days
+    }
+    of_assets = {site: prices[site] for day in days for site in day.site_of.values() if prices}
+    stage = Stage(planned, 0, of_assets, rules, grid.has_losses, grid.networks)
+    if days[0].reserves is None:
+        sharing = sharing_without_prices(grid.disclosures, turn.plans)
+        return replace(stage, planned={region: own._replace(sharing=sharing) for region, own in planned.items()})
+    say("pricing the day-ahead market")
+    offered_w = dict(_offered_w(dispatched))
+    requests = [rehearsal_at_prices(day, planned[day.region].plan, offered_w, prices) for day in days]
+    days = [replace(anchored_day(day, prices), ahead=None, infeeds=()) for day in days]
+    grids = [KnownGrid(exact_w=request.planned_w) for request in requests]
+    for known, intervals in zip(grids, rehearse(sessions, requests, points), strict=True):
+        known.learn(intervals)
+    return _sold(days, stage, grids)
+
+
+def _dispatched(grid: TrueGrid, decided: Commitment, rules: MarketRules) -> _Dispatch:
+    """Return the optimum of a commitment. If a shortage is unavoidable, it is met as the market will meet it."""
+
+    def optimum(grid: TrueGrid) -> _Dispatch:
+        if any(day.curved for day in grid.days):
+            return _Dispatch(*refined_dispatch(grid, decided, rules))
+        return _Dispatch(grid.days, *dispatch(grid.disclosures, decided, rules, grid=grid), None)
+
+    first = optimum(grid)
+    if not (missed := first.program.missed_intervals(first.solved)):
+        return first
+    in_day = tuple(number for number in missed if number < grid.days[0].assets.count)
+    days = [with_last_resort(day, in_day, rules) for day in grid.days]
+    short = optimum(grid.with_days(days, is_short=True))
+    return short._replace(missing_w=round(first.program.missing_mw(first.solved) * MILLION))
+
+
+def _needs_prices(disclosures: Sequence[Disclosure], turn: Turn) -> bool:
+    """Return False if no store and no band links the intervals of a day that is not sold ahead."""
+    regions = zip(disclosures, turn.plans, strict=True)
+    units = (pair for region, plan in regions for pair in zip(region.assets.units, plan.units, strict=True))
+    is_linked = any(plan.stores for plan in turn.plans) or any(
+        held_intervals(*pair) or any(tight_intervals(*pair)) for pair in units
+    )
+    return is_linked or disclosures[0].reserves is not None
+
+
+def _operating_points(program: DayProgram, grid: TrueGrid) -> list[OperatingPoint]:
+    """Return the flows and prices of a program's last solution, if its grid has losses."""
+    assert isinstance(program.rows, TrueRows), "one process knows the whole grid"
+    duals = program.program.duals()
+    flows = enumerate(grid.flows_mw if grid.has_losses else ())
+    return [OperatingPoint(flow_mw * MILLION, program.rows.bus_prices(number, duals)) for number, flow_mw in flows]
+
+
+def _offered_w(dispatched: _Dispatch) -> Iterator[tuple[tuple[str, int], int]]:
+    """Yield the power of the offers besides units and stores, by their name and the number of the interval."""
+    program = dispatched.program
+    for day, disclosure, columns in zip(dispatched.days, program.disclosures, program.step_columns, strict=True):
+        aliases = site_aliases(day)
+        for number, offers in enumerate(day.offers):
+            steps = zip(disclosure.periods[number].steps, columns[number], strict=True)
+            columns_at = grouped((site, column) for (site, _, _), column in steps)
+            stepped = (offer for offer in offers if offer.steps)
+            offers_at = grouped((aliases[at.bus, at.id if (at.bus, at.id) in aliases else ""], at) for at in stepped)
+            for site, shared in offers_at.items():
+                sold_w = round(dispatched.solved.values[columns_at[site]].sum() * MILLION)
+                powers_w = divided_w([Output.of(offer) for offer in shared], sold_w)
+                yield from zip(((offer.id, number) for offer in shared), powers_w, strict=True)
+
+
+def _sold(days: Sequence[RegionDay], stage: Stage, grids: Sequence[KnownGrid]) -> Stage:
+    """Take all regions through the rounds of the sale, on the rows that their rehearsal has found."""
+    order = [day.region for day in days]
+    count = days[0].assets.count
+    news = {name: known.feeders.message(count) for name, known in zip(order, grids, strict=True)}
+    sale = Sale(order, stage.rules, Checks(are_shared=True))
+    regions = {}
+    for day, known in zip(days, grids, strict=True):
+        known.feeders.receive(news, count)
+        regions[day.region] = sale.sell(day, stage.planned[day.region], known)
+    heard: Any = None
+    sold: dict[str, Planned] = {}
+    bytes_sent = 0
+    while not sold:
+        said = {}
+        sale.checks.begin_round()
+        for name, region in regions.items():
+            try:
+                said[name] = region.send(heard)
+            except StopIteration as end:
+                sold[name] = end.value
+        heard = said
+        bytes_sent += sum(map(len, said.values()))
+    return replace(stage, planned=sold, bytes_sent=bytes_sent)
