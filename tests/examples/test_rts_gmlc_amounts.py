@@ -51,7 +51,6 @@ def test_the_secure_hours_survive_outages_produce_their_losses_and_keep_minimums
     announced = {
         "split the grid": "unless that splits the grid",
         "covers only branches": "the outage of a unit or link",
-        "choose units for fixed losses": "chooses the units for fixed losses",
     }
     result = simulated(f"rts_gmlc/{name}.yaml", announced, intervals=2, look_ahead_h=0)
     lines = lines_of(JANUARY)
@@ -64,6 +63,16 @@ def test_the_secure_hours_survive_outages_produce_their_losses_and_keep_minimums
         assert result.dispatch.loc[time].sum() == pytest.approx(losses_mw, rel=0.05)
         running_mw = result.dispatch.loc[time, units.index][lambda mw: mw > 1e-6]
         assert (running_mw >= units.min_mw[running_mw.index] - 1e-6).all()
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.DiagnosticWarning")
+def test_the_evening_costs_little_more_than_its_bound() -> None:
+    """The cheapest known plan of the evening costs 278,061, so no true bound is higher."""
+    result = ga.Study(EXAMPLES / "rts_gmlc/evening.yaml").simulate()
+    cost = result.totals["production_cost"]
+    assert cost <= 278_200
+    assert 0.995 * cost < cost - result.cost_errors["plans"] <= 278_061
+    assert "prices-without-ramps" not in [diagnostic.code for diagnostic in result.diagnostics]
 
 
 @proves("rts_gmlc/feeders.yaml")

@@ -48,9 +48,9 @@ def test_switching_inside_a_feeder_changes_its_curve_and_not_the_grid_of_the_pla
     day = planned(town(**{"branch_in_service:fg": [1, 0]}))
     assert curves(day) == [(-10, [(4, 1), (3, 60)]), (-10, [(3, 60)])]
     assert running(day)["unit-gas"] == (False, True)
-    networks, states = day.stage.grids["M"]
-    assert [state.network for state in states] == [0, 0]
-    assert [{*rows.site_position} & {"f", "g", "s"} for rows in networks] == [set()]
+    first, second = day.stage.networks
+    assert first is second
+    assert {*first.site_ids} & {"f", "g", "s"} == set()
 
 
 def test_a_unit_in_a_feeder_is_not_committed_and_its_rules_are_reported():

@@ -5,8 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+import gridaccord as ga
 from tests.gridaccord.markets.support.planned_law import assert_law, regrets_of, simulated_stages
-from tests.gridaccord.markets.support.planned_markets import Line, Market, Store, Unit
+from tests.gridaccord.markets.support.planned_markets import Line, Market, Store, Unit, tables_of
+from tests.support.diagnostics import codes_of, raised
 
 pytestmark = pytest.mark.slow
 both_keys = pytest.mark.parametrize("key", ["commitment", "day_ahead"])
@@ -141,3 +143,41 @@ def test_no_unit_regrets_following_its_ramp(market):
     (stage,) = simulated_stages(market, "commitment")
     assert regrets_of(market, stage) == pytest.approx({unit.name: 0 for unit in market.units}, abs=1)
     assert_law(market, [stage])
+
+
+RAMP_AT_FULL_SPEED = Market(
+    first_hour=8,
+    demand_mw={"a": [0, 0, 0], "b": [100, 200, 300]},
+    lines=STORE_BESIDE_RAMP.lines,
+    units=STORE_BESIDE_RAMP.units,
+)
+
+
+def test_chains_with_commitment_alone_price_a_ramp(tmp_path):
+    """One more MW in the first hour costs 20, and twice saves 80 - 20."""
+    study = ga.Study(tables_of(RAMP_AT_FULL_SPEED), commitment=True, organizations=1, devices={"meters": 16})
+    run = study.run(output=tmp_path / "run", in_process=True)
+    assert run.verified
+    assert run.prices["b"].tolist() == pytest.approx([-100, 80, 80], abs=0.01)
+    assert "prices-without-ramps" not in codes_of(run.diagnostics)
+
+
+@both_keys
+def test_a_shortage_prices_the_ramp_before_it(key):
+    """Without gas, 50 MW are shed in the second hour. One more MW in the first hour would save one of them."""
+    market = replace(RAMP_AT_FULL_SPEED, demand_mw={"a": [0, 0], "b": [100, 200]}, units=STORE_BESIDE_RAMP.units[:1])
+    with pytest.warns(ga.DiagnosticWarning):
+        result = ga.Study(tables_of(market), **{key: True}).simulate()
+    assert result.dispatch["coal"].tolist() == pytest.approx([100, 150], abs=0.02)
+    assert result.prices["b"].iloc[1] == pytest.approx(10_000)
+    assert result.prices["b"].iloc[0] < 0
+
+
+class Dearer:
+    def offer(self, unit):
+        return [(power_mw, 1.1 * price + 1) for power_mw, price in unit.cost]
+
+
+def test_a_store_whose_strategy_is_no_constant_mark_up_is_noted():
+    result = ga.Study(tables_of(STORE_BESIDE_RAMP), commitment=True).simulate({"storage-battery": Dearer()})
+    assert raised("store-strategy-outside-plan", result.diagnostics).subjects == ("storage-battery",)

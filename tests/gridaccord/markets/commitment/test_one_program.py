@@ -4,6 +4,7 @@ import pytest
 
 from tests.gridaccord.markets.support.planned_draws import draw_market
 from tests.gridaccord.markets.support.planned_law import assert_law, simulated_stages, stages_on_chains
+from tests.gridaccord.markets.support.private_stage import plan_privately
 
 pytestmark = pytest.mark.slow
 
@@ -15,7 +16,7 @@ def test_a_study_with_commitment_equals_one_program(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
-@pytest.mark.sample(2, keep=[1, 10, 24, 29])
+@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 165, 287])
 @pytest.mark.parametrize("seed", range(300))
 def test_both_stages_of_a_study_equal_one_program(seed):
     features, market = draw_market(seed)
@@ -27,3 +28,12 @@ def test_both_stages_of_a_study_equal_one_program(seed):
 def test_both_stages_of_a_run_equal_one_program(seed, tmp_path):
     features, market = draw_market(seed, on_chains=True)
     assert_law(market, stages_on_chains(market, tmp_path / "run"), features)
+
+
+@pytest.mark.heavy(keep=[4, 86])
+@pytest.mark.parametrize("seed", [4, 18, 20, 23, 31, 44, 45, 47, 55, 59, 62, 68, 73, 74, 83, 86, 87, 90, 116])
+def test_regions_that_disclose_the_tangents_of_their_losses_sell_the_same_day(seed, monkeypatch):
+    plan_privately(monkeypatch)
+    features, market = draw_market(seed)
+    assert "losses" in features
+    assert_law(market, simulated_stages(market, "day_ahead")[:1], features)

@@ -101,7 +101,10 @@ def _add_strategies(market, dice):
 
 
 def _add_quadratic_cost(market, dice):
-    return _with_unit(market, dice.choice(["coal", "lignite", "gas"]), quadratic_cost=dice.number(0.01, 0.02, digits=4))
+    # A strategy offers steps, whereas the reference would add the mark-up to a smooth cost.
+    marked_up = market.mark_ups_per_mwh
+    name = dice.choice(["coal", "lignite", "gas"])
+    return _with_unit(market, "gas" if name in marked_up else name, quadratic_cost=dice.number(0.01, 0.02, digits=4))
 
 
 def _add_phase_shifter(market, dice):
