@@ -1,7 +1,6 @@
 # The evening peak, traded by three areas that trust nobody. Each area has four validators of its own, and a thirteenth
 # organization takes the hub's fourth seat. The dispatch survives the outage of any line unless that splits the grid,
 # produces its losses, and keeps the limits of every unit. It is not secure against the outage of a unit or link.
-# Its plan chooses the units for fixed losses, so another plan may cost about 1 % less.
 # docs/reference/scenario.md has every key.
 name: RTS-GMLC, the evening of 27 January 2020
 case: "2020-01-27"      # three areas, as published

@@ -1,6 +1,5 @@
 # A day that a grid could really run: it survives the outage of any line unless that splits the grid, produces its
 # losses, and keeps the limits of every unit. It is not secure against the outage of a unit or link.
-# Its plan chooses the units for fixed losses, so another plan may cost about 1 % less.
 # docs/reference/scenario.md has every key.
 name: RTS-GMLC, 27 January 2020, secure and committed
 case: "2020-01-27"      # three areas, as published
