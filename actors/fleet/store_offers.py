@@ -215,6 +215,9 @@ def _bids(
         sliver_from_w = max(planned_w - slack_w, 0) if way > 0 else planned_w - slack_w
         sliver_to_w = min(planned_w + slack_w, 0) if way < 0 else planned_w + slack_w
         margin = _SLACK_MICRO_PER_MWH
+    if target.tolerance_w and is_marginal:
+        # The last level of a day counts as reserved. But a marginal store does not need its last watts at any price.
+        reserved_w = min(reserved_w, planned_w - 2 * target.tolerance_w)
     # A corner of the offer at the planned power would lie on the limit, and a market could stop there without its row.
     flat_w = target.tolerance_w // 2 if is_marginal and least_w < aimed_w < most_w else 0
     cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, sliver_from_w, sliver_to_w, *ladder_w}

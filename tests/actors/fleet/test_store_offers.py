@@ -53,6 +53,15 @@ def test_rounding_does_not_keep_a_store_that_gets_full_from_setting_its_planned_
     assert sold_mw(curve, 49.9999) < -10 < sold_mw(curve, 50.0001)
 
 
+def test_a_marginal_store_keeps_its_tolerance_although_its_last_level_is_reserved():
+    """If the market has 100 W less than planned, a dearer offer must not deliver them and set the price."""
+    store = replace(lake(), limits=(Limits(100 * MILLION, 100 * MILLION),))
+    target = Target(-10 * MILLION, 50 * MILLION, 110 * MWH, 110 * MWH, 0, *[50 * MILLION] * 3, tolerance_w=100)
+    curve = offer_from_target(store, 0, target, 100 * MWH, 3600, USUAL_RULES)
+    assert sold_mw(curve, 50.01) == pytest.approx(-10 + 200e-6, abs=1e-6)
+    assert sold_mw(curve, 8000) == sold_mw(curve, 50.01)
+
+
 def test_energy_that_would_spill_is_free():
     target = Target(0, 20 * MILLION, 500 * MWH, 0, 0, *[50 * MILLION] * 3)
     assert sold_mw(offer_from_target(lake(30), 0, target, 990 * MWH, 3600), 0.001) == 20
