@@ -19,6 +19,7 @@ from coordinator.commitment.disclosure import (
 )
 from coordinator.commitment.horizon import joined_days
 from coordinator.commitment.model import LARGE_FROM, MILLION, SEARCHED_UP_TO, Worth
+from coordinator.commitment.pricing.last_resort import with_last_resort
 from coordinator.commitment.programs.day_program import DayProgram
 from coordinator.commitment.programs.true_grid import TrueGrid
 from coordinator.commitment.storage import discharged_w, last_energies_wh
@@ -40,8 +41,9 @@ def excess_cost(outlook: StoreOutlook, days: Sequence[PlannedDay]) -> float:
     """Return the cost of these plans less a bound, counted as often as their days. Raises SolverError."""
     if not (days and any(days[0].units)):
         return 0.0
-    planned = sum(_Stage(outlook, [day], is_planned=True).planned_cost() for day in days)
-    return max(planned - sum(_bound(outlook, stage) for stage in _stages(days)), 0.0)
+    is_short = any(day.misses for day in days)
+    planned = sum(_Stage(outlook, [day], is_planned=True, is_short=is_short).planned_cost() for day in days)
+    return max(planned - sum(_bound(outlook, stage, is_short=is_short) for stage in _stages(days)), 0.0)
 
 
 def _stages(days: Sequence[PlannedDay]) -> Iterator[list[PlannedDay]]:
@@ -60,18 +62,21 @@ def _stages(days: Sequence[PlannedDay]) -> Iterator[list[PlannedDay]]:
     yield stage
 
 
-def _bound(outlook: StoreOutlook, days: Sequence[PlannedDay]) -> float:
+def _bound(outlook: StoreOutlook, days: Sequence[PlannedDay], *, is_short: bool) -> float:
     try:
-        return _Stage(outlook, days, is_planned=False).bound()
+        return _Stage(outlook, days, is_planned=False, is_short=is_short).bound()
     except InfeasibleError:
         # An outage may cut a unit off between two days.
-        return sum(_Stage(outlook, [day], is_planned=False).bound() for day in days)
+        return sum(_Stage(outlook, [day], is_planned=False, is_short=is_short).bound() for day in days)
 
 
 class _Stage:
-    """The program of some days without a look-ahead. If it `is_planned`, it has one day, whose units run as planned."""
+    """The program of some days without a look-ahead. If it `is_planned`, it has one day, whose units run as planned.
 
-    def __init__(self, outlook: StoreOutlook, days: Sequence[PlannedDay], *, is_planned: bool) -> None:
+    If any day of the study `is_short`, all stages may shed demand at the penalties of the market.
+    """
+
+    def __init__(self, outlook: StoreOutlook, days: Sequence[PlannedDay], *, is_planned: bool, is_short: bool) -> None:
         self._days = days
         self._scale = days[0].scale * MILLION
         start_s = days[0].intervals[0].start_s
@@ -86,7 +91,10 @@ class _Stage:
         }
         begins_anyhow = not is_planned and outlook.number_after_cut(start_s) is not None
         networks = [network for day in days for network in day.stage.networks[: len(day.intervals)]]
+        if is_short:
+            regions = [with_last_resort(day, tuple(range(len(day.offers))), outlook.rules) for day in regions]
         grid = TrueGrid(regions, networks, outlook.rules)
+        grid.is_short = is_short
         self._day = DayProgram(
             grid.disclosures,
             decided,

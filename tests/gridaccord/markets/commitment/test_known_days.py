@@ -173,6 +173,24 @@ def test_a_shortage_prices_the_ramp_before_it(key):
     assert result.prices["b"].iloc[0] < 0
 
 
+@both_keys
+def test_a_shortage_behind_a_full_line_at_midnight_is_no_error_of_the_horizon(key):
+    """The line and the gas give 220 MW, so no plan could avoid shedding 6 MWh before midnight."""
+    market = Market(
+        first_hour=23,
+        demand_mw={"a": [0, 0], "b": [226, 150]},
+        lines=[Line("a", "b", reactance_pu=0.1, resistance_pu=0.01, rating_mw=100)],
+        units=[
+            Unit("coal", "a", max_mw=1000, cost_per_mwh=20, ramp_mw_per_h=50),
+            Unit("gas", "b", max_mw=120, cost_per_mwh=50),
+        ],
+    )
+    with pytest.warns(ga.DiagnosticWarning):
+        result = ga.Study(tables_of(market), **{key: True}).simulate()
+    assert result.totals["shed_mwh"] == pytest.approx(6, abs=0.01)
+    assert result.cost_errors["horizon"] == pytest.approx(0, abs=1)
+
+
 class Dearer:
     def offer(self, unit):
         return [(power_mw, 1.1 * price + 1) for power_mw, price in unit.cost]
