@@ -133,8 +133,12 @@ class RunningStores:
             self._plan(number, expect(), quick, keeps_positions=is_as_planned and self._has_optimal_positions)
 
     def _has_left_plan(self, number: int) -> bool:
-        drifts = (abs(self.bidders[name].level - targets[number - 1].level) for name, targets in self.targets.items())
-        return max(drifts) > ROUNDING_W * self._duration_s * PER_MILLE
+        """Return whether a level is further from its target than rounding, spare energy and the tolerance explain."""
+        reached = ((self.bidders[name].level, targets[number - 1]) for name, targets in self.targets.items())
+        return any(
+            abs(level - target.level) > (ROUNDING_W + 3 * target.tolerance_w) * self._duration_s * PER_MILLE
+            for level, target in reached
+        )
 
     def _limits(self, number: int, period_count: int) -> StoreLimits:
         """Return the real limits in the rest of the present period, and the expected ones after it."""

@@ -16,7 +16,7 @@ def test_a_study_with_commitment_equals_one_program(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
-@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 165, 287])
+@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 165, 269, 287])
 @pytest.mark.parametrize("seed", range(300))
 def test_both_stages_of_a_study_equal_one_program(seed):
     features, market = draw_market(seed)
