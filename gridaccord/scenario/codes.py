@@ -168,7 +168,7 @@ PLAN_NOT_SETTLED = Code(
 DAY_AHEAD_LOSS_PRICE = Code(
     "day-ahead-loss-price",
     Kind.INEXACT_RESULT,
-    "stores or ramps move day-ahead positions away from the rehearsed flows, at which the marginal losses were taken",
+    "day-ahead positions leave the planned or rehearsed flows, at which the marginal losses were taken",
     "allow for this error in day-ahead prices and positions",
     MARKET,
 )
@@ -183,7 +183,7 @@ STORE_STRATEGY_OUTSIDE_PLAN = Code(
     "store-strategy-outside-plan",
     Kind.EVENT,
     "a store's strategy is no constant mark-up, so plans cannot use the store to save a start or to ease a ramp",
-    "add one amount to all prices of the store, or allow for a higher cost",
+    "give the store a constant mark-up, or allow for a higher cost",
     is_note=True,
 )
 FEEDER_OUTSIDE_PLAN = Code(
