@@ -301,6 +301,7 @@ MODULES = {
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""
 
 NAMES = {
+    "coordinator.commitment.programs.day_program": {"LIMIT_DOUBT": "coordinator.commitment.programs.disclosed_rows"},
     "coordinator.commitment.stage": dict.fromkeys(("Stage", "plan_day"), "coordinator.commitment.whole_day"),
     "coordinator.commitment.programs.solver": dict.fromkeys(
         ("Terms", "times"), "coordinator.commitment.programs.formulation"
