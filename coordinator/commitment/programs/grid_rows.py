@@ -68,8 +68,10 @@ class NetworkModel:
         return Rows(period, self._factors(lines), low_w, high_w, names=names, places=lines.tolist())
 
     def rows_of_kind(self, period: int, limits: Limits, first: int = 0) -> Rows:
-        weights = limits.matrix(self.network.branch_count)[first:]
-        lines = np.unique(weights.indices).astype(np.int64)
+        # Losses have few rows, for which a sparse matrix would cost more than it saves.
+        matrix_of = limits.matrix if limits.withdrawal is None else limits.dense_matrix
+        weights = matrix_of(self.network.branch_count)[first:]
+        lines = np.unique(weights.nonzero()[1]).astype(np.int64)
         idle_w = weights @ self.idle_flow_w
         low_w, high_w = (limits_w(bound_w[first:]) - idle_w for bound_w in limits.bounds_w(self.network))
         factors = np.asarray(weights[:, lines] @ self._factors(lines))

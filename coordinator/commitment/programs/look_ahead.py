@@ -573,7 +573,7 @@ class LookAhead:
         losses = [withdrawal for kinds in self._grid.kinds for kind in kinds if (withdrawal := kind.withdrawal)]
         range_mw = np.concatenate([np.zeros(0), *(withdrawal.range_w for withdrawal in losses)]) / W_PER_MW
         shares = [withdrawal.shares for withdrawal in losses] or [np.zeros((len(self._fixed_mw), 0))]
-        self._loss_shares = sp.block_diag([*map(sp.csr_matrix, shares)], format="csr")
+        self._loss_shares = sp.block_diag([*map(sp.coo_matrix, shares)], format="csr")
         injections = self._program.matrix(len(self._fixed_mw), self._injections)
         self._feeds = sp.hstack([injections, -self._loss_shares], format="csr")
         own, sides = self._own_rows()

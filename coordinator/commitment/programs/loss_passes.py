@@ -16,7 +16,7 @@ from coordinator.market.linear_program import ProgramArrays
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules
 from coordinator.market.quadratic_program import quadratic_optimum
-from topology.arrays import BoolArray, FloatArray, to_whole
+from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
 from topology.dc import DcNetwork, PowerTransferFactors
 
 
@@ -25,6 +25,7 @@ class LossPasses:
 
     def __init__(self, networks: Sequence[DcNetwork], rules: MarketRules) -> None:
         self._networks = networks
+        self._angles_of: dict[int, tuple[IntArray, sp.coo_matrix, sp.coo_matrix]] = {}
         self._rules = rules
         distinct = {id(network): network for network in networks}
         transfers = {key: PowerTransferFactors(network) for key, network in distinct.items()}
@@ -82,6 +83,17 @@ class LossPasses:
         for period, series in enumerate(self._series):
             self._use(period, series.losses)
 
+    def _angles(self, network: DcNetwork) -> tuple[IntArray, sp.coo_matrix, sp.coo_matrix]:
+        """Return the buses with a free angle, and the flows and the injections that each of these angles causes."""
+        if id(network) not in self._angles_of:
+            free = np.delete(np.arange(network.bus_count), network.references)
+            # An angle counts in the power that it drives through a typical line.
+            susceptance = network.susceptance_w_per_rad / np.median(np.abs(network.susceptance_w_per_rad))
+            incidence = network.incidence[:, free]
+            by_angle = sp.diags(susceptance) @ incidence
+            self._angles_of[id(network)] = free, sp.coo_matrix(by_angle), sp.coo_matrix(incidence.T @ by_angle)
+        return self._angles_of[id(network)]
+
     def guide(
         self, arrays: ProgramArrays, feeds: sp.csr_matrix, fixed_w: FloatArray, weight: FloatArray, unit_w: float
     ) -> FloatArray:
@@ -92,35 +104,34 @@ class LossPasses:
         periods = np.flatnonzero(self.has_curvature).tolist()
         by_period = fixed_w.reshape(len(self._networks), -1)
         buses = by_period.shape[1]
-        laplacians, hessians, costs, balances, sides, flows = [], [], [], [], [], []
+        flows, laplacians, curvatures, moves_w, balances, sides = [], [], [], [], [], []
         for period in periods:
             network = self._networks[period]
-            free = np.delete(np.arange(buses), network.references)
-            # An angle counts in the power that it drives through a typical line.
-            susceptance = network.susceptance_w_per_rad / np.median(np.abs(network.susceptance_w_per_rad))
-            incidence = network.incidence[:, free]
-            flows.append(sp.diags(susceptance) @ incidence)
+            free, by_angle, laplacian = self._angles(network)
+            flows.append(by_angle)
+            laplacians.append(laplacian)
             curvature, centre_w = self._series[period].of_lines(network.branch_count)
-            curvature *= weight[period] / PER_MWH
-            laplacians.append(incidence.T @ flows[-1])
-            hessians.append(flows[-1].T @ sp.diags(curvature * unit_w) @ flows[-1])
-            costs.append(flows[-1].T @ (curvature * (network.shift_flow_w - centre_w)))
+            curvatures.append(curvature * (weight[period] / PER_MWH))
+            moves_w.append(network.shift_flow_w - centre_w)
             balances.append(period * buses + free)
             sides.append((by_period[period] + network.shift_injection_w)[free] / unit_w)
+        all_flows = sp.block_diag(flows, format="csr")
+        curvature = np.concatenate(curvatures)
         width = len(arrays.cost)
         side = np.concatenate(sides)
         injected = feeds[np.concatenate(balances)]
         injected = sp.csr_matrix((injected.data, injected.indices, injected.indptr), shape=(len(side), width))
         free_angles = np.full(len(side), np.inf)
         curved = ProgramArrays(
-            np.concatenate([arrays.cost, *costs]),
+            np.append(arrays.cost, all_flows.T @ (curvature * np.concatenate(moves_w))),
             sp.csc_matrix(sp.bmat([[arrays.matrix, None], [-injected, sp.block_diag(laplacians)]])),
             np.append(arrays.row_lower, side),
             np.append(arrays.row_upper, side),
             np.append(arrays.column_lower, -free_angles),
             np.append(arrays.column_upper, free_angles),
         )
-        hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((width, width)), *hessians])))
+        of_angles = all_flows.T @ sp.diags(curvature * unit_w) @ all_flows
+        hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((width, width)), of_angles])))
         size_w = max(np.abs(by_period).max(), unit_w)
         columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w)
         angles = np.split(columns[width:], np.cumsum([*map(len, sides)])[:-1])
