@@ -41,14 +41,17 @@ _COLUMNS = (
 )
 
 
-def _compare(runs: Measurements, example: str, earlier: Path, repeats: int, tiny: bool) -> Iterator[Criterion]:
+def _compare(
+    runs: Measurements, example: str, earlier: Path, repeats: int, tiny: bool, *, has_same_plans: bool
+) -> Iterator[Criterion]:
     keys = _TINY if tiny else yaml.safe_load(CASE.with_name(example).read_text(encoding="utf-8")) | {"case": str(CASE)}
     pairs = [
         (runs.run(f"{example}, before {turn}", keys, earlier), runs.run(f"{example}, now {turn}", keys))
         for turn in range(1, repeats + 1)
     ]
-    first, *others = (runs.table(run["name"], "bills")[_BILL] for pair in pairs for run in pair)
-    yield Criterion(f"{example} has the same bills", all(map(first.equals, others)), f"{len(first):,} rows")
+    if has_same_plans:
+        first, *others = (runs.table(run["name"], "bills")[_BILL] for pair in pairs for run in pair)
+        yield Criterion(f"{example} has the same bills", all(map(first.equals, others)), f"{len(first):,} rows")
     for figure, most in _MOST_SHARES[example].items():
         share = median(now[figure] / before[figure] for before, now in pairs)
         yield Criterion(f"{example}: the share of {figure} is at most {most:.2f}", share <= most, f"{share:.2f}")
@@ -67,7 +70,10 @@ def main(
         for tree in (earlier, ROOT):
             command = [sys.executable, "-m", "compileall", "-qj0", *_PACKAGES]
             subprocess.run(command, cwd=tree, env=environment(), check=True)
-        criteria = [criterion for name in examples for criterion in _compare(runs, name, earlier, repeats, tiny)]
+        # Release 0.8.0 commits other units, because its plans have fixed losses.
+        has_same_plans = against != _RELEASE_0_8
+        compared = (_compare(runs, name, earlier, repeats, tiny, has_same_plans=has_same_plans) for name in examples)
+        criteria = [criterion for of_example in compared for criterion in of_example]
     print_table(f"This source tree against {against}", _COLUMNS, list(runs.rows.values()))
     conclude(criteria)
 
