@@ -275,6 +275,7 @@ class Target(NamedTuple):
 
     With losses or voltages, the market may miss the power by `tolerance_w`. If the store will be marginal as it next
     runs empty, `until_bound` counts the intervals until then. It is negative if the store runs full instead.
+    The store `meets_feeder_rows` if a voltage or a current limits it in some interval of its plan.
     """
 
     power_w: int
@@ -287,6 +288,7 @@ class Target(NamedTuple):
     lowest_micro_per_mwh: int
     tolerance_w: int = 0
     until_bound: int = 0
+    meets_feeder_rows: bool = False
 
     def __repr__(self) -> str:
         """Leave out a tolerance of 0, so that the fleets of earlier runs keep their digests."""

@@ -219,7 +219,9 @@ def _bids(
         # The last level of a day counts as reserved. But a marginal store does not need its last watts at any price.
         reserved_w = min(reserved_w, planned_w - 2 * target.tolerance_w)
     # A corner of the offer at the planned power would lie on the limit, and a market could stop there without its row.
-    flat_w = target.tolerance_w // 2 if is_marginal and least_w < aimed_w < most_w else 0
+    # Only the rows of feeders have that fault. Elsewhere, a flat step would let the level drift from the plan.
+    is_flat = target.meets_feeder_rows and is_marginal and least_w < aimed_w < most_w
+    flat_w = target.tolerance_w // 2 if is_flat else 0
     cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, sliver_from_w, sliver_to_w, *ladder_w}
     cuts_w |= {aimed_w - flat_w, aimed_w + flat_w}
 

@@ -68,7 +68,8 @@ class Plan(NamedTuple):
 
     `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties. The `objective`
     is the minimized money of all periods, less the value of the last energy. A market finds losses and voltages only
-    to a tolerance, so it may miss the power of each store by `tolerance_w`.
+    to a tolerance, so it may miss the power of each store by `tolerance_w`. A store `meets_feeder_rows` if a
+    limit of its feeder has a row.
     """
 
     power_w: FloatArray
@@ -81,6 +82,7 @@ class Plan(NamedTuple):
     spilled_wh: FloatArray
     objective: float
     tolerance_w: IntArray
+    meets_feeder_rows: BoolArray
 
 
 class SoftRows(NamedTuple):
@@ -324,11 +326,15 @@ class LookAhead:
             values_w[stores.spill],
             float(money.sum()) * self._mean_weight_h,
             self._tolerance_w(values_w),
+            self._feeder_tolerance_w()[self._store_bus] > 0,
         )
 
-    def _tolerance_w(self, values_w: FloatArray) -> IntArray:
+    def _feeder_tolerance_w(self) -> FloatArray:
         voltages = (kind for kinds in self._grid.kinds for kind in kinds if isinstance(kind, Voltages))
-        at_bus_w = np.max([np.zeros(self._buses), *(kind.tolerance_w(self._buses) for kind in voltages)], axis=0)
+        return np.asarray(np.max([np.zeros(self._buses), *(kind.tolerance_w(self._buses) for kind in voltages)], 0))
+
+    def _tolerance_w(self, values_w: FloatArray) -> IntArray:
+        at_bus_w = self._feeder_tolerance_w()
         at_bus_w += LOSS_TOLERANCE * np.abs(self._loss_w(values_w)).sum(axis=1).max()
         at_bus_w[at_bus_w > 0] += self._rules.tolerance_w // 2
         return to_whole(np.minimum(at_bus_w[self._store_bus], self._most_tolerance_w.max(axis=0)))

@@ -31,6 +31,7 @@ class Trajectory(NamedTuple):
     spilled_wh: Sequence[float] = ()
     whole_w: Sequence[int] = ()
     tolerance_w: int = 0
+    meets_feeder_rows: bool = False
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -39,8 +40,11 @@ class Trajectory(NamedTuple):
         )
         spilled_wh = plan.spilled_wh[:, column].tolist()
         value = float(plan.value_per_mwh[-1, column])
+        return Trajectory(power_w, price, reserved, value, spilled_wh=spilled_wh).with_tolerance_of(plan, column)
+
+    def with_tolerance_of(self, plan: Plan, column: int) -> Trajectory:
         tolerance_w = plan.tolerance_w.item(column)
-        return Trajectory(power_w, price, reserved, value, spilled_wh=spilled_wh, tolerance_w=tolerance_w)
+        return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=plan.meets_feeder_rows.item(column))
 
 
 def in_whole_watts(power_w: FloatArray, rules: MarketRules) -> IntArray:
@@ -104,7 +108,8 @@ def targets_of(
         offered_w = trajectory.whole_w[place] if trajectory.whole_w else power_w
         side = (level <= lowest[place] + rounding) - is_full
         target = Target(offered_w, price, level, reserved, lowest[place], round(value), round(highest), round(least))
-        targets.append(target._replace(tolerance_w=trajectory.tolerance_w, until_bound=0 if side else until_bound))
+        target = target._replace(tolerance_w=trajectory.tolerance_w, meets_feeder_rows=trajectory.meets_feeder_rows)
+        targets.append(target._replace(until_bound=0 if side else until_bound))
         is_marginal = power_w and -limits.discharge_w < charging_w(store, number, power_w) < limits.charge_w
         until_bound += sign(until_bound)
         if side:

@@ -218,8 +218,7 @@ class RunningStores:
                     sold_spill_w[period] * self._duration_s / SECONDS_PER_HOUR for period in period_of if sold_spill_w
                 ],
                 whole_w=whole_w[period_of, column].tolist(),
-                tolerance_w=plan.tolerance_w.item(column),
-            )
+            ).with_tolerance_of(plan, column)
             lowest = self._lowest[column][number : self._numbers.stop]
             targets = targets_of(store, number, levels[column], trajectory, lowest, self._duration_s)
             up_w = self._awards[False][0][rest_of_day][period_of, column]

@@ -16,14 +16,14 @@ def test_a_study_with_commitment_equals_one_program(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
-@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 165, 269, 287])
+@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 165, 176, 183, 238, 268, 269, 287])
 @pytest.mark.parametrize("seed", range(300))
 def test_both_stages_of_a_study_equal_one_program(seed):
     features, market = draw_market(seed)
     assert_law(market, simulated_stages(market, "day_ahead"), features)
 
 
-@pytest.mark.sample(1, keep=[1])
+@pytest.mark.sample(1, keep=[1, 17])
 @pytest.mark.parametrize("seed", range(20))
 def test_both_stages_of_a_run_equal_one_program(seed, tmp_path):
     features, market = draw_market(seed, on_chains=True)
