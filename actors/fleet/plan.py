@@ -276,6 +276,8 @@ class Target(NamedTuple):
     With losses or voltages, the market may miss the power by `tolerance_w`. If the store will be marginal as it next
     runs empty, `until_bound` counts the intervals until then. It is negative if the store runs full instead.
     The store `meets_feeder_rows` if a voltage or a current limits it in some interval of its plan.
+
+    If the plan knows that a strategy will add `mark_up_micro_per_mwh`, the price lacks that amount.
     """
 
     power_w: int
@@ -289,10 +291,12 @@ class Target(NamedTuple):
     tolerance_w: int = 0
     until_bound: int = 0
     meets_feeder_rows: bool = False
+    mark_up_micro_per_mwh: int = 0
 
     def __repr__(self) -> str:
-        """Leave out a tolerance of 0, so that the fleets of earlier runs keep their digests."""
-        names = self._fields if self.tolerance_w else self._fields[: self._fields.index("tolerance_w")]
+        """Leave out the later fields if all are 0, so that the fleets of earlier runs keep their digests."""
+        later = self._fields.index("tolerance_w")
+        names = self._fields if any(self[later:]) else self._fields[:later]
         return f"Target({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
 

@@ -35,7 +35,7 @@ class Inventory:
             return Inventory(store.stored_wh, store.capacity_wh, stored_price(forecast_micro, store))
         if not any(limits.charge_w for limits in store.limits):
             return Inventory(store.stored_wh, store.stored_wh, 0)
-        prices = (target.price_micro_per_mwh for target in targets)
+        prices = map(_market_price, targets)
         mean_micro = stored_price([price for price in prices if price < _SCARCE_MICRO_PER_MWH], store)
         used_up = store.stored_wh * UNITS_PER_WH - targets[-1].level if targets else 0
         left = used_up
@@ -52,13 +52,18 @@ class Inventory:
         return (min(level_wh, self.most_wh) - self.first_wh) * self.micro_per_mwh / (W_PER_MW * MICRO)
 
 
+def _market_price(target: Target) -> int:
+    """A strategy's mark-up is no cost, so it must not lower the value of the energy."""
+    return target.price_micro_per_mwh + target.mark_up_micro_per_mwh
+
+
 def _ways_to_refill(store: PlannedStore, targets: Sequence[Target], duration_s: int) -> Iterator[tuple[int, int]]:
     """Yield the price and the stored energy of each sale, and of each purchase left out, since the store was full."""
     for number, target in reversed(list(enumerate(targets))):
         physics = store.physics_in(number)
         if target.level >= (physics.capacity_wh - 1) * UNITS_PER_WH:
             return
-        price_micro = store.charging_price(target.price_micro_per_mwh)
+        price_micro = store.charging_price(_market_price(target))
         charged_w = charging_w(store, number, target.power_w)
         unused_w = store.limits_in(number).charge_w - max(charged_w, 0)
         yield price_micro * physics.discharge_ppm // MILLION, -gained(physics, min(charged_w, 0), duration_s)

@@ -55,6 +55,8 @@ class Guide(NamedTuple):
     values_micro_per_mwh: Sequence[int]
     prices_micro_per_mwh: Sequence[Sequence[int]] = ()
     """If the commitment has planned all stores: the prices at which each is to offer these powers."""
+    mark_ups_micro_per_mwh: Sequence[int] = ()
+    """The part of these prices that each store's strategy adds."""
 
 
 class SeamState(NamedTuple):
@@ -424,6 +426,7 @@ class Outlook:
             if guide and guide.prices_micro_per_mwh:
                 prices = [price / MICRO for price in guide.prices_micro_per_mwh[column]]
                 trajectory = trajectory._replace(power_w=guide.powers_w[column], price_per_mwh=prices, whole_w=())
+                trajectory = trajectory._replace(mark_up_micro_per_mwh=guide.mark_ups_micro_per_mwh[column])
             if spreads:
                 trajectory = trajectory._replace(spreads_per_mwh=np.array(spreads)[:, :, column].T.tolist())
             lowest = self._lowest[column][done : done + len(window)]

@@ -32,6 +32,7 @@ class Trajectory(NamedTuple):
     whole_w: Sequence[int] = ()
     tolerance_w: int = 0
     meets_feeder_rows: bool = False
+    mark_up_micro_per_mwh: int = 0
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -83,7 +84,8 @@ def targets_of(
         number = first + place
         physics = store.physics_in(number)
         power_w = round(trajectory.power_w[place])
-        price = round(trajectory.price_per_mwh[place] * MICRO)
+        # A strategy adds its mark-up to the honest offer, which must therefore lack it.
+        price = round(trajectory.price_per_mwh[place] * MICRO) - trajectory.mark_up_micro_per_mwh
         spreads = trajectory.spreads_per_mwh[place] if trajectory.spreads_per_mwh else (0, 0)
         buying, selling = (price + round(spread * MICRO) for spread in spreads)
         limits = store.limits_in(number)
@@ -108,8 +110,14 @@ def targets_of(
         offered_w = trajectory.whole_w[place] if trajectory.whole_w else power_w
         side = (level <= lowest[place] + rounding) - is_full
         target = Target(offered_w, price, level, reserved, lowest[place], round(value), round(highest), round(least))
-        target = target._replace(tolerance_w=trajectory.tolerance_w, meets_feeder_rows=trajectory.meets_feeder_rows)
-        targets.append(target._replace(until_bound=0 if side else until_bound))
+        targets.append(
+            target._replace(
+                tolerance_w=trajectory.tolerance_w,
+                until_bound=0 if side else until_bound,
+                meets_feeder_rows=trajectory.meets_feeder_rows,
+                mark_up_micro_per_mwh=trajectory.mark_up_micro_per_mwh,
+            )
+        )
         is_marginal = power_w and -limits.discharge_w < charging_w(store, number, power_w) < limits.charge_w
         until_bound += sign(until_bound)
         if side:

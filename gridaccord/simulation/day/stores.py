@@ -94,11 +94,7 @@ class RunningStores:
         self._position_w = np.array(powers_w, dtype=np.float64).T
         if self._has_positions:
             prices = {site: prices for priced in day.priced.values() for site, prices in priced.prices}
-            # A strategy adds its mark-up to the honest offer, which must therefore lack it.
-            mark_ups = [self._outlook.mark_ups.get(store.name, 0) for store in self._stores]
-            self._price_per_mwh = (
-                np.array([prices[site.bus] for site in self._outlook.followers]).T - mark_ups
-            ) / MICRO
+            self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO
         self._awards = {is_down: self._awards_of(day, is_down=is_down) for is_down in (False, True)}
         self._recorded = {record.name for region in day.inputs.values() for record in region.assets.stores}
         self._unused = {sold.name: sold.unused for priced in day.priced.values() for sold in priced.positions}
@@ -218,6 +214,7 @@ class RunningStores:
                     sold_spill_w[period] * self._duration_s / SECONDS_PER_HOUR for period in period_of if sold_spill_w
                 ],
                 whole_w=whole_w[period_of, column].tolist(),
+                mark_up_micro_per_mwh=self._outlook.mark_ups.get(store.name, 0) if keeps_positions else 0,
             ).with_tolerance_of(plan, column)
             lowest = self._lowest[column][number : self._numbers.stop]
             targets = targets_of(store, number, levels[column], trajectory, lowest, self._duration_s)

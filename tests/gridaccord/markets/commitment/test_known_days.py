@@ -1,11 +1,13 @@
 """Small markets in which stores, ramps, losses and midnight meet have their known costs and prices."""
 
 import math
+import warnings
 from dataclasses import replace
 
 import pytest
 
 import gridaccord as ga
+from tests.gridaccord.markets.support.mark_up import MarkUp
 from tests.gridaccord.markets.support.planned_law import assert_law, regrets_of, simulated_stages
 from tests.gridaccord.markets.support.planned_markets import Line, Market, Store, Unit, tables_of
 from tests.support.diagnostics import codes_of, raised
@@ -108,8 +110,8 @@ RAMPS_WITH_LOSSES = Market(
 
 
 @both_keys
-@pytest.mark.parametrize("mark_up_per_mwh", [0, 0.01])
-def test_a_store_that_asks_a_cent_more_still_eases_a_ramp(mark_up_per_mwh, key):
+@pytest.mark.parametrize("mark_up_per_mwh", [0, 0.01, 5])
+def test_a_store_that_asks_more_still_eases_a_ramp(mark_up_per_mwh, key):
     """The store charges x MW, so coal makes 100 + x and then 150 + x. With 0.8 x from the store, x is 83.33."""
     market = replace(STORE_BESIDE_RAMP, store=replace(STORE_BESIDE_RAMP.store, mark_up_per_mwh=mark_up_per_mwh))
     stages = simulated_stages(market, key)
@@ -199,3 +201,15 @@ class Dearer:
 def test_a_store_whose_strategy_is_no_constant_mark_up_is_noted():
     result = ga.Study(tables_of(STORE_BESIDE_RAMP), commitment=True).simulate({"storage-battery": Dearer()})
     assert raised("store-strategy-outside-plan", result.diagnostics).subjects == ("storage-battery",)
+
+
+@both_keys
+def test_a_mark_up_that_changes_neither_dispatch_nor_prices_changes_no_cost(key):
+    """The store sells its first 50 MWh in an hour in which gas sets the price anyway."""
+    tables = tables_of(replace(STORE_BESIDE_RAMP, demand_mw={"a": [0, 0], "b": [1200, 1200]}))
+    tables["stores"]["initial_mwh"] = 50
+    with warnings.catch_warnings(action="ignore", category=ga.DiagnosticWarning):
+        study = ga.Study(tables, **{key: True})
+        honest, marked_up = (study.simulate(strategies) for strategies in ({}, {"storage-battery": MarkUp(5)}))
+    assert honest.totals["stored_value"] < -1000
+    assert marked_up.totals["total_cost"] == pytest.approx(honest.totals["total_cost"], abs=0.01)
