@@ -70,7 +70,12 @@ def offer_from_target(
     if not (rules.has_anchors and (limits.charge_w or limits.discharge_w)):
         return curve
     highest = PRICE_LIMIT_MICRO_PER_MWH - 1
-    return curve.anchored_at(min(max(target.price_micro_per_mwh, -highest), highest))
+    anchor = target.price_micro_per_mwh
+    low, high = sorted((anchor, anchor + target.mark_up_micro_per_mwh))
+    if not target.power_w and not any(low <= price <= high for _, price in steps):
+        # A strategy moves only the anchor of a store that trades, so an idle store states the planned price itself.
+        anchor += target.mark_up_micro_per_mwh
+    return curve.anchored_at(min(max(anchor, -highest), highest))
 
 
 def with_callable_reserve(

@@ -16,6 +16,7 @@ class Dice(Random):
     def __init__(self, seed):
         super().__init__(seed)
         self.is_round = seed % 2 == 0
+        self.has_large_mark_up = seed % 3 != 0
 
     def number(self, *round_numbers, digits=2):
         """Return one of the round numbers, or a decimal in their range."""
@@ -94,7 +95,7 @@ def _add_heat_pump(market, dice):
 def _add_strategies(market, dice):
     bidder = dice.choice(["unit", "store", "both", "both"]) if market.store else "unit"
     if bidder != "unit":
-        market = replace(market, store=replace(market.store, mark_up_per_mwh=0.01))
+        market = replace(market, store=replace(market.store, mark_up_per_mwh=3 if dice.has_large_mark_up else 0.01))
     if bidder != "store":
         market = _with_unit(market, dice.choice(["coal", "lignite"]), mark_up_per_mwh=dice.number(2, 5))
     return market
