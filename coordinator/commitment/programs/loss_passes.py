@@ -122,9 +122,13 @@ class LossPasses:
         injected = feeds[np.concatenate(balances)]
         injected = sp.csr_matrix((injected.data, injected.indices, injected.indptr), shape=(len(side), width))
         free_angles = np.full(len(side), np.inf)
+        blocks: list[list[sp.csr_matrix | None]] = [
+            [sp.csr_matrix(arrays.matrix), None],
+            [-injected, sp.csr_matrix(sp.block_diag(laplacians))],
+        ]
         curved = ProgramArrays(
             np.append(arrays.cost, all_flows.T @ (curvature * np.concatenate(moves_w))),
-            sp.csc_matrix(sp.bmat([[arrays.matrix, None], [-injected, sp.block_diag(laplacians)]])),
+            sp.csc_matrix(sp.bmat(blocks)),
             np.append(arrays.row_lower, side),
             np.append(arrays.row_upper, side),
             np.append(arrays.column_lower, -free_angles),
