@@ -220,8 +220,9 @@ def _bids(
         sliver_from_w = max(planned_w - slack_w, 0) if way > 0 else planned_w - slack_w
         sliver_to_w = min(planned_w + slack_w, 0) if way < 0 else planned_w + slack_w
         margin = _SLACK_MICRO_PER_MWH
-    if target.tolerance_w and is_marginal:
+    if target.tolerance_w and is_marginal and not target.meets_feeder_rows:
         # The last level of a day counts as reserved. But a marginal store does not need its last watts at any price.
+        # Behind a feeder's limit, cars do need them: what one car leaves, another would take and keep.
         reserved_w = min(reserved_w, planned_w - 2 * target.tolerance_w)
     # A corner of the offer at the planned power would lie on the limit, and a market could stop there without its row.
     # Only the rows of feeders have that fault. Elsewhere, a flat step would let the level drift from the plan.
