@@ -42,7 +42,7 @@ def test_both_stages_of_a_run_equal_one_program(seed, tmp_path):
     assert_law(market, stages_on_chains(market, tmp_path / "run"), features)
 
 
-@pytest.mark.heavy(keep=[4, 86])
+@pytest.mark.heavy(keep=["4", "86"])
 @pytest.mark.parametrize("seed", [4, 18, 20, 23, 31, 44, 45, 47, 55, 59, 62, 68, 73, 74, 83, 86, 87, 90, 116])
 def test_regions_that_disclose_the_tangents_of_their_losses_sell_the_same_day(seed, monkeypatch):
     plan_privately(monkeypatch)
