@@ -23,8 +23,9 @@ from coordinator.commitment.pricing.refinement import Focus, refined_dispatch, w
 from coordinator.commitment.programs.day_program import DayProgram
 from coordinator.commitment.programs.solver import Solved
 from coordinator.commitment.programs.true_grid import TrueGrid, TrueRows
-from coordinator.commitment.rehearsal import KnownGrid, OperatingPoint, rehearsal_at_prices, rehearse
+from coordinator.commitment.rehearsal import KnownGrid, OperatingPoint, Rehearsal, rehearsal_at_prices, rehearse
 from coordinator.commitment.sale import Sale
+from coordinator.commitment.stage import NEWEST_PROTOCOL, Protocol, region_stage
 from coordinator.commitment.turn import Checks, Say, headed, quiet, required_reserve_w
 from coordinator.commitment.turn.deciding import dispatch, rounded_turn, with_figures_of
 from coordinator.commitment.turn.search import Commitment, Search
@@ -68,9 +69,13 @@ def plan_day(
 
     `sessions` has the coupling of the network of each interval, in the day and in its look-ahead.
     """
+    given = days
     order = [day.region for day in days]
     days = sorted((checked_day(day, rules) for day in days), key=lambda day: day.region)
     grid = TrueGrid(days, [session.cut.network for session in sessions[: days[0].horizon]], rules)
+    if grid.has_needs_in_feeders and days[0].reserves is not None:
+        # The sale moves cars to the intervals in which their feeder has no row yet, so it needs repeated rehearsals.
+        return plan_as_consortium(given, sessions, rules, say)
     step = "all areas decide which units run"
     say(step)
     search = Search(grid.disclosures, {}, order, rules, days[0].effort, headed(f"{step}: ", say), grid)
@@ -110,6 +115,35 @@ def plan_day(
     for known, intervals in zip(grids, rehearse(sessions, requests, points), strict=True):
         known.learn(intervals)
     return _sold(days, stage, grids)
+
+
+def plan_as_consortium(
+    days: Sequence[RegionDay],
+    sessions: Sequence[CouplingSession],
+    rules: MarketRules,
+    say: Say = quiet,
+    protocol: Protocol = NEWEST_PROTOCOL,
+) -> Stage:
+    """Take all regions through the stage of a consortium, which knows the grid only from its rehearsals."""
+    names = [day.region for day in days]
+    regions = [region_stage(day, names, rules, say, protocol) for day in days]
+    replies: Sequence[Any] = [None] * len(regions)
+    planned: dict[str, Planned] = {}
+    bytes_sent = 0
+    while not planned:
+        said: list[Any] = []
+        for name, region, reply in zip(names, regions, replies, strict=True):
+            try:
+                said.append(region.send(reply))
+            except StopIteration as end:
+                planned[name] = end.value
+        if said and isinstance(said[0], Rehearsal):
+            replies = rehearse(sessions, said)
+        elif said:
+            replies = [dict(zip(names, said, strict=True))] * len(regions)
+            bytes_sent += sum(map(len, said))
+    networks = [session.cut.network for session in sessions]
+    return Stage(planned, bytes_sent, {}, rules, networks[0].resistance is not None, networks)
 
 
 def _dispatched(grid: TrueGrid, decided: Commitment, rules: MarketRules) -> _Dispatch:

@@ -14,7 +14,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.commitment.disclosure import Bounds, GridState, PrivateRows, RegionDay, disclosure_of, site_aliases
-from coordinator.commitment.model import MILLION
+from coordinator.commitment.model import MILLION, Store
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.grid_rows import GridRows, Rows
 from coordinator.commitment.programs.soft_rows import MISSED_BALANCE, MISSED_LIMIT, Balance, SoftRows
@@ -42,6 +42,8 @@ _NOISE_MW = 5e-6
 _GAP_PER_MOVE = 1 / 16
 """The centre moves to a solution once the cuts miss at most this share of its excess."""
 _NO_FACTOR = 1e-9
+_FEEDER_MARGIN = 0.004
+"""Stores that must charge stay this share inside a feeder's limits, or the market's tolerance would shed houses."""
 
 
 class TrueGrid:
@@ -71,6 +73,10 @@ class TrueGrid:
 
     def _place(self, days: Sequence[RegionDay]) -> None:
         self.days = days
+        inside = {bus for feeder in self.networks[0].feeders for bus in feeder.bus_ids[1:]}
+        stores = ((day.site_of[store.name], store) for day in days for store in _all_stores(day))
+        self.has_needs_in_feeders = any(site in inside and min(store.inflow_w) < 0 for site, store in stores)
+        """True if an owner uses the energy of a store in a feeder, as with a car. The store then has to charge."""
         position = {site: place for place, site in enumerate(self.networks[0].site_ids)}
         distinct = {id(network): network for network in self.networks}
         plates = [_copper_plate(network, position) for network in distinct.values()]
@@ -109,6 +115,10 @@ class TrueGrid:
         accepted_w = np.empty_like(order)
         accepted_w[order] = (given_w[bus] - before_w).clip(0, steps.width_w[order])
         return Operation(steps, accepted_w, to_whole(injection_mw * MILLION))
+
+
+def _all_stores(day: RegionDay) -> list[Store]:
+    return [*day.assets.stores, *(day.ahead.assets.stores if day.ahead else ())]
 
 
 def _copper_plate(network: DcNetwork, position: dict[str, int]) -> PrivateRows:
@@ -305,6 +315,8 @@ class TrueRows:
         low_mw = rows.low_w / MILLION - constants_mw
         high_mw = rows.high_w / MILLION - constants_mw
         margin_mw = np.minimum(self._margin_mw, (high_mw - low_mw) / 200)
+        if rows.kind is Voltages and self._grid.has_needs_in_feeders:
+            margin_mw = _FEEDER_MARGIN * np.minimum(np.abs(low_mw), np.abs(high_mw))
         for on_buses, low, high, name in zip(factors, low_mw + margin_mw, high_mw - margin_mw, rows.names, strict=True):
             self._soft.names[self._add_soft_row(interval, on_buses, low, high, MISSED_LIMIT)] = name
 

@@ -427,6 +427,7 @@ class Outlook:
                 prices = [price / MICRO for price in guide.prices_micro_per_mwh[column]]
                 trajectory = trajectory._replace(power_w=guide.powers_w[column], price_per_mwh=prices, whole_w=())
                 trajectory = trajectory._replace(mark_up_micro_per_mwh=guide.mark_ups_micro_per_mwh[column])
+                trajectory = trajectory.as_committed(store)
             if spreads:
                 trajectory = trajectory._replace(spreads_per_mwh=np.array(spreads)[:, :, column].T.tolist())
             lowest = self._lowest[column][done : done + len(window)]

@@ -47,6 +47,11 @@ class Trajectory(NamedTuple):
         tolerance_w = plan.tolerance_w.item(column)
         return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=plan.meets_feeder_rows.item(column))
 
+    def as_committed(self, store: PlannedStore) -> Trajectory:
+        """A day's plan keeps cars inside their feeder's limits. With a tolerance, they would buy too much."""
+        has_margin = self.meets_feeder_rows and any(limits.used_wh > 0 for limits in store.limits)
+        return self._replace(tolerance_w=0, meets_feeder_rows=False) if has_margin else self
+
 
 def in_whole_watts(power_w: FloatArray, rules: MarketRules) -> IntArray:
     """Round the powers by interval and store, so that the sum of each interval is off by half a watt at most.

@@ -216,6 +216,8 @@ class RunningStores:
                 whole_w=whole_w[period_of, column].tolist(),
                 mark_up_micro_per_mwh=self._outlook.mark_ups.get(store.name, 0) if keeps_positions else 0,
             ).with_tolerance_of(plan, column)
+            if keeps_positions:
+                trajectory = trajectory.as_committed(store)
             lowest = self._lowest[column][number : self._numbers.stop]
             targets = targets_of(store, number, levels[column], trajectory, lowest, self._duration_s)
             up_w = self._awards[False][0][rest_of_day][period_of, column]

@@ -219,8 +219,8 @@ class Tripling(ga.Strategy):
     [
         {},
         pytest.param({"strategies": [{"units": ["grid"], "class": Tripling()}]}, marks=pytest.mark.heavy),
-        pytest.param({"commitment": True}, marks=pytest.mark.heavy),
-        pytest.param({"day_ahead": True}, marks=pytest.mark.heavy),
+        pytest.param({"commitment": True}, marks=pytest.mark.slow),
+        pytest.param({"day_ahead": True}, marks=pytest.mark.slow),
     ],
 )
 def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
