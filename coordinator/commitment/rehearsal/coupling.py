@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -29,6 +29,7 @@ from topology.arrays import FloatArray, IntArray, to_whole
 from topology.dc import UNLIMITED_W
 from topology.regions import RegionGrid
 
+_NEAR_MICRO_PER_MWH = 4000
 Awards = tuple[Sequence[int], Sequence[int]]
 """The upward and the downward reserve of a resource in each interval."""
 
@@ -155,8 +156,9 @@ def rehearsal_at_prices(
         planned = prices[offer.bus][number]
         below = within(output, Band(output.min_w, power_w)).steps
         above = within(output, Band(power_w, output.max_w)).steps
-        steps = [Step(width_w, min(price, planned)) for width_w, price in below if width_w]
-        steps += (Step(width_w, max(price, planned)) for width_w, price in above if width_w)
+        # A small error of the plan must not move a price, because the price of each bus weights its losses.
+        steps = [*_between(below, planned - _NEAR_MICRO_PER_MWH, planned)]
+        steps += _between(above, planned, planned + _NEAR_MICRO_PER_MWH)
         return replace(offer, steps=tuple(steps))
 
     by_interval = []
@@ -173,6 +175,10 @@ def rehearsal_at_prices(
             offers.append(at_plan(offer, power_w[number], number))
         by_interval.append(offers)
     return Rehearsal(by_interval, planned_w=planned_w)
+
+
+def _between(steps: Iterable[tuple[int, int]], least: int, most: int) -> Iterator[Step]:
+    return (Step(width_w, min(max(price, least), most)) for width_w, price in steps if width_w)
 
 
 def _holding(offer: Offer, awards_w: Awards, number: int) -> Offer:
