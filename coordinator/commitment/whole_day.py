@@ -25,8 +25,8 @@ from coordinator.commitment.programs.solver import Solved
 from coordinator.commitment.programs.true_grid import TrueGrid, TrueRows
 from coordinator.commitment.rehearsal import KnownGrid, OperatingPoint, Rehearsal, rehearsal_at_prices, rehearse
 from coordinator.commitment.sale import Sale
-from coordinator.commitment.stage import NEWEST_PROTOCOL, Protocol, region_stage
-from coordinator.commitment.turn import Checks, Say, headed, quiet, required_reserve_w
+from coordinator.commitment.stage import NEWEST_PROTOCOL, Protocol, Steps, region_stage
+from coordinator.commitment.turn import OWN_CHECKS, Checks, Say, headed, quiet, required_reserve_w
 from coordinator.commitment.turn.deciding import dispatch, rounded_turn, with_figures_of
 from coordinator.commitment.turn.search import Commitment, Search
 from coordinator.market.coupling.session import CouplingSession
@@ -69,39 +69,26 @@ def plan_day(
 
     `sessions` has the coupling of the network of each interval, in the day and in its look-ahead.
     """
-    given = days
     order = [day.region for day in days]
-    days = sorted((checked_day(day, rules) for day in days), key=lambda day: day.region)
-    grid = TrueGrid(days, [session.cut.network for session in sessions[: days[0].horizon]], rules)
-    if grid.has_needs_in_feeders and days[0].reserves is not None:
+    checked = sorted((checked_day(day, rules) for day in days), key=lambda day: day.region)
+    grid = TrueGrid(checked, [session.cut.network for session in sessions[: checked[0].horizon]], rules)
+    if grid.has_needs_in_feeders and checked[0].reserves is not None:
         # The sale moves cars to the intervals in which their feeder has no row yet, so it needs repeated rehearsals.
-        return plan_as_consortium(given, sessions, rules, say)
-    step = "all areas decide which units run"
-    say(step)
-    search = Search(grid.disclosures, {}, order, rules, days[0].effort, headed(f"{step}: ", say), grid)
-    decided = search.commitment(search.best(order, {}))
-    if is_refined := any(day.curved for day in days):
-        say("refining the steps of quadratic costs")
-    dispatched = _dispatched(grid, decided, rules)
-    turn = rounded_turn(grid.disclosures, decided, dispatched.program, dispatched.solved)
-    turn = replace(turn, missing_w=max(turn.missing_w, dispatched.missing_w))
+        return plan_as_consortium(days, sessions, rules, say)
+    search, dispatched, turn = _commit(grid, order, rules, say)
     is_settled = dispatched.program.rows.is_settled
     prices: SitePrices = {}
     if _needs_prices(grid.disclosures, turn):
         prices = planned_prices(dispatched.program, dispatched.days, rules)
     points = _operating_points(dispatched.program, grid)
-    if is_refined:
+    if is_refined := dispatched.focus_w is not None:
         # Other steps have another bound.
-        days = [with_focus(day, dispatched.focus_w, rules) for day in days]
-        grid = grid.with_days(days)
-        search = Search(grid.disclosures, {}, order, rules, days[0].effort, quiet, grid)
+        grid = grid.with_days([with_focus(day, dispatched.focus_w, rules) for day in checked])
+        search = Search(grid.disclosures, {}, order, rules, checked[0].effort, quiet, grid)
     turn = with_figures_of(search, turn, may_search=is_refined)
-    reserve_w = required_reserve_w(grid.disclosures)
-    day_of = {day.region: day for day in days}
-    days = [day_of[region] for region in order]
-    planned = {
-        day.region: Planned(own_plan(day, turn), turn, reserve_w, is_settled, None, dispatched.focus_w) for day in days
-    }
+    days = sorted(grid.days, key=lambda day: order.index(day.region))
+    shared = turn, required_reserve_w(grid.disclosures), is_settled, None, dispatched.focus_w
+    planned = {day.region: Planned(own_plan(day, turn), *shared) for day in days}
     of_assets = {site: prices[site] for day in days for site in day.site_of.values() if prices}
     stage = Stage(planned, 0, of_assets, rules, grid.has_losses, grid.networks)
     if days[0].reserves is None:
@@ -110,11 +97,10 @@ def plan_day(
     say("pricing the day-ahead market")
     offered_w = dict(_offered_w(dispatched))
     requests = [rehearsal_at_prices(day, planned[day.region].plan, offered_w, prices) for day in days]
-    days = [replace(anchored_day(day, prices), ahead=None, infeeds=()) for day in days]
     grids = [KnownGrid(exact_w=request.planned_w) for request in requests]
     for known, intervals in zip(grids, rehearse(sessions, requests, points), strict=True):
         known.learn(intervals)
-    return _sold(days, stage, grids)
+    return _offer([replace(anchored_day(day, prices), ahead=None, infeeds=()) for day in days], stage, grids)
 
 
 def plan_as_consortium(
@@ -126,24 +112,23 @@ def plan_as_consortium(
 ) -> Stage:
     """Take all regions through the stage of a consortium, which knows the grid only from its rehearsals."""
     names = [day.region for day in days]
-    regions = [region_stage(day, names, rules, say, protocol) for day in days]
-    replies: Sequence[Any] = [None] * len(regions)
-    planned: dict[str, Planned] = {}
-    bytes_sent = 0
-    while not planned:
-        said: list[Any] = []
-        for name, region, reply in zip(names, regions, replies, strict=True):
-            try:
-                said.append(region.send(reply))
-            except StopIteration as end:
-                planned[name] = end.value
-        if said and isinstance(said[0], Rehearsal):
-            replies = rehearse(sessions, said)
-        elif said:
-            replies = [dict(zip(names, said, strict=True))] * len(regions)
-            bytes_sent += sum(map(len, said))
+    regions = {day.region: region_stage(day, names, rules, say, protocol) for day in days}
+    planned, bytes_sent = _in_rounds(regions, sessions, OWN_CHECKS)
     networks = [session.cut.network for session in sessions]
     return Stage(planned, bytes_sent, {}, rules, networks[0].resistance is not None, networks)
+
+
+def _commit(grid: TrueGrid, order: Sequence[str], rules: MarketRules, say: Say) -> tuple[Search, _Dispatch, Turn]:
+    """Search for the commitment. Return the search, the optimum of its commitment, and that optimum in whole watts."""
+    step = "all areas decide which units run"
+    say(step)
+    search = Search(grid.disclosures, {}, order, rules, grid.days[0].effort, headed(f"{step}: ", say), grid)
+    decided = search.commitment(search.best(order, {}))
+    if any(day.curved for day in grid.days):
+        say("refining the steps of quadratic costs")
+    dispatched = _dispatched(grid, decided, rules)
+    turn = rounded_turn(grid.disclosures, decided, dispatched.program, dispatched.solved)
+    return search, dispatched, replace(turn, missing_w=max(turn.missing_w, dispatched.missing_w))
 
 
 def _dispatched(grid: TrueGrid, decided: Commitment, rules: MarketRules) -> _Dispatch:
@@ -197,7 +182,7 @@ def _offered_w(dispatched: _Dispatch) -> Iterator[tuple[tuple[str, int], int]]:
                 yield from zip(((offer.id, number) for offer in shared), powers_w, strict=True)
 
 
-def _sold(days: Sequence[RegionDay], stage: Stage, grids: Sequence[KnownGrid]) -> Stage:
+def _offer(days: Sequence[RegionDay], stage: Stage, grids: Sequence[KnownGrid]) -> Stage:
     """Take all regions through the rounds of the sale, on the rows that their rehearsal has found."""
     order = [day.region for day in days]
     count = days[0].assets.count
@@ -207,17 +192,28 @@ def _sold(days: Sequence[RegionDay], stage: Stage, grids: Sequence[KnownGrid]) -
     for day, known in zip(days, grids, strict=True):
         known.feeders.receive(news, count)
         regions[day.region] = sale.sell(day, stage.planned[day.region], known)
-    heard: Any = None
-    sold: dict[str, Planned] = {}
-    bytes_sent = 0
-    while not sold:
-        said = {}
-        sale.checks.begin_round()
-        for name, region in regions.items():
-            try:
-                said[name] = region.send(heard)
-            except StopIteration as end:
-                sold[name] = end.value
-        heard = said
-        bytes_sent += sum(map(len, said.values()))
+    sold, bytes_sent = _in_rounds(regions, (), sale.checks)
     return replace(stage, planned=sold, bytes_sent=bytes_sent)
+
+
+def _in_rounds(
+    regions: Mapping[str, Steps[Planned]], sessions: Sequence[CouplingSession], checks: Checks
+) -> tuple[dict[str, Planned], int]:
+    """Answer the rehearsals and pass on the messages of all regions. Return their outcomes, and the bytes sent."""
+    replies: Sequence[Any] = [None] * len(regions)
+    planned: dict[str, Planned] = {}
+    bytes_sent = 0
+    while not planned:
+        said: list[Any] = []
+        checks.begin_round()
+        for (name, region), reply in zip(regions.items(), replies, strict=True):
+            try:
+                said.append(region.send(reply))
+            except StopIteration as end:
+                planned[name] = end.value
+        if said and isinstance(said[0], Rehearsal):
+            replies = rehearse(sessions, said)
+        elif said:
+            replies = [dict(zip(regions, said, strict=True))] * len(regions)
+            bytes_sent += sum(map(len, said))
+    return planned, bytes_sent

@@ -124,8 +124,7 @@ def without_loss_margins(turn: Turn, disclosures: Sequence[Disclosure], rules: M
     so it can cost less than the bound of the search.
     """
     certain = [replace(_certain(region), ahead=region.ahead and _certain(region.ahead)) for region in disclosures]
-    search = Search(certain, {}, _by_region(turn.decisions), rules, effort, quiet)
-    return with_figures_of(search, turn, may_search=True)
+    return with_new_bound(turn, certain, rules, effort)
 
 
 def _certain(span: _Span) -> _Span:
