@@ -13,6 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.plan import drawn
+from coordinator.commitment.bands import slack_w
 from coordinator.commitment.check import broken_limits
 from coordinator.commitment.model import Unit, UnitPlan
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
@@ -32,6 +33,7 @@ from topology.varying import QUANTITIES, Values
 
 RAMP_TOLERANCE_W = 8
 """Positions are rounded to watts. A unit may exceed a ramp by this much, so that rounding makes nothing scarce."""
+_SLACK_PER_TOLERANCE = 10
 _SAME = 1e-8
 _SHORTEST_S = 300
 _Columns = dict[Key, FloatArray]
@@ -142,9 +144,18 @@ def differs(case: Case, forecast: MarketInterval, real: MarketInterval) -> bool:
     return any(abs(values.item() - expected.get(key, math.inf)) > _SAME for key, values in actual.items())
 
 
-def broken_in_real_time(unit: Unit, real: UnitPlan) -> Iterator[tuple[int, str]]:
+def ramp_tolerance_w(unit_slack_w: int) -> int:
+    """Return by how much a unit with this slack may exceed a ramp. Only a market with losses gives units a slack.
+
+    Real time finds its losses within a tolerance. If they exceed the plan's by some watts, no ramp may become scarce.
+    """
+    return RAMP_TOLERANCE_W + unit_slack_w // _SLACK_PER_TOLERANCE
+
+
+def broken_in_real_time(unit: Unit, real: UnitPlan, *, has_losses: bool = False) -> Iterator[tuple[int, str]]:
     """Yield each limit that a unit breaks, unless an outage or a change of its limits left it no choice."""
-    unit = replace(unit, ramp_up_w=unit.ramp_up_w + RAMP_TOLERANCE_W, ramp_down_w=unit.ramp_down_w + RAMP_TOLERANCE_W)
+    more_w = ramp_tolerance_w(max((slack_w(output) for output in unit.outputs if output and has_losses), default=0))
+    unit = replace(unit, ramp_up_w=unit.ramp_up_w + more_w, ramp_down_w=unit.ramp_down_w + more_w)
     for number, problem in broken_limits(unit, real):
         output = unit.output(number)
         has_moved = not number or output != unit.output(number - 1)

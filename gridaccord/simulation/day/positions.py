@@ -5,22 +5,23 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from actors.fleet.bidders import ANCHOR_W
-from actors.fleet.plan import Position
+from actors.fleet.bidders import ANCHOR_W, SLACK_MICRO_PER_MWH
+from actors.fleet.plan import PlannedPrice, Position
 from actors.fleet.production import costs_per_h
 from actors.fleet.roles import Identity
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH
-from coordinator.commitment.bands import Band
+from coordinator.commitment.bands import Band, slack_w
 from coordinator.commitment.costs import day_cost_micro, store_costs_micro_per_h
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.pricing.awards import awards_in
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W
+from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W, ramp_tolerance_w
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.horizon import networks_of
 from gridaccord.scenario.market import ScenarioMarket
@@ -87,8 +88,24 @@ def positions(
         for period, offers in enumerate(inputs.offers):
             most_w = {offer.id: Curve.of(offer).highest_w for offer in offers if offer.id in names}
             most_w |= {unit.name: (unit.output(period) or Output(0)).max_w for unit in inputs.assets.units}
+            holders = awards_in(day.priced[region], period) if day.stage.has_losses and rules.has_anchors else {}
+            unplanned = {
+                offer.id: Output.of(offer) for offer in day.inputs[region].offers[period] if offer.id in holders
+            }
             for name, position in period_positions(day.priced[region], period, names, offered, most_w, rules):
-                yield name, period, replace(position, planned=day.held_units[period].get(name))
+                planned = day.held_units[period].get(name)
+                if name in unplanned:
+                    planned = _price_of_holder(position, unplanned[name], rules)
+                tolerance_w = ramp_tolerance_w(planned.slack_w if planned else 0)
+                yield name, period, replace(position, planned=planned, tolerance_w=tolerance_w)
+
+
+def _price_of_holder(position: Position, offered: Output, rules: MarketRules) -> PlannedPrice | None:
+    """Return the price and slack of a resource without commitment data, if its reserve keeps it from its best power."""
+    if not _held(position, offered, rules).held:
+        return None
+    price = rules.capped(position.price >> PRICE_BITS, SLACK_MICRO_PER_MWH)
+    return PlannedPrice(position.power_w, price, slack_w(Output(max(offered.max_w, -offered.min_w))))
 
 
 def period_positions(

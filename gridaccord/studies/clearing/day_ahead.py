@@ -141,7 +141,10 @@ class DayAhead:
         for day in days:
             for _, unit, real in day.units:
                 starts += sum(real.on[number] for number, _ in switches(unit, real.on))
-                broken += len([*(broken_in_real_time if day.planned.priced else broken_limits)(unit, real)])
+                if day.planned.priced:
+                    broken += len([*broken_in_real_time(unit, real, has_losses=day.planned.stage.has_losses)])
+                else:
+                    broken += len([*broken_limits(unit, real)])
         regions = dict.fromkeys(region for day in days for region in day.planned.inputs)
         paid = {region: sum(row.side_payment for row in rows if row.region == region) for region in regions}
         sent = sum(day.planned.stage.bytes_sent for day in days)

@@ -7,18 +7,6 @@ from tests.gridaccord.markets.support.planned_law import assert_law, simulated_s
 from tests.gridaccord.markets.support.private_stage import plan_privately
 
 pytestmark = pytest.mark.slow
-KNOWN_ERRORS = {
-    131: "the tolerance of losses moves a real-time price beside reserve",
-    263: "the tolerance of losses moves a real-time price beside a ramp",
-    276: "the day-ahead market has inexact marginal losses at negative prices",
-}
-"""These seeds break the law with `day_ahead`. The manual's limits list their errors."""
-
-
-def with_known_error(seed):
-    if seed not in KNOWN_ERRORS:
-        return seed
-    return pytest.param(seed, marks=pytest.mark.xfail(reason=KNOWN_ERRORS[seed], strict=True))
 
 
 @pytest.mark.sample(2, keep=[4, 5, 12, 14, 22, 113])
@@ -28,8 +16,8 @@ def test_a_study_with_commitment_equals_one_program(seed):
     assert_law(market, simulated_stages(market, "commitment"), features)
 
 
-@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 165, 176, 183, 238, 268, 269, 287])
-@pytest.mark.parametrize("seed", [*map(with_known_error, range(300))])
+@pytest.mark.sample(2, keep=[1, 10, 24, 29, 60, 131, 165, 176, 183, 238, 263, 268, 269, 276, 287])
+@pytest.mark.parametrize("seed", range(300))
 def test_both_stages_of_a_study_equal_one_program(seed):
     features, market = draw_market(seed)
     assert_law(market, simulated_stages(market, "day_ahead"), features)

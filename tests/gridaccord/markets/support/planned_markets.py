@@ -75,9 +75,9 @@ class Market:
     has_losses: bool = False
     is_secured: bool = False
     has_two_regions: bool = False
-    """Whether the first bus is a region of its own."""
+    """True if the first bus is a region of its own."""
     is_coupled: bool = False
-    """Whether a study couples the regions in each interval, as a run does."""
+    """True if a study couples the regions in each interval, as a run does."""
 
     @property
     def hours(self):
