@@ -238,7 +238,7 @@ def _bids(
             if aimed_w - flat_w <= low_w and high_w <= aimed_w + flat_w:
                 return expected
             side = 1 if low_w < (aimed_w if target.tolerance_w else planned_w) else -1
-            # Of two stores that want spare energy or room, the one that needs it first bids more.
+            # If two stores want spare energy or room, the store with the earlier need bids more.
             return expected + side * margin + (margin // target.until_bound if side == sign(spare) else 0)
         if high_w <= min(planned_w, aimed_w):
             return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + max(HELD_MICRO_PER_MWH, margin))

@@ -1,4 +1,4 @@
-"""What a region has when the day-ahead stage ends, and the check of its day before the stage begins."""
+"""A region's outcome of the day-ahead stage, and the check of its day before the stage begins."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Planned(NamedTuple):
 
     @property
     def misses(self) -> bool:
-        """Whether the plans miss demand, a limit or the reserve by more than rounding explains."""
+        """True if the plans miss demand, a limit or the reserve by more than rounding explains."""
         return self.turn.missing_w > _ROUNDING_W
 
 

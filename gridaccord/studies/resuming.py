@@ -37,7 +37,7 @@ class Origin(NamedTuple):
 
 
 class FolderKind(NamedTuple):
-    """What the folders of one kind hold, and how they are refused."""
+    """The contents of the folders of one kind, and the words that refuse such a folder."""
 
     name: str
     manifest: str = "manifest.json"

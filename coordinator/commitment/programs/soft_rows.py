@@ -18,7 +18,7 @@ MISSED_RESERVE, MISSED_BALANCE, MISSED_LIMIT = 5, 10, 20
 """Costs, as multiples of the value of lost load."""
 _SHED_FIRST = 1 + 1e-8
 _LATER_SHARE = 0.7
-"""What the look-ahead misses costs only this share, so that stores serve the day first, despite their losses."""
+"""A miss in the look-ahead costs only this share, so that stores serve the day first, despite their losses."""
 
 
 class Balance(NamedTuple):

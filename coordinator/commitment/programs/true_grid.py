@@ -56,7 +56,7 @@ class TrueGrid:
         self.networks = networks
         self.has_losses = networks[0].resistance is not None
         self.is_short = False
-        """True if no plan can avoid a shortage. What a program misses then costs the market's penalties."""
+        """True if no plan can avoid a shortage. A program's misses then cost the market's penalties."""
         self._rules = rules
         lossless = {id(network): replace(network, resistance=None) for network in networks}
         self.limits = GridRows([lossless[id(network)] for network in networks], rules, min(rules.overload_w(), 0))
@@ -152,7 +152,7 @@ class _Interval:
     excess: IntArray
     flow: LinearFlow | None
     is_open: BoolArray
-    """Whether each bus may have an excess."""
+    """True for each bus that may have an excess."""
     has_centre: bool = False
     rows: list[int] = field(default_factory=list)
     factors: list[FloatArray] = field(default_factory=list)

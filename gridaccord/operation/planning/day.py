@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 
+from coordinator.commitment.bands import tight_intervals
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import Assets
 from coordinator.commitment.programs.feasibility import is_possible
@@ -40,7 +41,13 @@ from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_times
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
-from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning, given_stores_warning, loss_price_warning
+from gridaccord.scenario.day_ahead.planning import (
+    PlanCost,
+    gap_warning,
+    given_stores_warning,
+    loss_price_warning,
+    ramps_note,
+)
 from gridaccord.scenario.day_ahead.reserves import counted_for, shortfall
 from gridaccord_base.diagnostics import Diagnostic, warning_texts
 from gridaccord_base.errors import ConfigurationError
@@ -391,6 +398,9 @@ class DayInPlanning:
             yield PLAN_NOT_SETTLED("limits or losses still changed in the last rehearsal", [self._region])
         if mispriced := loss_price_warning([outcome.planned]):
             yield mispriced
+        units = () if outcome.planned.priced else zip(day.assets.units, outcome.planned.plan.units, strict=True)
+        if ramping := [unit.name for unit, plan in units if any(tight_intervals(unit, plan))]:
+            yield ramps_note(ramping)
         if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):
             problem = "the plan has no reserve, because the regions that took part cannot hold it"
             yield codes.PLAN_WITHOUT_RESERVE(problem, [self._region])

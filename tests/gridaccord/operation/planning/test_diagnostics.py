@@ -104,3 +104,10 @@ def test_a_day_with_too_many_intervals_of_the_market_is_refused_with_its_limit(t
     monkeypatch.setattr("gridaccord.operation.planning.day.MARKET_INTERVALS_MAX", 2)
     with pilot(tmp_path, series([0.65] * 3)) as live, pytest.raises(ConfigurationError, match="or 7,200 s; plan a"):
         live.plan(hours(0, 3), ["town"], alone=True)
+
+
+def test_a_plan_without_prices_notes_a_ramp_that_binds(tmp_path):
+    # Beside 1.5 MW of water, the engine must give 1.7 MW in the second hour. It reaches that only from 1 MW.
+    with pilot(tmp_path, series([2.2, 3.2]) | {"stores.csv": "id,bus,max_mwh,charge_mw,discharge_mw\n"}) as live:
+        (planned,) = live.plan(hours(0, 2), ["town"], is_priced=False, alone=True)
+        assert raised("prices-without-ramps", planned.diagnostics).subjects == ("unit-engine",)
