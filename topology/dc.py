@@ -542,10 +542,15 @@ class DcNetwork:
         """AC component of each bus. Components are numbered in the order of their first buses."""
         return component_labels(self.from_bus, self.to_bus, self.bus_count)
 
-    @property
+    @cached_property
     def references(self) -> IntArray:
         """The reference bus of each AC component, which is its first bus."""
         return np.unique(self.components, return_index=True)[1]
+
+    @cached_property
+    def transfer(self) -> PowerTransferFactors:
+        """The transfer factors, for callers that need them again and again."""
+        return PowerTransferFactors(self)
 
     def flow_w(self, angle_rad: FloatArray) -> FloatArray:
         """Return the flow on each branch at these bus angles."""

@@ -25,7 +25,7 @@ from coordinator.market.flowgate_prices import solve_flowgates
 from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum
 from coordinator.market.last_mw import SolvedMarket, Supply, is_penalty
 from coordinator.market.leftovers import least_leftover_w
-from coordinator.market.limits import Limits, Withdrawal
+from coordinator.market.limits import FlowWeights, Limits
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
@@ -36,11 +36,12 @@ from coordinator.market.sites import (
     converted_steps,
     injection_at_buses,
     rounding_w,
+    site_entries,
     site_matrix,
     values_at_sites,
 )
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, incidence_matrix
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 
 MAXIMUM_ROUNDS = 60
 UNSETTLED = f"outages, losses and voltages have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
@@ -143,12 +144,12 @@ class NeededRows:
         """
         self._rounds += 1
         network, steps = self._problem.network, self._problem.steps.count
+        flow_w = network.flow_w(columns[: network.bus_count])
         for kind, search in self._searches.items():
             if self.limits[kind].follows_dispatch:
                 power_w = to_whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
                 operation = self._problem.operation(power_w[:steps], power_w[steps:])
                 self.limits[kind] = self.limits[kind].at(operation)
-            flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
             known = losses if losses is not None and isinstance(self.limits[kind], Losses) else self.limits[kind]
             known = known.beside(self.limits)
             if self.series is not None and isinstance(known, Losses) and lmp is not None:
@@ -217,78 +218,99 @@ def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO
 def _angle_program(
     problem: Problem, limits: Sequence[Limits], elastic: bool, leftover_w: FloatArray | float = 0.0
 ) -> ProgramArrays:
-    network, steps = problem.network, problem.steps
-    limited, low_w, high_w = _limited_flows(network, [one for one in limits if one.withdrawal is None])
-    count = limited.shape[0]
-    buses, links, stretched = network.bus_count, len(network.link_ids), count if elastic else 0
-    injection = site_matrix(network, steps.bus)
-    ends = sp.csr_matrix(incidence_matrix(network.link_to, network.link_from, buses).T)
-    flows = limited @ _flow_per_angle(network)
-    stretch = sp.identity(stretched, format="csr")
-    balance = [-network.laplacian / POWER_UNIT_W, injection, ends, sp.csr_matrix((buses, 2 * stretched))]
-    bounds = [flows, sp.csr_matrix((count, steps.count + links))]
-    bounds.append(sp.hstack([stretch, -stretch]) if elastic else sp.csr_matrix((count, 0)))
+    network = problem.network
+    steps = problem.steps
+    buses = network.bus_count
+    limited = np.flatnonzero(_is_limited(network))
+    limits = sorted(limits, key=lambda kind: kind.withdrawal is not None)
+    weights = FlowWeights.of(limited, limits)
+    line_bounds = network.flow_min_w[limited], network.flow_max_w[limited]
+    bounds_w = np.hstack([line_bounds, *(kind.bounds_w(network) for kind in limits)])
+    low, high = _unbounded((bounds_w - weights.values(network.shift_flow_w)) / POWER_UNIT_W)
     demand = (-_fixed_w(problem) - network.shift_injection_w) / POWER_UNIT_W
     demand[network.references] += leftover_w / POWER_UNIT_W
-    shift = limited @ network.shift_flow_w
-    low = _unbounded((low_w - shift) / POWER_UNIT_W)
-    high = _unbounded((high_w - shift) / POWER_UNIT_W)
+    penalty = problem.rules.line_violation_micro_per_mwh / MICRO
+    columns = _Columns()
+
     angle_bound = np.full(buses, np.inf)
     angle_bound[network.references] = 0.0
-    penalty = np.full(2 * stretched, problem.rules.line_violation_micro_per_mwh / MICRO)
-    width, slack, free = steps.width_w / POWER_UNIT_W, np.zeros(2 * stretched), np.full(2 * stretched, np.inf)
-    arrays = ProgramArrays(
-        cost=np.concatenate([np.zeros(buses), steps.price_micro_per_mwh / MICRO, np.zeros(links), penalty]),
-        matrix=sp.vstack([sp.hstack(balance), sp.hstack(bounds)], format="csc"),
-        row_lower=np.concatenate([demand, low]),
-        row_upper=np.concatenate([demand, high]),
-        column_lower=np.concatenate([-angle_bound, np.zeros(steps.count), network.link_min_w / POWER_UNIT_W, slack]),
-        column_upper=np.concatenate([angle_bound, width, network.link_max_w / POWER_UNIT_W, free]),
+    tolled = [kind for kind in limits if isinstance(kind, Losses) and kind.toll is not None]
+    columns.add(sum((_cost_of_angles(network, kind) for kind in tolled), np.zeros(buses)), -angle_bound, angle_bound)
+    laplacian = network.laplacian
+    columns.enter(
+        laplacian.indices, np.repeat(np.arange(buses), np.diff(laplacian.indptr)), -laplacian.data / POWER_UNIT_W
     )
-    for one in limits:
-        if (withdrawal := one.withdrawal) is not None:
-            arrays = _with_withdrawal(arrays, problem, one, withdrawal)
-    return arrays
+    per_angle = weights.weight * (network.susceptance_w_per_rad / POWER_UNIT_W)[weights.line]
+    columns.enter(buses + weights.row, network.from_bus[weights.line], per_angle)
+    columns.enter(buses + weights.row, network.to_bus[weights.line], -per_angle)
+
+    columns.add(steps.price_micro_per_mwh / MICRO, 0.0, steps.width_w / POWER_UNIT_W)
+    columns.enter(*site_entries(network, steps.bus))
+    links = np.arange(len(network.link_ids))
+    columns.add(np.zeros(len(links)), network.link_min_w / POWER_UNIT_W, network.link_max_w / POWER_UNIT_W)
+    columns.enter(network.link_to, links, 1.0)
+    columns.enter(network.link_from, links, -1.0)
+
+    def add_violations(rows: IntArray, *signs: float) -> None:
+        for sign in signs:
+            columns.add(np.full(len(rows), penalty), 0.0, np.inf)
+            columns.enter(rows, np.arange(len(rows)), sign)
+
+    withdrawals = [withdrawal for kind in limits if (withdrawal := kind.withdrawal) is not None]
+    first = buses + weights.rows - sum(len(withdrawal.range_w) for withdrawal in withdrawals)
+    if elastic:
+        add_violations(np.arange(buses, first), 1.0, -1.0)
+    for shares, range_w in withdrawals:
+        zones = np.arange(len(range_w))
+        columns.add(np.zeros(len(zones)), -range_w / POWER_UNIT_W, range_w / POWER_UNIT_W)
+        columns.enter(*shares.nonzero(), -shares[shares.nonzero()])
+        columns.enter(first + zones, zones, -1.0)
+        add_violations(first + zones, -1.0, 1.0)
+        first += len(zones)
+    return columns.program(np.append(demand, low), np.append(demand, high))
 
 
-def _flow_per_angle(network: DcNetwork) -> sp.csr_matrix:
-    return sp.csr_matrix(sp.diags(network.susceptance_w_per_rad / POWER_UNIT_W) @ network.incidence)
+class _Columns:
+    """Collects groups of columns for one matrix. Stacking a small matrix for each would take longer than solving."""
+
+    def __init__(self) -> None:
+        self._groups: list[FloatArray] = []
+        self._entries: list[tuple[IntArray, IntArray, FloatArray]] = []
+        self._first = 0
+        self._count = 0
+
+    def add(self, cost: FloatArray, lower: FloatArray | float, upper: FloatArray | float) -> None:
+        group = np.empty((3, len(cost)))
+        group[0] = cost
+        group[1] = lower
+        group[2] = upper
+        self._groups.append(group)
+        self._first = self._count
+        self._count += len(cost)
+
+    def enter(self, row: IntArray, column: IntArray, value: FloatArray | float) -> None:
+        """Add entries of the last group, whose first column counts as 0."""
+        self._entries.append((row, self._first + column, np.full(len(row), value)))
+
+    def program(self, row_lower: FloatArray, row_upper: FloatArray) -> ProgramArrays:
+        row, column, value = map(np.concatenate, zip(*self._entries, strict=True))
+        matrix = sp.csc_matrix((value, (row, column)), (len(row_lower), self._count))
+        matrix.eliminate_zeros()
+        cost, lower, upper = np.hstack(self._groups)
+        return ProgramArrays(cost, matrix, row_lower, row_upper, lower, upper)
 
 
-def _limited_flows(network: DcNetwork, limits: Sequence[Limits]) -> tuple[sp.csr_matrix, IntArray, IntArray]:
-    """Return the matrix that turns the flows of all branches into the limited flows, and the limits of these."""
-    limited, count = np.flatnonzero(_is_limited(network)), network.branch_count
-    rows = sp.csr_matrix((np.ones(len(limited)), (np.arange(len(limited)), limited)), (len(limited), count))
-    bounds = [(network.flow_min_w[limited], network.flow_max_w[limited]), *(one.bounds_w(network) for one in limits)]
-    low_w, high_w = map(np.concatenate, zip(*bounds, strict=True))
-    return sp.csr_matrix(sp.vstack([rows, *(one.matrix(count) for one in limits)])), low_w, high_w
-
-
-def _with_withdrawal(arrays: ProgramArrays, problem: Problem, limits: Limits, withdrawal: Withdrawal) -> ProgramArrays:
-    network, penalty = problem.network, problem.rules.line_violation_micro_per_mwh / MICRO
-    (rows, columns), zones, buses = arrays.matrix.shape, len(limits), network.bus_count
-    slopes, most = limits.matrix(network.branch_count), withdrawal.range_w / POWER_UNIT_W
-    withdrawn = sp.block_diag([sp.csr_matrix(-withdrawal.shares), sp.csr_matrix((rows - buses, 2 * zones))])
-    own = sp.hstack([-sp.eye(zones), -sp.eye(zones), sp.eye(zones)])
-    marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), own])
-    low, high = ((limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W for limit_w in limits.bounds_w(network))
-    cost = np.concatenate([arrays.cost, np.zeros(zones), np.full(2 * zones, penalty)])
-    if isinstance(limits, Losses) and limits.toll is not None:
-        cost[:buses] = _cost_of_angles(network, limits)
-    return ProgramArrays(
-        cost=cost,
-        matrix=sp.csc_matrix(sp.vstack([sp.hstack([arrays.matrix, withdrawn]), marginal])),
-        row_lower=np.append(arrays.row_lower, low),
-        row_upper=np.append(arrays.row_upper, high),
-        column_lower=np.concatenate([arrays.column_lower, -most, np.zeros(2 * zones)]),
-        column_upper=np.concatenate([arrays.column_upper, most, np.full(2 * zones, np.inf)]),
-    )
+def _flow_per_angle(network: DcNetwork, lines: IntArray) -> sp.coo_matrix:
+    per_angle = network.susceptance_w_per_rad[lines] / POWER_UNIT_W
+    places = np.tile(np.arange(len(lines)), 2), np.append(network.from_bus[lines], network.to_bus[lines])
+    return sp.coo_matrix((np.append(per_angle, -per_angle), places), (len(lines), network.bus_count))
 
 
 def _cost_of_angles(network: DcNetwork, losses: Losses) -> FloatArray:
     """Return the cost of each angle in `angle_program`. A toll is a shadow price, so a positive one pays for flow."""
-    toll_per_mwh = losses.line_toll(network.branch_count) / PER_MWH
-    return np.asarray(-network.incidence.T @ (network.susceptance_w_per_rad / POWER_UNIT_W * toll_per_mwh))
+    per_angle = network.susceptance_w_per_rad / POWER_UNIT_W * (losses.line_toll(network.branch_count) / PER_MWH)
+    at_start, at_end = (np.bincount(bus, per_angle, network.bus_count) for bus in (network.from_bus, network.to_bus))
+    return np.asarray(at_end - at_start, dtype=np.float64)
 
 
 def _is_limited(network: DcNetwork) -> BoolArray:
@@ -331,7 +353,7 @@ class _AngleProgram:
         of_lines, centre_w = series.of_lines(network.branch_count) if series else np.zeros((2, network.branch_count))
         lines = np.flatnonzero(of_lines)
         centre = (centre_w - network.shift_flow_w)[lines] / POWER_UNIT_W
-        curved = with_deviations(arrays, _flow_per_angle(network)[lines], centre)
+        curved = with_deviations(arrays, _flow_per_angle(network, lines), centre)
         size_w = max(
             np.abs(centre_w).max(initial=0), self._problem.steps.withdrawal_w.max(initial=0) / 16, LEAST_SIZE_W
         )
@@ -524,7 +546,7 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     target += np.rint(solution.leftover_w).astype(np.int64)
     slack = rounding_w(components, converted_steps(network, steps.bus, component))
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
-    transfer = PowerTransferFactors(network)
+    transfer = network.transfer
     shadow_price, violation_w = to_fixed(solution.shadow_price, PRICE_BITS), to_whole(solution.violation_w)
     operation = problem.operation(accepted, link_w)
     limits = solution.outages, solution.losses, tuple(one.at(operation).stated() for one in solution.others)

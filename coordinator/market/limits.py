@@ -199,6 +199,38 @@ class Limits(ABC):
         return limit_results(lambda row: self.name(row, network), *outcome)
 
 
+class FlowWeights(NamedTuple):
+    """A matrix that turns the flows of all lines into the values of some rows. Entries at one place add up.
+
+    A small market needs such a matrix in each pass, and a sparse matrix would take longer to build than to use.
+    """
+
+    row: IntArray
+    line: IntArray
+    weight: FloatArray
+    rows: int
+
+    @staticmethod
+    def of(lines: IntArray, limits: Iterable[Limits]) -> FlowWeights:
+        """Return a row for each of these lines, and then the rows of these kinds."""
+        parts = [(np.arange(len(lines)), lines, np.ones(len(lines)))]
+        rows = len(lines)
+        for kind in limits:
+            row, line, weight = kind.terms
+            parts.append((rows + row, line, from_fixed(weight, FACTOR_BITS)))
+            rows += len(kind)
+        row, line, weights = map(np.concatenate, zip(*parts, strict=True))
+        return FlowWeights(row, line, weights, rows)
+
+    def values(self, flows: FloatArray | IntArray) -> FloatArray:
+        """Return the value of each row."""
+        return np.bincount(self.row, self.weight * flows[self.line], self.rows).astype(np.float64, copy=False)
+
+    def on_lines(self, by_row: FloatArray, line_count: int) -> FloatArray:
+        """Return the weight of each line in a weighted sum of the rows."""
+        return np.bincount(self.line, self.weight * by_row[self.row], line_count).astype(np.float64, copy=False)
+
+
 @dataclass(frozen=True)
 class FlowSums(Limits):
     """The rows that a network states itself, in `DcNetwork.sums`. They are public, and are there from the beginning.

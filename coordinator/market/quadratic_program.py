@@ -101,7 +101,7 @@ def exact_optimum(
     return program.solve()
 
 
-def with_deviations(arrays: ProgramArrays, rows: sp.csr_matrix, centre: FloatArray) -> ProgramArrays:
+def with_deviations(arrays: ProgramArrays, rows: sp.csr_matrix | sp.coo_matrix, centre: FloatArray) -> ProgramArrays:
     """Append a free column for each of these rows, which equals `rows @ x - centre`."""
     count = len(centre)
     height, width = arrays.matrix.shape

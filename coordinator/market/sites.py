@@ -65,12 +65,20 @@ def site_matrix(network: DcNetwork, site: IntArray) -> sp.csr_matrix:
 
     The matrix has a row for each bus and a column for each offer step. `site` holds the site of each offer step.
     """
-    buses, steps = network.bus_count, len(site)
-    at_site = sp.csr_matrix((np.ones(steps), (site, np.arange(steps))), (len(network.site_ids), steps))
+    bus, step, ratio = site_entries(network, site)
+    return sp.csr_matrix((ratio, (bus, step)), (network.bus_count, len(site)))
+
+
+def site_entries(network: DcNetwork, site: IntArray) -> tuple[IntArray, IntArray, FloatArray]:
+    """Return the row, the column and the value of each entry of the `site_matrix`."""
+    buses = network.bus_count
     if not network.conversions.ids:
-        return at_site
-    at_bus = sp.hstack([sp.csr_matrix(sp.identity(buses)), sp.csr_matrix(network.conversions.matrix(buses))])
-    return sp.csr_matrix(sp.csr_matrix(at_bus) @ at_site)
+        return site, np.arange(len(site)), np.ones(len(site))
+    at_bus = np.flatnonzero(site < buses)
+    converted = np.flatnonzero(site >= buses)
+    entries = sp.csc_matrix(network.conversions.matrix(buses))[:, site[converted] - buses].tocoo()
+    ratio = np.append(np.ones(len(at_bus)), entries.data)
+    return np.append(site[at_bus], entries.row), np.append(at_bus, converted[entries.col]), ratio
 
 
 class ConvertedSteps(NamedTuple):

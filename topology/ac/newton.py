@@ -49,6 +49,7 @@ class Solution:
     held_mvar: FloatArray
     is_held: BoolArray
     _factors: spl.SuperLU[np.float64]
+    _pattern: _Pattern | None = None
 
     @cached_property
     def current_mva(self) -> ComplexArray:
@@ -101,10 +102,13 @@ def solve(
     voltage_pu = start.voltage_pu if start else _first_guess(circuit, power_mva.real, shares, first)
     tolerance_mvar = _TOLERANCE * max(np.abs(power_mva).sum(), _TOLERANCE)
     is_held, fixed_mvar, returns = set_pu > 0, np.zeros(size), Counter[int]()
+    pattern = start._pattern if start else None
     while True:
+        if pattern is None or not pattern.fits(circuit, is_held, shares):
+            pattern = _Pattern(circuit, is_held, shares)
         voltage_pu = np.where(is_held, set_pu * voltage_pu / np.abs(voltage_pu), voltage_pu)
         voltage_pu, balance_mw, factors = _converged(
-            circuit, power_mva + 1j * fixed_mvar, is_held, shares, voltage_pu, dependent_mva
+            circuit, power_mva + 1j * fixed_mvar, pattern, shares, voltage_pu, dependent_mva
         )
         extra_mva, _ = _extra_demand(dependent_mva, voltage_pu)
         held_mvar = np.where(is_held, (circuit.power_mva(voltage_pu) + extra_mva - power_mva).imag, fixed_mvar)
@@ -114,7 +118,7 @@ def solve(
         eased = [bus for bus in np.flatnonzero(is_eased).tolist() if returns[bus] < _MOST_RETURNS]
         is_spent = excess_mvar > tolerance_mvar
         if not eased and not is_spent.any():
-            return Solution(circuit, voltage_pu, balance_mw, held_mvar, is_held, factors)
+            return Solution(circuit, voltage_pu, balance_mw, held_mvar, is_held, factors, pattern)
         if not eased and np.array_equal(is_spent, is_held):
             last = int(np.where(is_held, excess_mvar, np.inf).argmin())
             if is_held.sum() == 1:
@@ -129,14 +133,16 @@ def solve(
 
 def _first_guess(circuit: Circuit, power_mw: FloatArray, shares: FloatArray, reference: int) -> ComplexArray:
     """Return voltages of 1 per unit, at the angles of a DC power flow. Those include the shifts of transformers."""
-    size, count = len(power_mw), len(circuit.tails)
-    entries = np.repeat([1.0, -1.0], count), (np.tile(np.arange(count), 2), circuit.ends.ravel())
-    incidence = sp.csr_array(entries, (count, size))
+    size = len(power_mw)
+    tails, heads = circuit.ends
     weight_mw = np.abs(circuit.series_mva) * np.where(circuit.series_mva.imag > 0, -1, 1)
-    grounded = sp.diags_array((np.arange(size) == reference) * np.abs(weight_mw).max(initial=1.0))
-    matrix = sp.csc_array(incidence.T @ sp.diags_array(weight_mw) @ incidence + grounded)
-    shifted_mw = incidence.T @ (weight_mw * np.angle(circuit.ratio))
-    return np.exp(1j * _factored(matrix).solve(power_mw - shares * power_mw.sum() + shifted_mw))
+    values = np.concatenate([weight_mw, weight_mw, -weight_mw, -weight_mw, [np.abs(weight_mw).max(initial=1.0)]])
+    rows = np.concatenate([tails, heads, tails, heads, [reference]])
+    columns = np.concatenate([tails, heads, heads, tails, [reference]])
+    shift_mw = weight_mw * np.angle(circuit.ratio)
+    shifted_mw = np.bincount(tails, shift_mw, size) - np.bincount(heads, shift_mw, size)
+    factors = _factored(sp.csc_array((values, (rows, columns)), (size, size)))
+    return np.exp(1j * factors.solve(power_mw - shares * power_mw.sum() + shifted_mw))
 
 
 def _extra_demand(
@@ -153,7 +159,7 @@ def _extra_demand(
 def _converged(
     circuit: Circuit,
     power_mva: ComplexArray,
-    is_held: BoolArray,
+    pattern: _Pattern,
     shares: FloatArray,
     voltage_pu: ComplexArray,
     dependent_mva: ComplexArray | None,
@@ -164,11 +170,11 @@ def _converged(
         needed_mva = circuit.power_mva(voltage_pu)
         extra_mva, load_slope_mva = _extra_demand(dependent_mva, voltage_pu)
         missing_mva = power_mva + shares * balance_mw - needed_mva - extra_mva
-        factors = _factored(_jacobian(circuit, voltage_pu, needed_mva, is_held, shares, load_slope_mva))
-        step = factors.solve(np.concatenate([missing_mva.real, missing_mva.imag * ~is_held, [0.0]]))
+        factors = _factored(_jacobian(circuit, pattern, voltage_pu, needed_mva, shares, load_slope_mva))
+        step = factors.solve(np.concatenate([missing_mva.real, missing_mva.imag * ~pattern.is_held, [0.0]]))
         longest = np.abs(step[:-1]).max()
         step *= _LONGEST_STEP / max(longest, _LONGEST_STEP)
-        turn_rad, rise_pu = np.split(step[:-1], 2)
+        turn_rad, rise_pu = step[:-1].reshape(2, -1)
         size_pu = np.abs(voltage_pu) + rise_pu
         if not (size_pu > 0).all():
             break
@@ -180,30 +186,53 @@ def _converged(
 
 def _jacobian(
     circuit: Circuit,
+    pattern: _Pattern,
     voltage_pu: ComplexArray,
     power_mva: ComplexArray,
-    is_held: BoolArray,
     shares: FloatArray,
     load_slope_mva: ComplexArray | float,
 ) -> sp.csc_array[np.float64]:
-    size, matrix = len(voltage_pu), circuit.admittance_mva
-    buses, held, sharing = np.arange(size), np.flatnonzero(is_held), np.flatnonzero(shares)
-    rows, columns = np.append(matrix.row, buses), np.append(matrix.col, buses)
+    matrix = circuit.admittance_mva
     terms_mva = voltage_pu[matrix.row] * (matrix.data * voltage_pu[matrix.col]).conj()
-    by_angle = 1j * np.append(-terms_mva, power_mva)
-    by_size = np.append(terms_mva, power_mva + load_slope_mva) / np.abs(voltage_pu[columns])
-    is_free = ~is_held[rows]
-    blocks = [
-        (by_angle.real, rows, columns),
-        (by_size.real, rows, size + columns),
-        (by_angle.imag[is_free], size + rows[is_free], columns[is_free]),
-        (by_size.imag[is_free], size + rows[is_free], size + columns[is_free]),
-        (np.ones(len(held)), size + held, size + held),
-        (-shares[sharing], sharing, np.full(len(sharing), 2 * size)),
-        (np.ones(1), np.array([2 * size]), held[:1]),
-    ]
-    values, at_row, at_column = map(np.concatenate, zip(*blocks, strict=True))
-    return sp.csc_array((values, (at_row, at_column)), (2 * size + 1, 2 * size + 1))
+    by_angle = 1j * np.concatenate([-terms_mva, power_mva])
+    by_size = np.concatenate([terms_mva, power_mva + load_slope_mva]) / np.abs(voltage_pu)[pattern.buses]
+    of_free = by_angle.imag[pattern.is_free], by_size.imag[pattern.is_free]
+    values = np.concatenate([by_angle.real, by_size.real, *of_free, -shares[shares != 0], pattern.ones])
+    pattern.matrix.data[:] = np.bincount(pattern.slots, values)
+    return pattern.matrix
+
+
+class _Pattern:
+    """The places of the entries of a Jacobian, which each step fills into the same `matrix`."""
+
+    def __init__(self, circuit: Circuit, is_held: BoolArray, shares: FloatArray) -> None:
+        self._circuit = circuit
+        self._key = is_held.tobytes(), shares.tobytes()
+        self.is_held = is_held
+        size = len(is_held)
+        held = np.flatnonzero(is_held)
+        sharing = np.flatnonzero(shares)
+        rows, self.buses = (np.append(side, np.arange(size)) for side in circuit.admittance_mva.coords)
+        self.is_free = ~is_held[rows]
+        self.ones = np.ones(len(held) + 1)
+        blocks = [
+            (rows, self.buses),
+            (rows, size + self.buses),
+            (size + rows[self.is_free], self.buses[self.is_free]),
+            (size + rows[self.is_free], size + self.buses[self.is_free]),
+            (sharing, np.full(len(sharing), 2 * size)),
+            (size + held, size + held),
+            (np.array([2 * size]), held[:1]),
+        ]
+        at_row, at_column = map(np.concatenate, zip(*blocks, strict=True))
+        unknowns = 2 * size + 1
+        places, self.slots = np.unique(at_column * unknowns + at_row, return_inverse=True)
+        starts = np.searchsorted(places, np.arange(unknowns + 1) * unknowns)
+        entries = np.zeros(len(places)), (places % unknowns).astype(np.int32), starts.astype(np.int32)
+        self.matrix = sp.csc_array(entries, (unknowns, unknowns))
+
+    def fits(self, circuit: Circuit, is_held: BoolArray, shares: FloatArray) -> bool:
+        return circuit is self._circuit and (is_held.tobytes(), shares.tobytes()) == self._key
 
 
 def _factored(matrix: sp.csc_array[np.float64]) -> spl.SuperLU[np.float64]:

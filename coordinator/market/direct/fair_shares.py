@@ -21,11 +21,11 @@ from coordinator.market.clearing import Problem
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.flowgate_program import DUAL_NOISE_MICRO, POWER_UNIT_W, FactorsBySite
-from coordinator.market.limits import Limits
+from coordinator.market.limits import FlowWeights, Limits
 from coordinator.market.linear_program import LinearProgram
-from coordinator.market.sites import site_matrix
+from coordinator.market.sites import site_entries
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork
 
 _LOG = logging.getLogger(__name__)
 NO_PART = -1
@@ -198,25 +198,30 @@ def effects_in(
 
     The columns are steps at these sites, and then the power that each row with a withdrawal spares.
     """
-    weights = sp.vstack([sp.identity(network.branch_count), *(one.matrix(network.branch_count) for one in limits)])
-    by_angle = sp.csr_matrix(weights @ sp.diags(network.susceptance_w_per_rad.astype(np.float64)) @ network.incidence)
-    at_bus, spared, first = [site_matrix(network, site)], list[int](), network.branch_count
+    lines = network.branch_count
+    buses = network.bus_count
+    weights = FlowWeights.of(np.arange(lines), limits)
+    bus, step, ratio = site_entries(network, site)
+    shares = np.zeros((buses, 0))
+    spared: list[int] = []
+    first = lines
     for one in limits:
         if (withdrawal := one.withdrawal) is not None:
-            at_bus.append(sp.csr_matrix(withdrawal.shares))
+            shares = np.hstack([shares, withdrawal.shares])
             spared += range(first, first + len(one))
         first += len(one)
-    injection = sp.csr_matrix(sp.hstack(at_bus))
 
     def of_move(move_w: FloatArray) -> FloatArray:
-        change_w = np.asarray(by_angle @ angles(injection @ move_w))
+        angle = angles(np.bincount(bus, ratio * move_w[step], buses) + shares @ move_w[len(site) :])
+        change_w = weights.values(network.susceptance_w_per_rad * (angle[network.from_bus] - angle[network.to_bus]))
         change_w[spared] += move_w[len(site) :]
         return change_w
 
     def of_weights(by_row: FloatArray) -> FloatArray:
-        effect = np.asarray(injection.T @ angles(by_angle.T @ by_row))
-        effect[len(site) :] += by_row[spared]
-        return effect
+        by_line = network.susceptance_w_per_rad * weights.on_lines(by_row, lines)
+        by_angle = np.bincount(network.from_bus, by_line, buses) - np.bincount(network.to_bus, by_line, buses)
+        by_bus = angles(by_angle.astype(np.float64, copy=False))
+        return np.append(np.bincount(step, ratio * by_bus[bus], len(site)), by_bus @ shares + by_row[spared])
 
     return Effects(of_move, of_weights)
 
@@ -241,9 +246,9 @@ def shared_in_network(
     if len(np.unique(steps.price_micro_per_mwh)) == steps.count:
         return solution, columns
     limits = [one for one in (solution.outages, *solution.others, losses) if one]
-    transfer, buses = PowerTransferFactors(network), network.bus_count
+    transfer, buses = network.transfer, network.bus_count
     flow_w = network.flow_w(columns[:buses])
-    value_w = np.concatenate([flow_w, *(one.matrix(len(flow_w)) @ flow_w for one in limits)])
+    value_w = FlowWeights.of(np.arange(len(flow_w)), limits).values(flow_w)
     found = Steps.of(
         steps.price_micro_per_mwh, steps.width_w, solution.accepted_w, balance_of_sites(network)[steps.bus]
     )
@@ -256,8 +261,11 @@ def shared_in_network(
     is_held = (np.abs(solution.shadow_price) > DUAL_NOISE_MICRO) | solution.has_curvature
     is_priced = np.concatenate([is_held, *map(_is_priced, limits)])
     fair_w = shared_fairly(found, Room(effects, value_w - low_w, high_w - value_w, is_priced))
+    if fair_w is found.accepted_w:
+        return solution, columns
     accepted_w, columns = fair_w[: steps.count], columns.copy()
-    moved_w = site_matrix(network, steps.bus) @ (accepted_w - solution.accepted_w)
+    bus, step, ratio = site_entries(network, steps.bus)
+    moved_w = np.bincount(bus, ratio * (accepted_w - solution.accepted_w)[step], buses).astype(np.float64)
     if losses is not None:
         spared_w = np.rint(fair_w - found.accepted_w).astype(np.int64)[steps.count :]
         moved_w, losses = moved_w + losses.shares() @ spared_w, replace(losses, loss_w=losses.loss_w - spared_w)
