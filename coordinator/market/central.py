@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
@@ -40,6 +41,7 @@ from coordinator.market.sites import (
     site_matrix,
     values_at_sites,
 )
+from coordinator.market.voltages import Voltages
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by, to_whole
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 
@@ -69,6 +71,15 @@ class CentralSolution:
     """True for each line whose losses cost money. Equal offers must not move its flow."""
     leftover_w: FloatArray | float = 0.0
     """The surplus that each component keeps (see `leftovers`)."""
+    flow_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    """The flow on each line, if `solve_central` has found the solution."""
+
+
+class Start(NamedTuple):
+    """The solution of a similar problem on the same network, and a guess of the new LMPs in micro-units per MWh."""
+
+    solution: CentralSolution
+    price: FloatArray
 
 
 Choice = Callable[[Problem, CentralSolution, FloatArray], tuple[CentralSolution, FloatArray]]
@@ -83,6 +94,7 @@ def solve_central(
     *,
     prices_last_mw: bool = False,
     step_curvature: FloatArray | None = None,
+    start: Start | None = None,
 ) -> CentralSolution:
     """Solve the B-theta linear program.
 
@@ -93,8 +105,9 @@ def solve_central(
     The program is solved again until it has the rows of all kinds of limits that matter, and produces its losses.
     It begins with the limits in `outages`. Without `prices_last_mw`, the solver chooses among optimal prices.
     With `step_curvature`, the price of each step rises by so many micro-units per MWh with each accepted W.
+    With a `start`, the passes begin at its losses and voltages, and each pass refines both.
     """
-    started, needed = time.perf_counter(), NeededRows(problem, outages)
+    started, needed = time.perf_counter(), NeededRows(problem, outages, start)
     for number in range(1, MAXIMUM_ROUNDS + 1):
         program, optimum = _solve_angles(problem, needed.limits, algorithm)
         if needed.is_jumping(optimum.columns) or step_curvature is not None:
@@ -109,16 +122,17 @@ def solve_central(
             solution, columns = choose(problem, solution, columns)
         lmp = optimum.duals[: problem.network.bus_count] * PER_MWH
         if not needed.extend(columns, solution.losses, lmp):
+            flow_w = _whole_flow_w(problem.network, columns)
             if needed.series is not None and solution.losses is not None:
-                solution = replace(solution, losses=solution.losses.in_slopes(_whole_flow_w(problem.network, columns)))
-            return replace(solution, seconds=time.perf_counter() - started, rounds=number)
+                solution = replace(solution, losses=solution.losses.in_slopes(flow_w))
+            return replace(solution, seconds=time.perf_counter() - started, rounds=number, flow_w=flow_w)
     raise SolverError(UNSETTLED)
 
 
 class NeededRows:
     """The rows of each kind of limit that the solutions of a problem have needed so far."""
 
-    def __init__(self, problem: Problem, outages: OutageLimits = NO_OUTAGE_LIMITS) -> None:
+    def __init__(self, problem: Problem, outages: OutageLimits = NO_OUTAGE_LIMITS, start: Start | None = None) -> None:
         self._problem, self.limits = problem, _given_limits(problem, outages)
         self._searches = {
             kind: one.search(problem.network, problem.rules)
@@ -130,6 +144,20 @@ class NeededRows:
         """The last pass of Newton's method, if that method finds the losses."""
         self._moves = Moves()
         self._rounds = 0
+        self._refines_all = start is not None
+        if start is not None:
+            self._begin_at(start)
+
+    def _begin_at(self, start: Start) -> None:
+        earlier = start.solution
+        for kind, limits in enumerate(self.limits):
+            if isinstance(limits, Voltages):
+                self.limits[kind] = next(known for known in earlier.others if isinstance(known, Voltages)).restarted()
+            # A zone that has lacked the supply for its losses must try again from its first pass.
+            elif isinstance(limits, Losses) and self.series and earlier.losses and not earlier.losses.violation_w.any():
+                first = replace(limits, of_feeders=earlier.losses.of_feeders)
+                self.series = CurvedLosses.at(first, earlier.flow_w, start.price[limits.ends.bus] * (PER_MWH / MICRO))
+                self.limits[kind] = self.series.losses
 
     def is_jumping(self, columns: FloatArray) -> bool:
         """Return whether the passes need the curvature of losses, given the optimum without it."""
@@ -145,6 +173,7 @@ class NeededRows:
         self._rounds += 1
         network, steps = self._problem.network, self._problem.steps.count
         flow_w = network.flow_w(columns[: network.bus_count])
+        has_changed = False
         for kind, search in self._searches.items():
             if self.limits[kind].follows_dispatch:
                 power_w = to_whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
@@ -158,8 +187,10 @@ class NeededRows:
                 better = search(known, flow_w)
             if better is not None:
                 self.limits[kind] = better
-                return True
-        return False
+                has_changed = True
+                if not self._refines_all:
+                    break
+        return has_changed
 
     def _next_losses(self, series: CurvedLosses, solved: Losses, flow_w: IntArray, lmp: FloatArray) -> Losses | None:
         must_end = self._moves.count >= MOST_PASSES or self._rounds > MAXIMUM_ROUNDS * 3 // 4

@@ -61,10 +61,18 @@ class FeederMarket:
 
     Prices are in 2**-20 micro-units per MWh, as in schedules. The methods raise SolverError and CertificateError.
     Unless it `certifies`, a radial feeder without losses and voltages skips its certificate. Its results are the same.
+    `is_guided` is as in `PointsFeeder`.
     """
 
     def __init__(
-        self, network: DcNetwork, head: int, steps: StepTable, rules: MarketRules, *, certifies: bool = True
+        self,
+        network: DcNetwork,
+        head: int,
+        steps: StepTable,
+        rules: MarketRules,
+        *,
+        certifies: bool = True,
+        is_guided: bool = True,
     ) -> None:
         self._certifies = certifies
         network = without_idle_outages(network)
@@ -75,7 +83,7 @@ class FeederMarket:
         if is_plain and (links := uplinks(network, head)) is not None:
             self._solver = RadialFeeder(network, head, steps, rules, links)
         else:
-            self._solver = PointsFeeder(network, head, steps, rules)
+            self._solver = PointsFeeder(network, head, steps, rules, is_guided=is_guided)
 
     def curve(self) -> Offer:
         """Return the feeder's offer at its head."""

@@ -42,6 +42,7 @@ from topology.ac.feeder_rows import (
     costly_guess,
     is_cautious,
     largest_scale,
+    nearby_rows,
     next_rows,
 )
 from topology.ac.feeder_state import BusPower, Tracker
@@ -349,6 +350,36 @@ class Voltages(Limits):
         # A region withdraws its rows only by stating others. So one row stays, with the limit that always holds.
         rows = Point(Tracker(placed.feeder), point.power, placed.net_w(flow_w)).rows(bounds)
         return FeederRows(placed.feeder, placed.bus, placed.line, tuple(rows), waives_guess=True)
+
+    def restarted(self) -> Voltages:
+        """Return the first pass of a similar market. It keeps the rows that no control or waived guess has shaped."""
+        feeders = tuple(
+            FeederRows(*placed[:3], () if placed.feeder.has_controls or placed.waives_guess else placed.rows)
+            for placed in self.feeders
+        )
+        nothing = np.zeros(sum(len(placed.rows) for placed in feeders), dtype=np.int64)
+        return replace(self, feeders=feeders, shadow_price=nothing, violation_w=nothing)
+
+    def with_nearby_rows(self, flow_w: IntArray, rules: MarketRules) -> Voltages:
+        """Return final rows that are all true at the dispatch, and cover each bound near it. Raises SolverError.
+
+        Another price at the head can then give a shadow price to a limit that the dispatch has not quite reached.
+        """
+        of_rows = iter(self.violation_w.tolist())
+        violation_w: list[int] = []
+
+        def step(tracker: Tracker, one: FeederRows) -> FeederRows:
+            point = Point(
+                tracker, self._with_set_points(tracker, one), one.net_w(flow_w), keeps_apart=rules.keeps_apart
+            )
+            kept = [(row, row_w) for row, row_w in zip(one.rows, of_rows, strict=False) if point.is_near(row)]
+            added = nearby_rows(point, one.rows)
+            violation_w.extend([row_w for _, row_w in kept] + [0] * len(added))
+            return one._replace(rows=(*(row for row, _ in kept), *added))
+
+        feeders = self._solving(step)
+        violated_w = np.array(violation_w, dtype=np.int64)
+        return replace(self, feeders=feeders, shadow_price=0 * violated_w, violation_w=violated_w)
 
     def stated(self) -> Voltages:
         """Return the rows with a price or a violation, and their witness. Raises SolverError."""

@@ -35,6 +35,8 @@ CAUTIOUS_PASSES = 24
 _FREE_PASSES, _SLOPE_TOLERANCE, _MOST_DOUBLINGS = 6, 1 << (SLOPE_BITS - 7), 5
 _AVERAGED_PASSES = 16
 _NEAR_W, _VIOLATED_W = 64, 8
+_NEARBY_SHARE_OF_RATING = 0.02
+_NEARBY_PU = 0.002
 _NEW_WEIGHT, _MOST_CANDIDATES = 8, 128
 """The slopes of a pass's new rows add up to this at most, at each bus. If all are violated, prices stay in range."""
 _MOST_OVERSHOOT_BITS = 10
@@ -139,6 +141,10 @@ class Point:
     def slack_w(self, row: Row) -> float:
         return float(row.limit_w - np.dot(row.slopes, self._dispatched_w) / (1 << SLOPE_BITS))
 
+    def is_near(self, row: Row) -> bool:
+        """Return whether a row binds here. The last pass proves only such rows true."""
+        return self.slack_w(row) <= _NEAR_W
+
     def expecting(self, row: Row, change_var: FloatArray) -> Row:
         """Return a row with room for this change in the reactive power of the inverters."""
         if not change_var.any():
@@ -210,6 +216,8 @@ def next_rows(
         is_kept[violated if is_late else worst], excused[kind] = True, max(0.0, excess[bounds[worst]])
     is_broken = excess > excused[kinds] + point.tolerance
     is_broken[bounds[is_near]] = False
+    if not rows and not is_broken.any() and not point.has_collapsed:
+        return None
     has_slopes = point.have_true_slopes(rows, passes)
     is_true = has_slopes & np.array([*map(point.is_exact, rows)], dtype=np.bool_)
     overshoot = 0
@@ -243,9 +251,21 @@ def next_rows(
     return (*kept, *point.worst_rows(is_wanted)), None if point.has_collapsed else trend
 
 
+def nearby_rows(point: Point, rows: Sequence[Row]) -> list[Row]:
+    """Return tangents for the bounds that a final dispatch nearly reaches, or whose rows do not bind there."""
+    is_wanted = point.excess > -np.where(point.feeder.kinds == CURRENT, _NEARBY_SHARE_OF_RATING, _NEARBY_PU)
+    is_wanted[_bounds(rows)] = True
+    is_wanted[[row.bound for row in rows if point.is_near(row)]] = False
+    # A broken bound is excused by the violation of another row, and would have a violation of its own.
+    is_wanted &= point.excess <= point.tolerance
+    tangents = point.worst_rows(is_wanted) if is_wanted.any() else []
+    # The dispatch may exceed a bound within the tolerance, but must keep the row.
+    return [row._replace(limit_w=row.limit_w - min(round(point.slack_w(row)), 0)) for row in tangents]
+
+
 def costly_guess(point: Point, rows: Sequence[Row], *, has_shed: bool) -> IntArray:
     """Return a guessed minimum that a final dispatch breaks or sheds demand for, as a list of at most one bound."""
-    binding = [row.bound for row in rows if has_shed and point.slack_w(row) <= _NEAR_W]
+    binding = [row.bound for row in rows if has_shed and point.is_near(row)]
     broken = np.flatnonzero(point.excess > 2 * point.tolerance).tolist()
     return np.array([*filter(point.feeder.is_guessed, binding + broken)][:1], dtype=np.int64)
 

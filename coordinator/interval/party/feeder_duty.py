@@ -31,6 +31,7 @@ from coordinator.interval.statements.letters import Basis, Instruction
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledDivision, credit, scheduled_wh
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.machine.registry import parameter
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.feeder_bid import FeederMarket, allows
 from coordinator.market.offers import MarketRules
@@ -62,7 +63,7 @@ class FeederDuty:
         self._grid = OwnGrid(self.known)
         self._computed: dict[object, bytes | None] = {}
         """The messages about the last gate, by all that they depend on."""
-        self._market: tuple[Interval, Offered, FeederMarket] | None = None
+        self._market: tuple[tuple[Interval, bool], Offered, FeederMarket] | None = None
         self.skipped: tuple[str, ...] = ()
         """Why changes of the grid were left out in the latest interval."""
         self.fault = ""
@@ -128,12 +129,17 @@ class FeederDuty:
 
     def _market_in(self, here: RegionIntervals, gate: Interval) -> tuple[Offered, FeederMarket]:
         """Return the market of the last gate. Its offers and its grid are final, so curve and division share it."""
-        if self._market is None or self._market[0] != gate:
+        is_guided = Rule.GUIDED_CURVES.applies(here.context.view)
+        if self._market is None or self._market[0] != (gate, is_guided):
             network = self._known_at_gate(here, gate).grid.network
             rules = self.known.rules
             own = offered(here.offers(gate), here.resources(), network, rules)
             head = network.bus_ids.index(self._parent.head)
-            self._market = gate, own, FeederMarket(network, head, own.table.steps, rules)
+            self._market = (
+                (gate, is_guided),
+                own,
+                FeederMarket(network, head, own.table.steps, rules, is_guided=is_guided),
+            )
         return self._market[1:]
 
     def _schedule(self, here: RegionIntervals, gate: Interval, instruction: Instruction, *, follows: bool) -> bytes:
