@@ -23,6 +23,7 @@ terminals     gives a unit or a link a branch of its own, so that the market can
 lost_infeed   the outages that take power from an island, and the flows after them
 budgets       finds out whether a limit that the market ignores, such as one on CO2, holds anyway
 plausibility  checks for values that are probably wrong, such as kW instead of MW
+copies        copies of a case with other sizes, ids or base power, and the case that joins them
 store_costs   the cost of a battery that has become a store
 tables/       reads tables as people and spreadsheets save them
 csv_folder/   cases as folders of CSV files

@@ -13,6 +13,7 @@ from topology.codes import UNUSED_FILE
 from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
 from topology.csv_folder.layout import ACTUAL, LAYOUTS, NEW_IN_0_4, NEW_IN_0_5, NEW_IN_0_7, SERIES
+from topology.csv_folder.reactive import FOLDER as AC_FOLDER
 from topology.csv_folder.reactive import with_reactive, with_usable_reactive
 from topology.csv_folder.reading import read_csv_folder, with_unread_tables
 from topology.csv_folder.rows import csv_files
@@ -216,6 +217,12 @@ def commitment_files(path: Path) -> dict[str, Path]:
     """Return the files of a case that only the day-ahead stage uses, by their paths within the case."""
     files = csv_files((path if path.is_dir() else path.parent) / FOLDER)
     return {f"{FOLDER}/{file.name}": file for file in files.values()}
+
+
+def ac_files(path: Path) -> dict[str, Path]:
+    """Return the files of a case about voltages and reactive power, by their paths within the case."""
+    files = csv_files((path if path.is_dir() else path.parent) / AC_FOLDER)
+    return {f"{AC_FOLDER}/{file.name}": file for file in files.values()}
 
 
 def actual_files(path: Path) -> dict[str, Path]:

@@ -10,12 +10,15 @@ import math
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import compress
 
 import numpy as np
 
 from gridaccord_base.diagnostics import Diagnostic, Kind, restored, without
+from gridaccord_base.grouping import grouped
 from gridaccord_base.text import counted
 from topology import codes
+from topology.arrays import component_labels
 from topology.budgets import without_kept_budgets
 from topology.composites import BACK
 from topology.curves import Point as Point
@@ -26,6 +29,7 @@ from topology.dc import (
     branch_levels_kv,
     monitored_branches,
     outages_by_name,
+    splitting_lines,
     splitting_outages,
 )
 from topology.errors import GridError
@@ -37,6 +41,7 @@ from topology.varying import COSTS, check_series, series_warnings
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
 _SMALLEST_MONEY = 1e-6
+_SMALLEST_DEG = 1e-9
 _OF_COMMITMENT = (
     codes.MISNAMED_COMMITMENT_FILE,
     codes.RESERVES_UNREADABLE,
@@ -174,13 +179,38 @@ def _unsecured(grid: Grid) -> list[str]:
 
 
 def convention_warnings(grid: Grid) -> tuple[Diagnostic, ...]:
-    """Return a warning if the grid has phase shifts that its convention ignores."""
-    chosen = {shifter.element for shifter in grid.shifters}
-    fixed = (branch for branch in grid.branches if branch.in_service and branch.id not in chosen)
-    shifted = [branch.id for branch in fixed if branch.shift_deg and grid.convention == "pglib"]
+    """Return a warning if the grid has phase shifts that would move flows, and that its convention ignores."""
+    shifted = _shifts_in_loops(grid) if grid.convention == "pglib" else []
     problem = "phase [shift is|shifts are] ignored under the convention pglib"
     remedy = "choose the convention matpower to apply them"
     return (codes.PHASE_SHIFT_IGNORED.counted(problem, shifted, remedy),) if shifted else ()
+
+
+def _shifts_in_loops(grid: Grid) -> list[str]:
+    """Return the branches with a fixed shift in the meshed parts whose shifts do not cancel around each loop.
+
+    A radial branch has no loop. The equal shifts of parallel transformers cancel.
+    """
+    chosen = {shifter.element for shifter in grid.shifters}
+    lines = [branch for branch in grid.branches if branch.in_service]
+    shifts_deg = np.array([0.0 if line.id in chosen else line.shift_deg for line in lines])
+    if not shifts_deg.any():
+        return []
+    starts, ends = grid.ends_of(lines).T
+    is_meshed = ~splitting_lines(starts, ends)
+    meshed = list(zip(starts[is_meshed].tolist(), ends[is_meshed].tolist(), shifts_deg[is_meshed], strict=True))
+    steps = grouped(pair for near, far, deg in meshed for pair in ((near, (far, deg)), (far, (near, -deg))))
+    angles_deg: dict[int, float] = {}
+    for first in steps:
+        waiting = [(first, 0.0)]
+        while waiting:
+            bus, angle_deg = waiting.pop()
+            if bus not in angles_deg:
+                angles_deg[bus] = angle_deg
+                waiting += ((far, angle_deg + deg) for far, deg in steps[bus])
+    part = component_labels(starts[is_meshed], ends[is_meshed], len(grid.buses))
+    driven = [part[near] for near, far, deg in meshed if abs(angles_deg[near] + deg - angles_deg[far]) > _SMALLEST_DEG]
+    return [line.id for line in compress(lines, is_meshed & (shifts_deg != 0) & np.isin(part[starts], driven))]
 
 
 def _cost_warnings(case: Case) -> Iterator[Diagnostic]:

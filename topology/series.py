@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import pairwise
 from typing import NamedTuple, overload
@@ -63,6 +63,12 @@ class Series(Sequence[SeriesRow]):
         for time, element, name, value in rows:
             columns[element, name][place[start_of[time]]] = value
         return Series(tuple(time_of[start] for start in place), columns)
+
+    @staticmethod
+    def in_steps(start: datetime, step: timedelta, count: int) -> Series:
+        """Return series that have only their times, for intervals of one length."""
+        times = tuple((start + number * step).isoformat() for number in range(count))
+        return Series(times, {DURATION: np.full(count, step.total_seconds() / SECONDS_PER_HOUR)})
 
     def of_element(self, element: str) -> dict[str, FloatArray]:
         """Return the columns of one quantity, by id."""

@@ -106,6 +106,7 @@ MEANINGS = {
 """Meanings of keys that have no docstring in the code. If there is a docstring, it replaces the text here."""
 SCENARIO_SECTIONS = {
     "change-keys": ("changes",),
+    "feeder-keys": ("feeders",),
     "household-keys": ("devices", "households", "contracts", "communities", "events"),
     "chain-keys": ("market", "pace", "hub_pace", "cluster"),
     "fault-keys": ("faults",),

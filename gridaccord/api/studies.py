@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from gridaccord.studies.sizing.result import Sizing
 
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
-_ADDITIONS = ("changes", "candidates")
+_ADDITIONS = ("changes", "feeders", "candidates")
 _READ_SIZES = ("extendable", "sizes")
 
 

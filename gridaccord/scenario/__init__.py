@@ -7,6 +7,9 @@ parties        the YAML keys for households, communities and events
 building       the temperature of a building, as a store of heat or of cold
 stores         the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
 pypsa_plan     warns if a market differs from the one for which PyPSA has planned
+feeder_keys    the YAML keys of the feeders that a scenario attaches, and the names of their copies
+feeder_profiles  brings the profiles of a feeder's file to the days and intervals of a case
+feeders        hangs the copies of these files on a case
 scenario       the keys of a scenario file
 cases          the intervals of a case, with the demand and the offers in each
 horizon        fits the intervals of a case to devices and to chains, and gives the network of each

@@ -165,12 +165,12 @@ def run_intervals(case: Case, source: str, hours: int | None, time: str | None =
 def with_load_profile(case: Case, start: datetime, step: timedelta, factors: Sequence[float]) -> Case:
     """Return the case with a time series of demand added.
 
-    `factors` has one number for each interval. That number scales the demand at every bus.
+    `factors` has one number for each interval. That number scales the demand at every bus without a series.
     """
-    times = [(start + number * step).isoformat() for number in range(len(factors))]
+    steps = Series.in_steps(start, step, len(factors))
     columns = {("demand", bus.id): bus.demand_mw * np.array(factors) for bus in case.grid.buses if bus.demand_mw}
-    hours = np.full(len(times), step.total_seconds() / SECONDS_PER_HOUR)
-    return replace(case, series=Series(tuple(times), {**columns, DURATION: hours}))
+    own = case.table.columns if case.table.times == steps.times else {}
+    return replace(case, series=Series(steps.times, {**columns, **own, **steps.columns}))
 
 
 def tied_inverters(case: Case) -> list[str]:

@@ -213,3 +213,23 @@ SERIES_BREAK_UNIT_RULES = Code(
     "the series of a unit force it to break a ramp or minimum time as a day begins",
     "let the series change more slowly, or raise `look_ahead_h`",
 )
+FEEDER_ASSUMPTION = Code(
+    "feeder-assumption",
+    Kind.EVENT,
+    "a file under `feeders` is fitted to the case as the message states",
+    "to change that, use the other keys of its entry, or `changes`",
+    is_note=True,
+)
+FEEDER_DATA_REPLACED = Code(
+    "feeder-data-replaced",
+    Kind.UNUSED_INPUT,
+    "a file under `feeders` has data about its external grid or its intervals, but the case decides these",
+    "give such data to the case",
+)
+FEEDER_DATA_LEFT_OUT = Code(
+    "feeder-data-left-out",
+    Kind.INEXACT_RESULT,
+    "a file under `feeders` has data that its copies lack, such as actual values or reserves",
+    "write the joined case with `gridaccord convert`, and add the data there",
+    MARKET,
+)

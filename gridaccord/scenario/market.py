@@ -7,6 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
+from itertools import compress
+
+import numpy as np
 
 from actors.fleet.plan import BATTERY, MILLION, PER_MILLE, Late, Lie, Lying
 from actors.fleet.roles import HOUSEHOLD, Identity, Role, unit_identities
@@ -71,7 +74,7 @@ from topology.bidding_feeders import bidding_feeders
 from topology.case_files import choose_regions
 from topology.csv_folder.batteries import with_batteries_as_stores, with_batteries_for_one_hour
 from topology.dc import DcNetwork
-from topology.grid import Case, Convention, load_name
+from topology.grid import Case, Convention, Grid, load_name
 from topology.regions import check_feeders, outages_across_regions
 from topology.shifters import fixed_shifter_warnings, with_shifters
 from topology.terminals import case_with_terminals, with_varying_demand
@@ -177,7 +180,7 @@ def _buses_without_guess(scenario: Scenario, case: Case) -> frozenset[str]:
     a car empty tomorrow, or a house behind a heat pump cold.
     """
     buses = {store.bus for store in stores_of(scenario, case)}
-    buses |= {site.bus for site in battery_sites(scenario.households)}
+    buses |= {site.bus for site in battery_sites(scenario.placed_households)}
     buses |= {converter.from_bus for converter in case.grid.converters}
     return frozenset(buses | {bus for link in case.grid.links for bus in (link.from_bus, link.to_bus)})
 
@@ -212,7 +215,7 @@ def _market(
         scenario = scenario.model_copy(update={"minimums": "kept"})
     if on_chains:
         check_devices(case, scenario.shown_case)
-    chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
+    chosen = _regions(scenario, case.grid, network).items()
     kept = choices.region_of_site if choices else {}
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
     check_devices_fit(scenario, case, stores_of(scenario, case))
@@ -229,9 +232,9 @@ def _market(
         region_of_site |= {inner.id: region_of_site[inner.bus] for inner in shifting.shifters}
     central = outages_across_regions(network, [region_of_site[bus] for bus in network.bus_ids])
     check_feeders(network, [region_of_site[bus] for bus in network.bus_ids])
-    used = {Option.BID_IN_PARENT: scenario.bid_in_parent, Option.LOST_INFEED: network.terminals}
+    used = {Option.BID_IN_PARENT: scenario.bidders, Option.LOST_INFEED: network.terminals}
     check_combination(ConfigurationError, used)
-    feeders = bidding_feeders(network, [region_of_site[bus] for bus in network.bus_ids], scenario.bid_in_parent)
+    feeders = bidding_feeders(network, [region_of_site[bus] for bus in network.bus_ids], scenario.bidders)
     case = with_unplanned_feeders(case, region_of_site, feeders)
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = owners_of(scenario, regions, {feeder.name for feeder in feeders})
@@ -309,6 +312,17 @@ def _market(
     )
 
 
+def _regions(scenario: Scenario, grid: Grid, network: DcNetwork) -> dict[str, str]:
+    """Return the region of each bus. The key `regions` divides the case without the copies of `feeders`."""
+    areas = {bus.id: bus.area for bus in grid.buses}
+    if copies := {copy for entry in scenario.feeders for copy in entry.places}:
+        is_upper = np.array([area not in copies for area in areas.values()])
+        branches = np.flatnonzero(is_upper[network.from_bus] & is_upper[network.to_bus])
+        network = network.subnetwork(network.name, np.flatnonzero(is_upper), branches)
+        grid = replace(grid, buses=tuple(compress(grid.buses, is_upper)))
+    return areas | dict(zip(network.bus_ids, choose_regions(grid, network, scenario.regions), strict=True))
+
+
 def _identities(
     scenario: Scenario, case: Case, parameters: FleetParameters, first: MarketInterval
 ) -> dict[str, Identity]:
@@ -336,7 +350,7 @@ def _dated(scenario: Scenario, case: Case) -> Case:
     """Return the case with times. Without series or a load profile, it has its constant demand in each hour."""
     profile, wanted, source = scenario.load_profile, scenario.intervals, scenario.shown_case
     if profile is not None:
-        used = {Option.LOAD_PROFILE: True, Option.SERIES: case.series}
+        used = {Option.LOAD_PROFILE: True, Option.SERIES: case.series and not scenario.feeders}
         check_combination(ConfigurationError, used, {Option.SERIES: f"the series of {source}"})
         case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
     elif not case.series:
@@ -402,9 +416,9 @@ def fleet_parameters(
         flexible_per_mille=round(scenario.devices.flexible_share * PER_MILLE),
         stores=(
             *(StoreSite(bus, replace(one, strategy=strategies.get(one.name))) for bus, one in stores),
-            *battery_sites(scenario.households),
+            *battery_sites(scenario.placed_households),
         ),
-        homes=homes_of(scenario.households, scenario.events, scenario.seed, clock),
+        homes=homes_of(scenario.placed_households, scenario.events, scenario.seed, clock),
         strategies=tuple(of_units.values()),
         lying=tuple(lying),
         late=tuple(late),

@@ -190,7 +190,7 @@ def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
         if name in taken:
             raise ConfigurationError(f"{key}.name: {name} is taken; choose another name")
         taken.add(name)
-    for number, group in enumerate(scenario.households):
+    for number, group in enumerate(scenario.placed_households):
         for bus in group.buses:
             if bus not in buses:
                 problem = f"there is no bus {bus} in {scenario.shown_case}{suggestion(bus, buses)}"

@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.stores import Battery
 from topology.grid import ELECTRICITY, Case, StoreRow
 
 _LEVELS_AND_INFLOW = ("min_mwh", "max_mwh", "inflow_mw")
@@ -24,8 +25,8 @@ def with_first_energy_kept(scenario: Scenario, case: Case, other: Case) -> Case:
     of_case = (row.id for row in rows if row.initial_mwh > row.min_mwh and _only_shifts(row, case))
     batteries = (
         battery.resource
-        for battery in scenario.batteries
-        if battery.plans_ahead and battery.initial and not battery.min_final
+        for battery in scenario.stores.values()
+        if isinstance(battery, Battery) and battery.plans_ahead and battery.initial and not battery.min_final
     )
     reservoirs = _reservoirs_with_other_water(case, other) | _reservoirs_with_other_water(other, case)
     return replace(

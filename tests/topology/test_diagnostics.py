@@ -104,7 +104,7 @@ def test_a_fault_in_a_folder_has_one_code(read, code, subject, files):
 @pytest.mark.parametrize(
     ("code", "subjects", "options", "files"),
     [
-        ("phase-shift-ignored", "ab", {}, {"branches": f"{LINES},shift_deg\nab,a,b,0,0.1,100,5"}),
+        ("phase-shift-ignored", "ab", {}, {"branches": f"{LINES},shift_deg\nab,a,b,0,0.1,100,5\nba,b,a,0,0.1,100,0"}),
         ("outage-splits-grid", "ab", {"security": "n-1"}, {}),
         ("n-1-only-branches", "gas", {"security": "n-1"}, {}),
         ("no-emergency-rating", "ab", {"security": "n-1"}, {}),

@@ -62,7 +62,7 @@ def with_batteries_as_stores(case: Case) -> Case:
         costs=tuple(cost for cost in case.costs if cost.resource not in stores),
         stores=(*case.stores, *stores.values()),
         batteries=(),
-        store_costs=costs,
+        store_costs={**case.store_costs, **costs},
         reactive=replace(case.reactive, stores={**case.reactive.stores, **with_mvar}),
         warnings=tuple(warnings),
     )

@@ -89,7 +89,7 @@ def _of_households(
 ) -> list[ExtraResource]:
     """Return the resources of households. The organization that owns the region's units bids for the households."""
     found = []
-    for group in scenario.households:
+    for group in scenario.placed_households:
         kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}
         for name, bus in group.places.items():
             agent = owners[region_of_bus[bus]]
@@ -323,7 +323,7 @@ def consortium_of(
     _check_parties(scenario, case.grid)
     parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
     communities = [one.name for one in scenario.communities]
-    places = (place for group in scenario.households for place in group.places.items())
+    places = (place for group in scenario.placed_households for place in group.places.items())
     households = grouped((region_of_bus[bus], name) for name, bus in places)
     others = {region: [*communities, *households.get(region, ())] for region in regions}
     owner_of_home = {one.name: one.owner for one in homes}

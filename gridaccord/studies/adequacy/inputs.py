@@ -38,7 +38,7 @@ from topology.series import DISCOUNT
 from topology.validation import outage_rate_problem
 
 USED_KEYS = (
-    *("name", "case", "allow_unread", "convention", "changes", "regions", "seed"),
+    *("name", "case", "allow_unread", "convention", "changes", "feeders", "regions", "seed"),
     *("load_profile", "series", "ignore_series", "start", "intervals", "batteries", "idle_stores"),
     *("strict", "accept", *SIZING_KEYS, "sizing_gap"),
 )

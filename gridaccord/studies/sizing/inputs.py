@@ -66,6 +66,7 @@ def _check(scenario: Scenario, case: Case, expansion: Expansion) -> None:
     summed = [limit.id for limit in case.grid.interfaces if optional.intersection(dict(limit.weights))]
     refusals = (
         *((getattr(scenario, key), f"`{key}`", _LATER) for key in _NOT_LINEAR),
+        (scenario.bidders, "`feeders` that bid", "give them `bids: false` for the search"),
         (scenario.pricing != "nodal", f"`pricing: {scenario.pricing}`", _LATER),
         (case.planned_by_pypsa, "elements that follow PyPSA's plan", "set `plan` to never"),
         (len({period.year for period in case.investment_periods}) > 1, "several investment periods", "give one"),

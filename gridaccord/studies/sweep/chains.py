@@ -108,7 +108,7 @@ def run_rows(
     inputs: dict[str, _Inputs] = {}
     for number, combination in combinations.items():
         scenario = combination.scenario
-        files = _named_files(scenario)
+        files = [*_named_files(scenario), *((entry.case, entry.name) for entry in scenario.feeders)]
         key = repr(
             (scenario.case, scenario.plan, scenario.allow_unread, scenario.commitment, scenario.day_ahead, files)
         )
@@ -151,7 +151,8 @@ def _named_files(scenario: Scenario) -> list[Path]:
 
 
 def _read_inputs(scenario: Scenario) -> _Inputs:
-    case = HeldCase(sent_case(scenario, scenario.read_bare_case()), scenario.case_hashes)
+    feeders = {path: sent_case(scenario, feeder) for path, feeder in scenario.read_feeders().items()}
+    case = HeldCase(sent_case(scenario, scenario.read_bare_case()), scenario.case_hashes, feeders)
     return _Inputs(case, {file: file.read_bytes() for file in _named_files(scenario)})
 
 

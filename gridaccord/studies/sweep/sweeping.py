@@ -55,7 +55,7 @@ _FAILURES = (
     StrictError,
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
-_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "day_ahead", *SIZING_KEYS)
+_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "feeders", "day_ahead", *SIZING_KEYS)
 Row = dict[str, JsonValue]
 
 
@@ -245,6 +245,8 @@ def _with_cases(
     for number, combination in combinations.items():
         scenario = combination.scenario
         key = repr([getattr(scenario, name) for name in _OF_CASE])
+        if scenario.feeders:
+            key += repr((scenario.load_profile, any(entry.varies for entry in scenario.feeders) and str(scenario.seed)))
         if key not in read_whole and scenario.series:
             read_whole.add(key)
             with suppress(GridError):
