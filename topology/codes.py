@@ -233,7 +233,7 @@ FORMAT_CONVENTION = Code(
 PHASE_SHIFT_IGNORED = Code(
     "phase-shift-ignored",
     Kind.INEXACT_RESULT,
-    "the convention pglib ignores the phase shifts of branches",
+    "the convention pglib ignores phase shifts that would move flows in a loop",
     "choose the convention matpower",
     _GRID,
 )

@@ -60,6 +60,11 @@ class AttachedFeeder(Strict):
         return self.name or self.case.stem
 
     @property
+    def folder_in_hashes(self) -> str:
+        """The start of the names that its files have among those of the case."""
+        return f"feeders/{self.stem}/"
+
+    @property
     def varies(self) -> bool:
         return bool(self.spread or self.shift_h or self.device_share < 1)
 
@@ -68,6 +73,11 @@ class AttachedFeeder(Strict):
         """The bus of the case for each copy, by the copy's name."""
         numbers = range(self.copies or len(self.buses))
         return {f"{self.stem}-{number + 1:03}": self.buses[number % len(self.buses)] for number in numbers}
+
+
+def tie_line_of(copy: str) -> str:
+    """Return the id of the branch on which a copy hangs."""
+    return f"to-{copy}"
 
 
 def buses_named(bus: str, feeders: Iterable[AttachedFeeder]) -> dict[str, str]:

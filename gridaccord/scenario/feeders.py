@@ -12,7 +12,7 @@ import numpy as np
 
 from actors.fleet.plan import drawn
 from gridaccord.scenario import codes
-from gridaccord.scenario.feeder_keys import AttachedFeeder
+from gridaccord.scenario.feeder_keys import AttachedFeeder, tie_line_of
 from gridaccord.scenario.feeder_profiles import Profiles
 from gridaccord_base.diagnostics import Diagnostic, without
 from gridaccord_base.errors import ConfigurationError
@@ -40,15 +40,16 @@ def with_feeders(case: Case, entries: Sequence[AttachedFeeder], files: Mapping[P
     if not case.series and (timed := next((entry for entry in entries if files[entry.case].series), None)):
         case = with_batteries_as_stores(replace(case, series=_times_of(files[timed.case].table)))
         notes.append(codes.FEEDER_ASSUMPTION(f"the case has no series, so it takes the times of {timed.case.name}"))
+    waiting: list[_Template] = []
     for number, entry in enumerate(entries):
+        if waiting and not case.grid.bus_position.keys() >= set(entry.buses):
+            # This entry may hang on the copies of an earlier one.
+            case = _with_copies(case, waiting, seed)
+            waiting = []
         template = _Template(case, entry, files[entry.case], f"feeders[{number}]")
-        copies = {f"{name}-": template.copy(name, seed if entry.seed is None else entry.seed) for name in entry.places}
-        case = joined(case, copies)
-        ties = [template.tie_line(name, bus) for name, bus in entry.places.items()]
-        case = replace(case, grid=replace(case.grid, branches=(*case.grid.branches, *ties)))
-        _check_distinct(case, template.place)
-        notes += (note.at(f"{template.place} ({entry.case.name})") for note in template.diagnostics())
-    checked = check_plausibility(case, "feeders")
+        waiting.append(template)
+        notes += (note.at(f"feeders[{number}] ({entry.case.name})") for note in template.diagnostics())
+    checked = check_plausibility(_with_copies(case, waiting, seed), "feeders")
     return replace(checked, warnings=tuple(dict.fromkeys((*checked.warnings, *notes))))
 
 
@@ -56,19 +57,24 @@ def _times_of(series: Series) -> Series:
     return Series(series.times, {DURATION: np.array(series.durations_s) / SECONDS_PER_HOUR})
 
 
-def _check_distinct(case: Case, place: str) -> None:
-    for elements in (case.grid.buses, case.grid.branches, case.grid.resources, case.stores):
+def _with_copies(case: Case, templates: Sequence[_Template], seed: int) -> Case:
+    places = [(template, name, bus) for template in templates for name, bus in template.entry.places.items()]
+    case = joined(case, {f"{name}-": template.copy(name, seed) for template, name, _ in places})
+    ties = (template.tie_line(name, bus) for template, name, bus in places)
+    grid = replace(case.grid, branches=(*case.grid.branches, *ties))
+    for elements in (grid.buses, grid.branches, grid.links, grid.converters, grid.resources, case.stores):
         if taken := [name for name, count in Counter(element.id for element in elements).items() if count > 1]:
-            raise ConfigurationError(f"{place}: the case has the id {taken[0]} already; give another `name`")
+            raise ConfigurationError(f"feeders: the case has the id {taken[0]} already; give the feeder another `name`")
+    return replace(case, grid=grid)
 
 
 class _Template:
     """A feeder's file, made ready for its copies in a case. Raises ConfigurationError, GridError."""
 
     def __init__(self, case: Case, entry: AttachedFeeder, file: Case, place: str) -> None:
-        self.place = place
+        self._place = place
         self._case = case
-        self._entry = entry
+        self.entry = entry
         self._file = file
         self._check_keys()
         self._source = self._external_grid()
@@ -87,30 +93,30 @@ class _Template:
     def _check_keys(self) -> None:
         grid = self._case.grid
         electric = {bus.id for bus in grid.buses if bus.carrier == ELECTRICITY}
-        for bus in (bus for bus in self._entry.buses if bus not in electric):
+        for bus in (bus for bus in self.entry.buses if bus not in electric):
             problem = f"there is no electric bus {bus} in {grid.name}{suggestion(bus, electric)}"
-            raise ConfigurationError(f"{self.place}.buses: {problem}")
-        if taken := sorted({bus.area for bus in grid.buses} & self._entry.places.keys()):
+            raise ConfigurationError(f"{self._place}.buses: {problem}")
+        if taken := sorted({bus.area for bus in grid.buses} & self.entry.places.keys()):
             remedy = "give another `name`, or leave the entry out if the case has its copies"
-            raise ConfigurationError(f"{self.place}: the case has an area {taken[0]} already; {remedy}")
+            raise ConfigurationError(f"{self._place}: the case has an area {taken[0]} already; {remedy}")
         for key in ("day", "shift_h"):
-            if getattr(self._entry, key) and not self._file.series:
-                raise ConfigurationError(f"{self.place}.{key}: {self._entry.case.name} has no profiles; leave it out")
+            if getattr(self.entry, key) and not self._file.series:
+                raise ConfigurationError(f"{self._place}.{key}: {self.entry.case.name} has no profiles; leave it out")
 
     def _external_grid(self) -> Resource:
         grid = self._file.grid
         units = {unit.id: unit for unit in grid.resources if unit.in_service and unit.bus in grid.bus_position}
-        if (named := self._entry.external_grid) is not None:
+        if (named := self.entry.external_grid) is not None:
             if named not in units:
-                problem = f"there is no unit {named} in service in {self._entry.case.name}{suggestion(named, units)}"
-                raise ConfigurationError(f"{self.place}.external_grid: {problem}")
+                problem = f"there is no unit {named} in service in {self.entry.case.name}{suggestion(named, units)}"
+                raise ConfigurationError(f"{self._place}.external_grid: {problem}")
             return units[named]
         found = [name for name, unit in units.items() if unit.is_upstream_grid]
         found = found or [name for name, unit in units.items() if unit.slack]
         if len(found) != 1:
             problem = f"several external grids ({some_of(found)})" if found else "no external grid or slack"
             remedy = "name the unit that the tie-line replaces as `external_grid`"
-            raise ConfigurationError(f"{self.place}: {self._entry.case.name} has {problem}; {remedy}")
+            raise ConfigurationError(f"{self._place}: {self.entry.case.name} has {problem}; {remedy}")
         return units[found[0]]
 
     def _with_idle_source(self, feeder: Case) -> Case:
@@ -134,8 +140,9 @@ class _Template:
 
     def copy(self, name: str, seed: int) -> Case:
         """Return a copy, whose ids still lack their prefix. Its draws do not depend on the number of copies."""
-        entry = self._entry
+        entry = self.entry
         grid = self._feeder.grid
+        seed = seed if entry.seed is None else entry.seed
 
         def draw(purpose: str, element: str = "") -> float:
             """Return a number from -1 to 1."""
@@ -162,14 +169,14 @@ class _Template:
         ratings = Ratings(*[self._import_mw] * 3)
         reverse = None if self._export_mw == self._import_mw else Ratings(*[self._export_mw] * 3)
         head = f"{name}-{self._source.bus}"
-        return Branch(f"to-{name}", bus, head, 0.0, self._tie_pu, ratings=ratings, reverse=reverse)
+        return Branch(tie_line_of(name), bus, head, 0.0, self._tie_pu, ratings=ratings, reverse=reverse)
 
     def diagnostics(self) -> Iterator[Diagnostic]:
         """Yield the diagnostics about the file, the assumptions for its copies, and all that these leave out."""
         file = self._file
         source = self._source.id
         yield from without(self._feeder.diagnostics, CASE_WITHOUT_COSTS)
-        yield from (codes.FEEDER_ASSUMPTION(text, [self._entry.stem]) for text in self._assumptions())
+        yield from (codes.FEEDER_ASSUMPTION(text, [self.entry.stem]) for text in self._assumptions())
         unused = [f"cost of {source}" for cost in file.costs if cost.resource == source and file.has_costs]
         unused += (f"rules of {source}" for rules in file.commitment.units if rules.id == source)
         for quantity, name in file.table.columns:
@@ -185,7 +192,7 @@ class _Template:
         file = self._file
         grid = self._case.grid
         source = self._source
-        names = list(self._entry.places)
+        names = list(self.entry.places)
         yield f"{count_of(len(names), '[copy is a region|copies are regions]')}, with ids like {names[0]}-{source.bus}"
         limits = f"imports up to {self._import_mw:g} MW, and exports up to {self._export_mw:g} MW"
         yield f"a tie-line without losses replaces {source.id}: it has {self._tie_pu:.3g} pu, {limits}"
@@ -196,7 +203,7 @@ class _Template:
             yield f"its impedances are converted from a base of {file.grid.base_mva:g} MVA to {grid.base_mva:g} MVA"
         has_loop = sum(line.in_service for line in file.grid.branches) > len(file.grid.buses) - len(file.grid.islands)
         if has_loop and file.grid.convention != grid.convention:
-            yield f"the flows in its loops follow the convention of the market, and not its own ({file.grid.convention})"
+            yield f"the flows in its loops follow the market's convention, and not its own ({file.grid.convention})"
         if file.costs_assumed and len(self._feeder.grid.resources) > 1:
             yield "it has no costs, so its units produce for free"
         if fixed := sorted(self._feeder.grid.former_parts):

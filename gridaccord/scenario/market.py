@@ -48,6 +48,7 @@ from gridaccord.scenario.horizon import (
 from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.market_checks import (
     check_devices_fit,
+    check_heads_hold_only_copies,
     check_keys,
     checked_rules,
     store_aliases,
@@ -208,6 +209,7 @@ def _market(
 ) -> ScenarioMarket:
     network, is_saved = market_network(case.grid), keeps_saved(scenario, case)
     check_has_feeders(case.grid, network)
+    check_heads_hold_only_copies(scenario, case.grid, network)
     if scenario.co2_price:
         case, intervals = _with_co2_price(scenario, case, intervals, is_saved=is_saved)
     if is_saved:

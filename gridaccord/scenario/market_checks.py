@@ -23,6 +23,7 @@ from gridaccord.scenario.day_ahead.inputs import (
     stores_known_by_id,
 )
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
+from gridaccord.scenario.feeder_keys import tie_line_of
 from gridaccord.scenario.scenario import (
     DEFAULT_MIN_MARGIN,
     DEFAULT_WINDOW_PER_MWH,
@@ -37,7 +38,7 @@ from gridaccord_base.text import suggestion
 from topology.ac.feeders import feeder_warnings, loss_warnings
 from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
-from topology.grid import Case, CostRow, load_name
+from topology.grid import Case, CostRow, Grid, load_name
 from topology.plausibility import (
     convention_warnings,
     outage_warnings,
@@ -179,6 +180,16 @@ def check_devices_fit(scenario: Scenario, case: Case, stores: Sequence[Store]) -
             raise ConfigurationError(f"{key}.bus: {problem}")
     _check_households(scenario, case.grid.bus_position)
     _check_strategies(scenario, case, stores)
+
+
+def check_heads_hold_only_copies(scenario: Scenario, grid: Grid, network: DcNetwork) -> None:
+    """Raise ConfigurationError if `voltage` would take the case for a feeder that hangs on the head of a copy."""
+    tie_lines = {tie_line_of(copy): (copy, bus) for entry in scenario.feeders for copy, bus in entry.places.items()}
+    for feeder in network.feeders if tie_lines else ():
+        for copy, bus in (tie_lines[line] for line in feeder.branch_ids if line in tie_lines):
+            if feeder.bus_ids[0] != bus:
+                problem = f"with `voltage`, the head of {copy} would hold the voltage of {grid.name}, as no unit does"
+                raise ConfigurationError(f"feeders: {problem}; give a unit of the case its voltage_pu in ac/units.csv")
 
 
 def _check_households(scenario: Scenario, buses: Collection[str]) -> None:

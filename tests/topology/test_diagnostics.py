@@ -12,7 +12,7 @@ from tests.topology.pypsa.support import WITHOUT_ADVICE
 from topology.ac.feeders import feeder_warnings, loss_warnings, market_network
 from topology.case_files import read_case
 from topology.csv_folder.reading import with_files_used
-from topology.grid import Commitment, CostRow, Monitoring, outage_list
+from topology.grid import Branch, Bus, Commitment, CostRow, Grid, Monitoring, outage_list
 from topology.plausibility import (
     check_plausibility,
     convention_warnings,
@@ -285,3 +285,19 @@ def test_the_ac_verdict_claims_only_what_was_checked(read):
     assert raised("outages-not-checked", secured.diagnostics)
     unrated = ga.Study(read(complete | {"branches": f"{LINES}\nab,a,b,0.01,0.1,"})).simulate(ac=True).ac
     assert (unrated.within_limits, unrated.verdict) == (True, "within all stated limits")
+
+
+@pytest.mark.parametrize(
+    ("others", "warned"),
+    [
+        pytest.param([], [], id="radial"),
+        pytest.param([("a", "b", 150)], [], id="equal shifts in parallel"),
+        pytest.param([("b", "a", -150)], [], id="the same from the other end"),
+        pytest.param([("b", "a", 150), ("b", "c", 30)], [("0", "1")], id="a loop with a spur"),
+    ],
+)
+def test_only_a_phase_shift_that_moves_flows_gets_a_warning(others, warned):
+    lines = enumerate([("a", "b", 150), *others])
+    branches = tuple(Branch(str(number), near, far, 0, 0.1, shift_deg=deg) for number, (near, far, deg) in lines)
+    grid = Grid("shifted", 100, tuple(map(Bus, "abc")), branches)
+    assert [warning.subjects for warning in convention_warnings(grid)] == warned

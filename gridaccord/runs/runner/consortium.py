@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -55,6 +56,7 @@ from gridaccord.scenario.stores import Store
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.grouping import grouped
 from gridaccord_base.text import suggestion
+from topology.case_files import BY_AREA
 from topology.grid import Case, Grid, load_name
 from topology.units import W_PER_MW
 
@@ -127,7 +129,7 @@ def _interval_settings(
         connection_limits=scenario.connection_limits,
         voltage=scenario.voltage,
         split_loads=scenario.splits_loads,
-        regions=scenario.regions,
+        regions=BY_AREA if scenario.feeders else scenario.regions,
         asset=market.asset,
         opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),
         duration_s=first.duration_s,
@@ -275,9 +277,18 @@ def write_consortium(
         identities,
         parents,
     )
+    case = case_for_chains(scenario, case, region_of_bus)
     create_consortium(
         consortium, output, runtime().utc_now(), case=case, spread=partial(workers.map, batch=_FOUNDED_TOGETHER)
     )
+
+
+def case_for_chains(scenario: Scenario, case: Case, region_of_bus: Mapping[str, str]) -> Case:
+    """Return the case that a consortium divides. It knows no `feeders`, so with these the areas name the regions."""
+    if not scenario.feeders:
+        return case
+    buses = tuple(replace(bus, area=region_of_bus[bus.id]) for bus in case.grid.buses)
+    return replace(case, grid=replace(case.grid, buses=buses))
 
 
 def consortium_of(

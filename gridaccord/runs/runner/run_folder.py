@@ -152,6 +152,9 @@ class RunFolder:
 
     def as_begun(self, scenario: Scenario) -> Scenario:
         """Return the scenario as this run has read it. Up to 0.5.0, a pace without `delay_ms` had a consortium's."""
+        if scenario.feeders:
+            hashes = cast("dict[str, JsonValue]", self.manifest().get(CASE_FILES, {}))
+            scenario = scenario.with_hashes_of_gone_feeders(hashes)
         paces: dict[str, Pace] = {key: getattr(scenario, key) for key in PACE_KEYS}
         changes = {
             key: pace.model_copy(update={"delay_ms": Pace().delay_ms})

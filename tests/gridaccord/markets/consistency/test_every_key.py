@@ -50,6 +50,7 @@ CHANGES = {
     "load_profile": ({"start": hour(0), "factors": [0.5]}, {"case": "undated"}),
     "series": ([{"file": "load.csv", "element": "demand", "id": "b"}], {}),
     "changes": ([{"change": "unit", "id": "wind", "max_mw": 20}], {}),
+    "feeders": ([{"case": "feeder", "buses": ["c"], "external_grid": "supply"}], {}),
     "candidates": ([NEW_SUN | {"bus": "c"}], {"candidates": [NEW_SUN], "sizes": {"sun": 20}}),
     "sizes": ({"sun": 20}, {"candidates": [NEW_SUN], "sizes": {}}),
     "extendable": (True, {"case": "extendable.nc", "sizes": {}}),
