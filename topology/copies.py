@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from typing import Any
@@ -85,10 +85,15 @@ def resized(case: Case, loads: Mapping[str, float], devices: Mapping[str, float]
         curves={name: _scaled_curve(curve, factor) for name, curve, factor in present(data.curves.items())},
         stores={store.id: store for store in sized(data.stores.values())},
     )
+    outages = (
+        replace(outage, units=tuple(unit for unit in outage.units if devices.get(unit, 1.0)))
+        for outage in case.grid.named_outages
+    )
     grid = replace(
         case.grid,
         buses=tuple(_scaled(bus, loads.get(bus.id, 1.0)) for bus in case.grid.buses),
         resources=sized(case.grid.resources),
+        named_outages=tuple(outage for outage in outages if outage.elements),
     )
     costs = present((cost.resource, cost) for cost in case.costs)
     rules = present((row.id, row) for row in case.commitment.units)
@@ -110,19 +115,22 @@ def _scaled_curve(curve: ReactiveCurve, factor: float) -> ReactiveCurve:
 
 
 def _scaled(record: Any, factor: float, names: Iterable[str] = _SIZES) -> Any:
-    return _edited(record, {name: value * factor for name, value in _values(record, names)})
+    values = {name: value * factor for name, value in _values(record, names)}
+    for name, points in _values(record, ["part_load_co2"]):
+        values[name] = tuple((power_mw * factor, t_per_h * factor) for power_mw, t_per_h in points)
+    return _edited(record, values)
 
 
 def _values(record: Any, names: Iterable[str]) -> Iterator[tuple[str, Any]]:
     """Yield those of these fields that a record has, unless they are empty or 0."""
-    known = getattr(record, "_fields", None) or getattr(record, "__dataclass_fields__", ())
+    known: Container[str] = getattr(record, "_fields", ()) or getattr(record, "__dataclass_fields__", ())
     return ((name, value) for name in names if name in known and (value := getattr(record, name)))
 
 
 def _edited(record: Any, values: Mapping[str, Any]) -> Any:
     if not values:
         return record
-    return record._replace(**values) if isinstance(record, tuple) else replace(record, **values)
+    return record._replace(**values) if hasattr(record, "_replace") else replace(record, **values)
 
 
 def _prefixed(item: Any, prefix: str) -> Any:
@@ -171,8 +179,9 @@ def joined(case: Case, copies: Mapping[str, Case]) -> Case:
         beside_model=distinct("reactive", "beside_model"),
         error=next((one.reactive.error for one in (case, *copies.values()) if one.reactive.error), ""),
     )
+    whole: Case = extended("case")
     return replace(
-        extended("case"),
+        whole,
         grid=replace(extended("grid"), measures=distinct("grid", "measures")),
         series=Series(case.table.times, columns),
         commitment=extended("commitment"),

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from datetime import date
 from typing import Annotated
 
-from pydantic import Field, model_validator
+from pydantic import Field, field_validator, model_validator
 
 from gridaccord_base.setting_errors import NAME_FORM
 from gridaccord_base.settings import File, Name, Strict
@@ -44,6 +44,13 @@ class AttachedFeeder(Strict):
     """The chance that a copy has each unit or store of the file, such as a roof or a battery."""
     seed: Annotated[int, Field(ge=0)] | None = None
     """The seed of these three random choices. Without this key, it is that of the scenario."""
+
+    @field_validator("day", mode="before")
+    @classmethod
+    def _day_is_iso(cls, given: object) -> object:
+        if given is not None and not re.match(r"\d{4}-\d\d-\d\d", str(given)):
+            raise ValueError(f"{given} is not a date in ISO 8601; write it like 2016-05-28")
+        return given
 
     @model_validator(mode="after")
     def _uses_every_key(self) -> AttachedFeeder:

@@ -146,7 +146,7 @@ class _Template:
 
         def draw(purpose: str, element: str = "") -> float:
             """Return a number from -1 to 1."""
-            return 2 * int.from_bytes(drawn(seed, name, purpose, element, _DRAWN_BYTES)) / 256**_DRAWN_BYTES - 1
+            return 2 * int.from_bytes(drawn(seed, name, purpose, element, _DRAWN_BYTES)) / (1 << 8 * _DRAWN_BYTES) - 1
 
         delay_s = 60 * round(60 * entry.shift_h * draw("shift"))
         copy = replace(
@@ -156,7 +156,7 @@ class _Template:
         )
         if not entry.varies:
             return copy
-        # A converter keeps its size, because its own demand would otherwise go unserved.
+        # Converters and the units of other carriers stay, because nothing could take their place.
         units = (unit for unit in grid.resources if unit.carrier == ELECTRICITY and unit.bus in grid.bus_position)
         devices = [unit.id for unit in units if unit.min_mw or unit.max_mw]
         devices += (store.id for store in copy.stores)

@@ -200,6 +200,7 @@ def test_the_village_hangs_on_a_copy_of_an_earlier_entry():
         ([LANE | {"copies": 1}], "give at least that many"),
         ([LANE | {"seed": 1}], "add `spread`"),
         ([LANE | {"day": "2016-06-01"}], r"feeders\[0\].day: .* give 2016-04-30 to 2016-05-01"),
+        ([LANE | {"day": "1.5.2016"}], "write it like 2016-05-28"),
         ([LANE | {"external_grid": "grit"}], "there is no unit grit"),
         ([LANE | {"case": "town"}], "no external grid or slack; name the unit"),
         ([LANE | {"case": "my lane.json"}], "give a `name`"),
