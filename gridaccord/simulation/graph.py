@@ -39,7 +39,7 @@ class Origin(SharedByCopies):
             case = replace(case, reactive=replace(case.reactive, parts={}))
         # The case has the series, the changes and the sizes already.
         applied = {key: Scenario.model_fields[key].default for key in ("series", "changes", *SIZING_KEYS, "sizing_gap")}
-        return self.scenario.model_copy(update=applied).holding(replace(case, expansion=None))
+        return self.scenario.without_feeders().model_copy(update=applied).holding(replace(case, expansion=None))
 
 
 def interval_graph(

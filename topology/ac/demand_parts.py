@@ -65,7 +65,7 @@ def with_parts_apart(case: Case) -> Case:
             case.grid,
             buses=(*buses.values(),),
             resources=(*case.grid.resources, *units),
-            former_parts=frozenset(unit.id for unit in units),
+            former_parts=case.grid.former_parts.union(unit.id for unit in units),
         ),
         costs=(*case.costs, *(CostRow(unit.id, (0.0,)) for unit in units if case.costs)),
         series=Series(series.times, columns),

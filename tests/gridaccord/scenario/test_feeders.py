@@ -267,3 +267,16 @@ def test_a_run_resumes_and_verifies_without_the_file(tmp_path):
     shutil.rmtree(tmp_path / "lane")
     assert resume().verified
     assert gridaccord("report", run.folder, "--ac").code == 0
+
+
+def test_the_graph_of_a_result_keeps_the_copies_and_their_devices():
+    battery = {"name": "cell", "bus": "lane-*-house", "power_mw": 0.01, "energy_mwh": 0.02}
+    again = ga.Study(study(keys={"batteries": [battery]}).simulate().graph())
+    assert again.scenario.bidders == ("lane-001", "lane-002")
+    assert [store.bus for store in again.scenario.batteries] == ["lane-001-house", "lane-002-house"]
+    assert len(again.case.grid.buses) == 6
+
+
+def test_bidding_copies_need_nodal_prices():
+    with pytest.raises(ga.GridAccordError, match="use nodal pricing"):
+        study().simulate(pricing="zonal")
