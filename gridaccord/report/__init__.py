@@ -13,6 +13,9 @@ day_ahead  the figures of the day-ahead stage
 layout     the positions of buses in a drawing
 network    the data for the drawing of the grid
 feeders    the voltage along each feeder, and who was curtailed
+steps      longer steps for the charts of many intervals
+ranking    ranks the bidding feeders of a run or a study by congestion
+households  the bill and the contracts of each household
 bidding    the results of the feeders that bid in their parents
 stores     the level, the spill and the value of energy of each store
 payments   the warnings about uplift, reserve and deficits
@@ -20,7 +23,7 @@ contracts  the warnings about contracts and communities
 incidents  the diagnostics of a run, with those about its results from the ledgers
 answers    the answers of the verification, as the command prints them
 page       the page with its style, scripts and data
-steps      longer steps for the charts of many intervals
+study_feeders  the bidding feeders of a study
 study      the data for the same page, from the folder of a study
 plot       the payments of contracts as an SVG file
 day_tasks  verifies the days of a long run as Ray tasks

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import ChainMap
 from collections.abc import Mapping, MutableMapping
+from dataclasses import replace
 from typing import Any, cast
 
 import pandas as pd
@@ -11,6 +12,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from gridaccord.figures.definitions import FIGURES
+from gridaccord.figures.overview import Overview
+from gridaccord_base.grouping import grouped
 
 _RENAMED = ("prices", "dispatch", "offers", "bills", "balances", "flows")
 
@@ -22,7 +25,11 @@ def area_of_feeders(tables: Mapping[str, pa.Table]) -> dict[str, str]:
     feeders = tables["bidding_feeders"]
     seen = set(tables["chains"]["chain"].to_pylist())
     pairs = zip(feeders["region"].to_pylist(), feeders["parent"].to_pylist(), strict=True)
-    parents = {name: parent for name, parent in pairs if parent in seen}
+    return highest_parents({name: parent for name, parent in pairs if parent in seen})
+
+
+def highest_parents(parents: Mapping[str, str]) -> dict[str, str]:
+    """Return the highest region above each feeder, from the parent of each."""
 
     def highest(name: str) -> str:
         return highest(parents[name]) if name in parents else name
@@ -51,6 +58,23 @@ def by_area(tables: Mapping[str, pa.Table]) -> Mapping[str, pa.Table]:
     if "figures" in tables:
         merged["figures"] = _figures(renamed("figures"))
     return ChainMap(merged, cast("MutableMapping[str, pa.Table]", tables))
+
+
+def overview_by_area(overview: Overview, area_of: Mapping[str, str]) -> Overview:
+    """Return the figures of a study, with those of feeders in their areas. A sum is unknown if one of its parts is."""
+    if not area_of:
+        return overview
+    merged = {}
+    for name in overview.regions.columns.unique("quantity"):
+        values = overview.by_region(name)
+        for area, regions in grouped((area_of.get(region, region), region) for region in values).items():
+            own = values[regions]
+            if weight := FIGURES[name].weight if name in FIGURES else None:
+                weights = overview.by_region(weight)[regions].where(own.notna())
+                merged[name, area] = ((own * weights).sum(axis=1) / weights.sum(axis=1)).fillna(own.mean(axis=1))
+            else:
+                merged[name, area] = own.sum(axis=1, skipna=False)
+    return replace(overview, regions=pd.DataFrame(merged).rename_axis(columns=["quantity", "region"]))
 
 
 def _regions(table: pa.Table) -> pa.Table:

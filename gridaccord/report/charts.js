@@ -44,14 +44,14 @@ function frame(options, low, high) {
   const factor = options.factor ?? 1;
   const isEmpty = low === high;
   const top = Math.max(high, low + (isEmpty ? 1 : LEAST_SPAN) / factor);
-  const marks = options.rows ? [] : ticks(low, top, size.height < 200 ? 3 : 5);
+  const marks = options.rows ? [] : ticks(low, top, options.markCount ?? (size.height < 200 ? 3 : 5));
   const count = options.count;
   const [from, to] = options.rows ? [0, 1] : [marks[0], marks[marks.length - 1]];
   const inner = size.width - size.left - size.right, bottom = size.height - size.bottom;
   const x = (at) => size.left + (inner * at) / count;
   const y = (value) => size.top + (bottom - size.top) * (1 - (value - from) / (to - from || 1));
   const axis = svg("g", { class: "axis" });
-  if (options.unit) axis.append(svg("text", { x: 0, y: 12, class: "unit" }, HAS_LONG_STEPS && options.across === "time" ? `${options.unit}, mean of each ${DATA.step}` : options.unit));
+  if (options.unit) axis.append(svg("text", { x: 0, y: 12, class: "unit" }, HAS_LONG_STEPS && options.across === "time" ? `${options.unit}, ${options.statistic ?? "mean"} of each ${DATA.step}` : options.unit));
   for (const mark of marks) {
     axis.append(svg("line", { x1: size.left, x2: size.width - size.right, y1: y(mark), y2: y(mark), class: mark === 0 ? "zero" : null }));
     axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(Number((mark * factor).toPrecision(12)), (marks[1] - from) * factor)));
@@ -147,9 +147,11 @@ function showTip(event, title, rows) {
 function hideTip() { document.getElementById("tip").hidden = true; }
 
 // A value is constant during its interval, so lines are drawn as stairs. Series: {name, color, dash, values, low, high}.
+// The axis includes zero. With `margin`, it instead reaches that far beyond the values.
 function stepLines(options) {
   const all = options.series.flatMap((one) => [...one.values, ...(one.low || []), ...(one.high || [])]).filter(known);
-  const chart = frame({ ...options, count: options.series[0].values.length }, Math.min(0, ...all), Math.max(0, ...all));
+  const range = options.margin ? [Math.min(...all) - options.margin, Math.max(...all) + options.margin] : [Math.min(0, ...all), Math.max(0, ...all)];
+  const chart = frame({ ...options, count: options.series[0].values.length }, ...range);
   const path = (given, back) => {
     let text = "", open = false;
     const order = given.map((value, at) => [value, at]);

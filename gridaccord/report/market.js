@@ -144,6 +144,7 @@ function drawGraph(width) {
     const text = flowLabel(pair, flow, at, taken);
     if (text) root.append(text);
   }
+  root.setAttribute("viewBox", `0 0 ${width} ${drawBusbars(root, at, radius, width, height)}`);
   return root;
 }
 
@@ -246,7 +247,7 @@ function showInterval() {
 
 function choose(at) {
   chosen = at;
-  for (const id of ["graph", "flows", "network", "feeder"]) document.getElementById(id)?.redraw?.();
+  for (const id of ["graph", "flows", "network", "feeder", "bidding-curve"]) document.getElementById(id)?.redraw?.();
   document.querySelectorAll("svg .chosen").forEach((mark) => mark.moveTo(at));
   const slider = document.getElementById("slider");
   if (!slider) return;
@@ -275,7 +276,7 @@ function showGrid() {
   document.getElementById("player").hidden = labels.length < 2;
   chosen = labels.reduce((best, _, at) => (tight(at) > tight(best) ? at : best), 0);
   fit("graph", drawGraph);
-  if (PAIRS.length) put("graph-key", legend(LEVELS));
+  if (PAIRS.length || BIDDING) put("graph-key", legend(LEVELS), BIDDING ? note("A feeder exports (↑) or imports (↓). Click it for its charts.") : []);
   choose(chosen);
 }
 

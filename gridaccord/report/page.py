@@ -10,7 +10,7 @@ from gridaccord.report.figures import Json
 from gridaccord_base.json_text import json_text
 
 _INCLUDED = re.compile(r"\{\{(\w+\.(?:css|js))\}\}")
-_OF_RUNS = ("sankey.js", "feeders.js", "bidding.js", "carriers.js", "day_ahead.js", "agreement.js", "performance.js")
+_OF_RUNS = ("sankey.js", "feeders.js", "carriers.js", "day_ahead.js", "agreement.js", "performance.js")
 
 
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:

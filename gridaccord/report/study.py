@@ -10,13 +10,16 @@ import numpy as np
 import pandas as pd
 
 from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
+from gridaccord.report.areas import overview_by_area
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.figures import Json
 from gridaccord.report.links import both_ways
 from gridaccord.report.network import drawing
 from gridaccord.report.page import page
+from gridaccord.report.ranking import MOST_DETAILED, ranked_feeders
 from gridaccord.report.security import page_security
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
+from gridaccord.report.study_feeders import feeder_frames
 from gridaccord.report.totals import page_totals, total_texts, totals_json
 from gridaccord.studies import codes
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
@@ -75,15 +78,20 @@ def study_lines(study: StoredStudy, summary: Mapping[str, Any]) -> Iterator[tupl
 def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
     """Return the HTML of the report, with the data of a run's page in steps. A long study hardly makes it larger."""
     manifest = study.folder.manifest()
-    overview = study.overview
     starts = study.intervals.index
     steps = Steps(starts, study.case_times)
     end = datetime.fromtimestamp(starts[-1].timestamp() + study.intervals["duration_s"].iloc[-1], UTC)
     outline = study.folder.notes(study.numbers[0]).get("outline") or {}
+    lmp = study.table("lmp")[list(outline.get("regions", ()))]
+    frames = feeder_frames(study, outline, lmp)
+    area_of = frames.area_of if frames else {}
+    outline = _outline_by_area(outline, area_of)
+    overview = overview_by_area(study.overview, area_of)
     prices = overview.by_region("lmp_weighted")
     demand_mw = overview.by_region("demand_mwh").div(overview.hours, axis=0)
-    lmp = study.table("lmp")[list(outline.get("regions", ()))]
     mix_mw = study.table("mix")
+    if area_of:
+        mix_mw = mix_mw.rename(columns=area_of, level="region").T.groupby(level=[0, 1], sort=False).sum().T
     areas = {}
     for region in prices:
         own = lmp[[bus for bus in lmp if outline["regions"][bus] == region]] if outline else prices[[region]]
@@ -124,17 +132,32 @@ def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
             for region in mix_mw.columns.unique("region")
         },
         "lost": {name: steps.values(energy_mwh / overview.hours) for name, energy_mwh in lost_mwh.items()},
+        "bidding": {"feeders": ranked_feeders(frames, steps.values)} if frames else None,
         "stores": _stores(study, steps),
         "savings": _limits(study, steps),
     }
     return page(document, manifest["name"], manifest["versions"], outline.get("places"))
 
 
+def _outline_by_area(outline: Mapping[str, Any], area_of: Mapping[str, str]) -> Mapping[str, Any]:
+    """Return the outline with the buses of feeders in their areas. If feeders are many, the drawing leaves them out."""
+    if not area_of:
+        return outline
+    region_of = outline["regions"]
+    hidden = {bus for bus, region in region_of.items() if region in area_of and len(area_of) > MOST_DETAILED}
+    return {
+        **outline,
+        "regions": {bus: area_of.get(region, region) for bus, region in region_of.items()},
+        "hidden": hidden,
+        "lines": [line for line in outline["lines"] if hidden.isdisjoint((line["from_bus"], line["to_bus"]))],
+    }
+
+
 def _grid(study: StoredStudy, steps: Steps, outline: Mapping[str, Any], lmp: pd.DataFrame) -> Json:
     """Return the data of the maps. A study of an earlier release has no `outline`, and so gets none."""
     if not outline:
         return {"buses": [], "ties": [], "network": None}
-    region_of = outline["regions"]
+    region_of = {bus: region for bus, region in outline["regions"].items() if bus not in outline.get("hidden", ())}
     is_small = (len(region_of) + len(outline["lines"])) * steps.count <= _MOST_GRID_VALUES
     flows_mw = study.table("flows")
     lines = []

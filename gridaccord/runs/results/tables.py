@@ -844,6 +844,31 @@ LATENCIES = Table(
         Column("latency_s", _REAL, "s", "time until that node had it in a final block"),
     ),
 )
+FEEDER_DETAILS = (
+    Table(
+        "feeder_curves",
+        "interval and step of the curve of a feeder, with the key `bid_in_parent`",
+        (
+            _INTERVAL,
+            _REGION,
+            Column("step", _WHOLE, "", "number of the step, in order of price; step 0 is the export at any price"),
+            Column("power_mw", _REAL, "MW", "export that the step adds; in step 0, a negative power is an import"),
+            Column("price_eur_per_mwh", _REAL, "EUR/MWh", "price of the step at the head; null in step 0"),
+        ),
+    ),
+    Table(
+        "feeder_currents",
+        "interval and rated branch of a feeder, with the keys `bid_in_parent` and `voltage`",
+        (
+            _INTERVAL,
+            _REGION,
+            _BRANCH[0],
+            Column("current_mva", _REAL, "MVA", "the higher current of its two ends, as power at nominal voltage"),
+            Column("rating_mva", _REAL, "MVA", "the limit of that current"),
+        ),
+    ),
+)
+"""The manifest and `report --json` do not count the rows of these tables, so that they keep their released keys."""
 OPTIONAL_TABLES = (
     FIGURE_VALUES,
     Table(
@@ -880,6 +905,7 @@ OPTIONAL_TABLES = (
             Column("credit_micro", _WHOLE, _MICRO, "amount that it receives by this bill"),
         ),
     ),
+    *FEEDER_DETAILS,
     Table(
         "remittances",
         "interval and payment to a participant of another chain, with the key `bid_in_parent`",

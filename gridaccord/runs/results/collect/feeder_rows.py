@@ -8,12 +8,15 @@ from actors.fleet.production import per_mwh
 from coordinator.economy.contracts import RegionContracts
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
+from coordinator.market.voltages import Voltages
 from gridaccord.runs.results.collect.own_rows import Identities, TableParts, region_row
 from gridaccord.runs.results.collect.record import RunRecord
 from gridaccord.runs.results.interval_outcome import flow_columns
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.settlement_rows import credits
 from gridaccord.runs.results.tables import Row
+from gridaccord.simulation.incidents.feeders import currents_mva
+from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.units import W_PER_MW
 
@@ -76,6 +79,29 @@ def _division(feeder: RegionHistory | None, interval: Interval) -> Row:
     if signed is None or signed.schedule.division is None:
         return None, None if feeder is None else False
     return signed.schedule.division.export_w / W_PER_MW, not signed.is_alone
+
+
+def curve_rows(record: RunRecord) -> Iterator[Row]:
+    """Yield the rows of the table `feeder_curves`. A curve is the one that the parent has cleared, if that is known."""
+    curves = {feeder.name: feeder.history.curves for feeder in record.feeders}
+    for parent in record.histories:
+        for resource, name in parent.feeder_gaps.feeders.items():
+            curves[name] = {at: offers[resource] for at, offers in parent.offers.items() if resource in offers}
+    for name, own in curves.items():
+        for interval, curve in sorted(own.items()):
+            place = (interval.start_s * 1000, name)
+            yield (*place, 0, curve.fixed_w / W_PER_MW, None)
+            for number, step in enumerate(curve.anchored_at(None).steps, 1):
+                yield (*place, number, step.width_w / W_PER_MW, step.price_micro_per_mwh / MICRO)
+
+
+def current_rows(name: str, interval: Interval, stated: Voltages) -> Iterator[Row]:
+    """Yield a feeder's rows of the table `feeder_currents`, from the voltages that its schedule states."""
+    for placed in stated.feeders:
+        current_mva = currents_mva(placed)
+        for branch, rating_va in zip(placed.feeder.branch_ids, placed.feeder.rating_va.tolist(), strict=True):
+            if rating_va < UNLIMITED_W:
+                yield (interval.start_s * 1000, name, branch, current_mva[branch], rating_va / W_PER_MW)
 
 
 def own_feeder_rows(record: RunRecord, identities: Identities) -> TableParts:

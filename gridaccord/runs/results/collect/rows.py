@@ -19,7 +19,7 @@ from coordinator.market.voltages import Voltages
 from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.runs.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from gridaccord.runs.results.chain_rows import chain_rows
-from gridaccord.runs.results.collect.feeder_rows import bidding_rows, own_feeder_rows, remittance_rows
+from gridaccord.runs.results.collect.feeder_rows import bidding_rows, current_rows, curve_rows, own_feeder_rows, remittance_rows
 from gridaccord.runs.results.collect.figure_rows import RunFigures, figure_rows
 from gridaccord.runs.results.collect.link_rows import link_rows
 from gridaccord.runs.results.collect.own_rows import Identities, TableParts, TieFlow, agreed_ties, own_rows, region_row
@@ -46,6 +46,7 @@ from gridaccord.runs.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.runs.results.suspects import misfit_rows, read_registers
 from gridaccord.runs.results.tables import (
     DAY_AHEAD_TABLES,
+    FEEDER_DETAILS,
     FOLDER,
     OPTIONAL_TABLES,
     PRODUCTION,
@@ -84,6 +85,8 @@ def write_record(record: RunRecord, of_chains: Iterable[PackedRows] | None = Non
     planned = DAY_AHEAD_TABLES if any(region.day_ahead.days for region in record.regions) else ()
     packed = packed_rows(_rows_of_chains(record)) if of_chains is None else of_chains
     counts = write_rows(run / FOLDER, (*TABLES, *planned), _named_rows(record), OPTIONAL_TABLES, packed)
+    for table in FEEDER_DETAILS:
+        counts.pop(table.name, None)
     return complete_manifest(run, counts)
 
 
@@ -129,6 +132,7 @@ def _rows_of_run(record: RunRecord, case: RunCase) -> TableParts:
     yield "rounds", _round_rows(record.hub)
     yield "settlements", settlement_rows(record.folder.public, record.hub, record.histories)
     yield "bidding_feeders", bidding_rows(record)
+    yield "feeder_curves", curve_rows(record)
     yield "remittances", remittance_rows(record)
     for ended in record.hub.ended:
         yield "links", link_rows(record.folder, ended)
@@ -244,6 +248,8 @@ def _feeder_rows(record: RunRecord) -> TableParts:
         if stated := stated_voltages(network, [region.schedules[interval].schedule]):
             for table, row in _stated_rows(stated):
                 yield table, [(_start_ms(interval), region.name, *row)]
+            if region.feeder_gaps.parent:
+                yield "feeder_currents", current_rows(region.name, interval, stated)
 
 
 def _networks(record: RunRecord) -> Iterator[tuple[RegionHistory, Interval, DcNetwork]]:

@@ -1,0 +1,137 @@
+"""Ranks the bidding feeders of a run or a study by congestion. Only the first get lists by interval."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import pandas as pd
+
+from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
+from gridaccord.report.steps import shortened
+from gridaccord_base.grouping import grouped
+from topology.bidding_feeders import BiddingFeeder
+
+MOST_DETAILED = 20
+VOLTAGE_LIMIT = re.compile(r"bus (?P<bus>.+) at (?P<side>most|least) (?P<pu>[\d.]+) pu(?:, with a reserve)?")
+_BRANCH_LIMIT = re.compile(r"(?:current of )?branch (.+?)(?: after the outage of .+|, with a reserve)?")
+_MOST_BRANCHES = 3
+_MOST_LIMITS = 8
+
+InSteps = Callable[["pd.Series[float]", str], list[float | None]]
+"""Returns the `mean`, `min` or `max` of some values in each step of the page."""
+
+
+@dataclass(frozen=True)
+class FeederFrames:
+    """Each frame has a row for each interval. It may lack the columns of a feeder, or have those of other regions."""
+
+    feeders: Sequence[BiddingFeeder]
+    area_of: Mapping[str, str]
+    region_of_bus: Mapping[str, str]
+    region_of_branch: Mapping[str, str]
+    hours: pd.Series[float]
+    export_mw: pd.DataFrame
+    head_lmp: pd.DataFrame
+    """This frame and the one before have a column for each feeder."""
+    lmp: pd.DataFrame
+    voltage_pu: pd.DataFrame
+    min_voltage_pu: Mapping[Any, float]
+    max_voltage_pu: Mapping[Any, float]
+    loading: pd.DataFrame
+    """The flow or the current of each branch, as a share of its limit."""
+    shadow_prices: pd.DataFrame
+
+    def region_of_limit(self, name: str) -> str | None:
+        if name in self.region_of_branch:
+            return self.region_of_branch[name]
+        if match := VOLTAGE_LIMIT.fullmatch(name):
+            return self.region_of_bus.get(match["bus"])
+        return self.region_of_branch.get(match[1]) if (match := _BRANCH_LIMIT.fullmatch(name)) else None
+
+
+def ranked_feeders(frames: FeederFrames, in_steps: InSteps) -> list[dict[str, Any]]:
+    """Return the figures of each feeder. The most hours at a limit come first, and then the widest gap in price."""
+    binds = frames.shadow_prices >= LEAST_CONGESTION_PER_MWH
+    parts = (
+        _by_region(frames.lmp, frames.region_of_bus.get),
+        _by_region(frames.voltage_pu, frames.region_of_bus.get),
+        _by_region(frames.loading.dropna(axis=1, how="all"), frames.region_of_branch.get),
+        _by_region(binds.loc[:, binds.any()], frames.region_of_limit),
+    )
+    feeders = [_Feeder(frames, place, *(part(place.name) for part in parts)) for place in frames.feeders]
+    ranked = sorted(
+        ((feeder.summary(), feeder) for feeder in feeders),
+        key=lambda pair: (-(pair[0]["congested_h"] or 0), -(pair[0]["price_gap"] or 0), pair[0]["name"]),
+    )
+    return [
+        summary | {"series": feeder.series(in_steps) if rank < MOST_DETAILED else None}
+        for rank, (summary, feeder) in enumerate(ranked)
+    ]
+
+
+def _by_region(frame: pd.DataFrame, region_of: Callable[[str], str | None]) -> Callable[[str], pd.DataFrame]:
+    columns = grouped((region_of(name), name) for name in frame.columns)
+    return lambda region: frame[columns.get(region, [])]
+
+
+@dataclass(frozen=True)
+class _Feeder:
+    """The columns of one feeder. `binds` has the limits that bind at some time."""
+
+    frames: FeederFrames
+    place: BiddingFeeder
+    lmp: pd.DataFrame
+    voltage_pu: pd.DataFrame
+    loading: pd.DataFrame
+    binds: pd.DataFrame
+
+    def summary(self) -> dict[str, Any]:
+        """Without the feeder's ledger, only its export is known."""
+        name = self.place.name
+        hours = self.frames.hours
+        price_gap = self.lmp.sub(self.frames.head_lmp[name], axis=0).abs()
+        extremes = {
+            "price_gap": price_gap.max().max(),
+            "lowest_pu": self.voltage_pu.min().min(),
+            "highest_pu": self.voltage_pu.max().max(),
+            "loading": self.loading.max().max(),
+        }
+        limit_hours = self.binds.mul(hours, axis=0).sum().sort_values(ascending=False, kind="stable")
+        return {
+            "name": name,
+            "parent": self.place.parent,
+            "head": self.place.head,
+            "area": self.frames.area_of.get(name),
+            "export_mwh": float((self.frames.export_mw[name] * hours).sum()),
+            "congested_h": None if self.lmp.empty else float(hours[self.binds.any(axis=1)].sum()),
+            "limit_count": len(limit_hours),
+            "limits": list(limit_hours.head(_MOST_LIMITS).items()),
+            **dict(zip(extremes, shortened(extremes.values()), strict=True)),
+        }
+
+    def series(self, in_steps: InSteps) -> dict[str, Any]:
+        """A limit of the voltage is that of the bus with the extreme voltage."""
+        frames = self.frames
+        branches = self.loading.max().sort_values(ascending=False, kind="stable").index[:_MOST_BRANCHES]
+        series: dict[str, Any] = {
+            "export_kw": in_steps(frames.export_mw[self.place.name] * 1000, "mean"),
+            "head_lmp": in_steps(frames.head_lmp[self.place.name], "mean"),
+            "lowest_lmp": in_steps(self.lmp.min(axis=1), "mean"),
+            "highest_lmp": in_steps(self.lmp.max(axis=1), "mean"),
+            "binding": in_steps(self.binds.any(axis=1).astype(float), "mean"),
+            "loading": in_steps(self.loading.max(axis=1), "max"),
+            "branches": [[branch, in_steps(self.loading[branch], "max")] for branch in branches],
+        }
+        if not (voltage_pu := self.voltage_pu.dropna(how="all")).empty:
+            courses = {
+                ("lowest_pu", "min"): voltage_pu.min(axis=1),
+                ("highest_pu", "max"): voltage_pu.max(axis=1),
+                ("min_voltage_pu", "min"): voltage_pu.idxmin(axis=1).map(frames.min_voltage_pu),
+                ("max_voltage_pu", "max"): voltage_pu.idxmax(axis=1).map(frames.max_voltage_pu),
+            }
+            for (key, statistic), values in courses.items():
+                series[key] = in_steps(values.reindex(frames.hours.index), statistic)
+        return series
