@@ -16,6 +16,8 @@ from gridaccord.figures.overview import Overview
 from gridaccord_base.grouping import grouped
 
 _RENAMED = ("prices", "dispatch", "offers", "bills", "balances", "flows")
+MOST_DETAILED = 20
+"""Only so many feeders have charts. With more, the drawing of the grid and the heat map leave out all their buses."""
 
 
 def area_of_feeders(tables: Mapping[str, pa.Table]) -> dict[str, str]:
@@ -35,6 +37,14 @@ def highest_parents(parents: Mapping[str, str]) -> dict[str, str]:
         return highest(parents[name]) if name in parents else name
 
     return {name: highest(name) for name in parents}
+
+
+def undrawn_buses(tables: Mapping[str, pa.Table]) -> pa.Array:
+    """Return the buses of feeders, if these are many. The findings of an AC check need all buses."""
+    feeders = area_of_feeders(tables)
+    if len(feeders) <= MOST_DETAILED or "ac_buses" in tables:
+        return pa.array([], pa.string())
+    return tables["prices"].filter(pc.field("region").isin([*feeders]))["bus"].unique()
 
 
 def by_area(tables: Mapping[str, pa.Table]) -> Mapping[str, pa.Table]:
@@ -67,7 +77,7 @@ def overview_by_area(overview: Overview, area_of: Mapping[str, str]) -> Overview
     merged = {}
     for name in overview.regions.columns.unique("quantity"):
         values = overview.by_region(name)
-        for area, regions in grouped((area_of.get(region, region), region) for region in values).items():
+        for area, regions in grouped((area_of.get(region, region), region) for region in values.columns).items():
             own = values[regions]
             if weight := FIGURES[name].weight if name in FIGURES else None:
                 weights = overview.by_region(weight)[regions].where(own.notna())

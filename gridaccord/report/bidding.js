@@ -66,11 +66,11 @@ function findFeeders(text) {
   const namesOf = (feeder) => [feeder.name, area(feeder.area ?? feeder.parent), ...householdsOf(feeder).map(([owner]) => owner)];
   const found = BIDDING.feeders.filter((feeder) => namesOf(feeder).some((name) => name.includes(text)));
   put("bidding-list", found.length ? feederTable(found) : note("No feeder, area or household has this name."));
+  put("bidding-count", `${found.length < BIDDING.feeders.length ? `${number(found.length)} of ` : ""}${plural(BIDDING.feeders.length, "feeder")}, the most congested first`);
   if (found.length) openFeeder(found.find((feeder) => feeder.name === text) ?? found[0]);
 }
 
 function showBidding() {
-  if (!BIDDING) return dropSection("bidding");
   const search = document.getElementById("bidding-search");
   const slider = document.getElementById("bidding-slider");
   search.addEventListener("input", () => findFeeders(search.value.trim()));

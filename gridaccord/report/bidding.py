@@ -64,7 +64,7 @@ def _frames(tables: Tables) -> FeederFrames:
 
     def wide(rows: pd.DataFrame, key: str, values: pd.Series[float]) -> pd.DataFrame:
         cells = values.astype(float).groupby([rows["interval"], rows[key]], sort=False).max()
-        return cells.unstack().reindex(hours.index)  # noqa: PD010
+        return cells.unstack().reindex(hours.index)
 
     bids, flows, limits = (tables[name].to_pandas() for name in ("bidding_feeders", "flows", "limits"))
     prices = real_prices(tables).filter(pc.field("carrier") == ELECTRICITY).to_pandas()

@@ -23,7 +23,7 @@ function curveCorners(steps, lowPrice, highPrice) {
 function drawCurve(series, width) {
   document.getElementById("bidding-slider").value = chosen;
   put("bidding-when", labels[chosen]);
-  const steps = series.curves[chosen];
+  const steps = series.curves[chosen] ?? [];
   const [clearedKw, lmp] = [series.export_kw[chosen], series.head_lmp[chosen]];
   if (!steps.length || !known(clearedKw)) return note("The parent has cleared no curve in this interval.");
   const prices = [0, lmp, ...steps.slice(1).map(([, price]) => price).filter((price) => Math.abs(price - lmp) <= Math.max(200, 2 * Math.abs(lmp)))];

@@ -27,7 +27,7 @@ function feederOnBusbar(feeder, x, y) {
 
 // Draw the busbars below `top`, in the order of their areas from left to right. Return the height of the whole picture.
 function drawBusbars(root, at, radius, width, top) {
-  const feedersOf = (region) => (BIDDING?.feeders ?? []).filter((feeder) => feeder.area === region);
+  const feedersOf = (region) => BIDDING.feeders.filter((feeder) => feeder.area === region);
   const areas = MAPPED.filter((region) => feedersOf(region).length).sort((one, other) => at[one][0] - at[other][0]);
   const columns = Math.min(areas.length, Math.max(1, Math.floor(width / BUSBAR.leastWidth)));
   let rowTop = top;

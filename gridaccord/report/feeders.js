@@ -37,7 +37,7 @@ function drawFeeder(feeder, width) {
   const points = feeder.buses.filter((bus) => known(bus.voltage_pu[chosen])).map((bus) => {
     const lost = curtailedMw(bus.bus), spot = { cx: x(bus.depth), cy: y(bus.voltage_pu[chosen]), "data-feeder-bus": bus.bus };
     return withTip(svg("circle", { ...spot, r: lost ? 6 : 3.5, fill: lost ? CURTAILED_COLOR : "var(--accent)", stroke: "var(--card)" }), `bus ${bus.bus}`, () => [
-      ["voltage", `${number(bus.voltage_pu[chosen], 4)} pu`], ["price", `${euros(BUS_PRICES.get(bus.bus).lmp[chosen])} ${PER_MWH}`], ["curtailed", `${number(lost * 1000, 1)} kW`]]);
+      ["voltage", `${number(bus.voltage_pu[chosen], 4)} pu`], ["price", `${euros(BUS_PRICES.get(bus.bus)?.lmp[chosen])} ${PER_MWH}`], ["curtailed", `${number(lost * 1000, 1)} kW`]]);
   });
   document.getElementById("feeder-slider").value = chosen;
   put("feeder-when", labels[chosen]);

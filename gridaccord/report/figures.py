@@ -19,7 +19,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from coordinator.node.setup.members import validator_of
-from gridaccord.report.areas import by_area
+from gridaccord.report.areas import by_area, undrawn_buses
 from gridaccord.report.claims import last_resorts, outage_penalties, reservations
 from gridaccord.report.lines import limit_counts, loss_figures, outage_figures
 from gridaccord.report.links import both_ways, real_prices
@@ -64,7 +64,7 @@ def figures(tables: Tables) -> Json:
         "intervals": [_interval(row) for row in intervals.to_pylist()],
         "areas": _areas(tables["regions"], prices, regions, place),
         **page_totals(overview_of(tables.get)),
-        "buses": _buses(prices, regions, place),
+        "buses": _buses(prices.filter(~pc.field("bus").isin(undrawn_buses(stored))), regions, place),
         "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
         "ties": ties,
         "lost": {name: intervals[f"{name}_mw"].to_pylist() for name in ("curtailed", "shed")},

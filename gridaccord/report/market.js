@@ -144,7 +144,7 @@ function drawGraph(width) {
     const text = flowLabel(pair, flow, at, taken);
     if (text) root.append(text);
   }
-  root.setAttribute("viewBox", `0 0 ${width} ${drawBusbars(root, at, radius, width, height)}`);
+  if (DATA.bidding) root.setAttribute("viewBox", `0 0 ${width} ${drawBusbars(root, at, radius, width, height)}`);
   return root;
 }
 
@@ -276,7 +276,7 @@ function showGrid() {
   document.getElementById("player").hidden = labels.length < 2;
   chosen = labels.reduce((best, _, at) => (tight(at) > tight(best) ? at : best), 0);
   fit("graph", drawGraph);
-  if (PAIRS.length || BIDDING) put("graph-key", legend(LEVELS), BIDDING ? note("A feeder exports (↑) or imports (↓). Click it for its charts.") : []);
+  if (PAIRS.length || DATA.bidding) put("graph-key", legend(LEVELS), DATA.bidding ? note("A feeder exports (↑) or imports (↓). Click it for its charts.") : []);
   choose(chosen);
 }
 

@@ -83,7 +83,8 @@ function showNetwork() {
   slider.max = labels.length - 1;
   slider.addEventListener("input", () => choose(Number(slider.value)));
   put("network-note", NETWORK.located ? `Buses are at their coordinates${others ? `; ${plural(others, "bus has none and is", "buses have none and are")} drawn beside a neighbour` : ""}.` : "Coordinates are not available, so the drawing is schematic.",
-    " The width of a line shows its flow, and the colour its loading.");
+    " The width of a line shows its flow, and the colour its loading.",
+    !DATA.ac && DATA.bidding?.feeders.some((feeder) => !feeder.series) ? " The feeders are too many to draw here." : "");
   choices("network-choice", [...(DATA.ac ? [AC_VIEW] : []), MARKET_VIEW].map((view) => [view.name, () => fit("network", (width) => drawNetwork(view, width))]));
 }
 

@@ -9,6 +9,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from gridaccord.report.areas import undrawn_buses
 from gridaccord.report.figures import Json, Place, Tables, lines_by_interval
 from gridaccord.report.layout import Coordinates, positions
 from gridaccord.report.links import both_ways, real_prices
@@ -34,11 +35,13 @@ def coordinates_of(run: Path) -> Coordinates:
 
 def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
     """Return buses and branches with lists by interval, or None if there are no buses to draw."""
-    electric = real_prices(tables).filter(pc.field("carrier") == ELECTRICITY)["bus"].unique()
+    undrawn = undrawn_buses(tables)
+    is_drawn = (pc.field("carrier") == ELECTRICITY) & ~pc.field("bus").isin(undrawn)
+    electric = real_prices(tables).filter(is_drawn)["bus"].unique()
     if not (names := electric.to_pylist()):
         return None
     place = {start: number for number, start in enumerate(sorted(tables["intervals"]["interval"].to_pylist()))}
-    flows = tables["flows"].filter(pc.field("from_bus").isin(electric))
+    flows = tables["flows"].filter(pc.field("from_bus").isin(electric) & ~pc.field("to_bus").isin(undrawn))
     branches = flows.group_by(["branch", "from_bus", "to_bus"], use_threads=False).aggregate([]).to_pylist()
     dc = by_interval(flows, "branch", place, "flow_mw", "limit_mw")
     ac = by_interval(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")

@@ -11,6 +11,7 @@ from gridaccord_base.json_text import json_text
 
 _INCLUDED = re.compile(r"\{\{(\w+\.(?:css|js))\}\}")
 _OF_RUNS = ("sankey.js", "feeders.js", "carriers.js", "day_ahead.js", "agreement.js", "performance.js")
+_OF_BIDDING = ("bidding.js", "feeder_charts.js", "feeder_map.js")
 
 
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:
@@ -19,7 +20,8 @@ def page(figures: Json, title: str, facts: Mapping[str, str], places: object = N
     The page lists `facts` at the bottom. `places` maps the name of each area to its latitude and longitude.
     """
     document = figures | {"title": title, "facts": dict(facts), "places": places}
-    return filled("gridaccord.report", "page.html", document, _OF_RUNS if "study" in figures else ("study.js",))
+    left_out = [*(_OF_RUNS if "study" in figures else ("study.js",)), *(() if figures.get("bidding") else _OF_BIDDING)]
+    return filled("gridaccord.report", "page.html", document, left_out)
 
 
 def filled(package: str, template: str, document: Json, left_out: Container[str] = ()) -> str:

@@ -10,11 +10,11 @@ from typing import Any
 import pandas as pd
 
 from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
+from gridaccord.report.areas import MOST_DETAILED
 from gridaccord.report.steps import shortened
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder
 
-MOST_DETAILED = 20
 VOLTAGE_LIMIT = re.compile(r"bus (?P<bus>.+) at (?P<side>most|least) (?P<pu>[\d.]+) pu(?:, with a reserve)?")
 _BRANCH_LIMIT = re.compile(r"(?:current of )?branch (.+?)(?: after the outage of .+|, with a reserve)?")
 _MOST_BRANCHES = 3

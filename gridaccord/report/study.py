@@ -10,13 +10,13 @@ import numpy as np
 import pandas as pd
 
 from gridaccord.figures.tables import LEAST_CONGESTION_PER_MWH
-from gridaccord.report.areas import overview_by_area
+from gridaccord.report.areas import MOST_DETAILED, overview_by_area
 from gridaccord.report.diagnostics import page_diagnostics
 from gridaccord.report.figures import Json
 from gridaccord.report.links import both_ways
 from gridaccord.report.network import drawing
 from gridaccord.report.page import page
-from gridaccord.report.ranking import MOST_DETAILED, ranked_feeders
+from gridaccord.report.ranking import ranked_feeders
 from gridaccord.report.security import page_security
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
 from gridaccord.report.study_feeders import feeder_frames

@@ -1,4 +1,4 @@
-"""The bidding feeders of a study. Its folder has no curves and currents, and names only the voltage limits that bind."""
+"""The bidding feeders of a study. Its folder has no curves or currents, and only the voltage limits that bind."""
 
 from __future__ import annotations
 

@@ -19,7 +19,13 @@ from coordinator.market.voltages import Voltages
 from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.runs.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from gridaccord.runs.results.chain_rows import chain_rows
-from gridaccord.runs.results.collect.feeder_rows import bidding_rows, current_rows, curve_rows, own_feeder_rows, remittance_rows
+from gridaccord.runs.results.collect.feeder_rows import (
+    bidding_rows,
+    current_rows,
+    curve_rows,
+    own_feeder_rows,
+    remittance_rows,
+)
 from gridaccord.runs.results.collect.figure_rows import RunFigures, figure_rows
 from gridaccord.runs.results.collect.link_rows import link_rows
 from gridaccord.runs.results.collect.own_rows import Identities, TableParts, TieFlow, agreed_ties, own_rows, region_row

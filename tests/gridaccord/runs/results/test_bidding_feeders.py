@@ -16,6 +16,7 @@ from coordinator.market.offers import MICRO
 from gridaccord.ledgers.joint_optimum import joint_optimum
 from gridaccord.report.bidding import bidding_lines
 from gridaccord.report.command import create_report, show
+from gridaccord.report.households import household_figures
 from gridaccord.runs.results.checks.feeder_money import FeederMoneyChecks
 from gridaccord.runs.results.checks.feeders import DivisionChecks, LetterChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
@@ -26,6 +27,8 @@ from gridaccord.runs.results.run_grid import FeederGrid
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.gridaccord.runs.runner.shire import HOUSEHOLDS, PARENTS, shire
 from tests.gridaccord.support import gridaccord, hour
+from tests.gridaccord.test_report import embedded
+from tests.gridaccord.test_report_of_feeders import shown_figures
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.feeders import feeder_case, sunny_lane
 from tests.support.programs import needs
@@ -224,6 +227,9 @@ def test_the_node_of_one_side_says_what_it_cannot_see(result, tmp_path, chains, 
     assert reported["joint_optimum"] == audited["joint_optimum"]
     assert any(unchecked in line for line in reported["unchecked"])
     assert set(read_tables(home / FOLDER)["prices"]["region"].to_pylist()) == regions
+    village = next(feeder for feeder in embedded(home)["bidding"]["feeders"] if feeder["name"] == "village")
+    assert village["congested_h"] == (2 if "village" in regions else None)
+    assert all(village["series"]["curves"])
 
 
 def test_the_summary_names_a_payment_between_households(result, capsys):
@@ -246,13 +252,15 @@ def test_the_page_leads_from_an_area_to_a_household(result, tables, tmp_path):
     with opened_browser(tmp_path) as browser:
         browser.open(result.report.as_uri())
         assert browser.run("DATA.regions") == ["north", "south"]
-        browser.click("#bidding-area button:nth-child(2)")
-        browser.click('[data-feeder="village"] > summary')
-        browser.wait_for('[data-feeder="street"]')
-        browser.click('[data-feeder="street"] > summary')
+        browser.run("""document.querySelector('[data-mapped-feeder="village"]').dispatchEvent(new Event("click"))""")
+        shown = shown_figures(browser)
+        browser.click('#bidding-facts [data-feeder="street"]')
         browser.wait_for('[data-figure="household/elm-001"]')
-        pairs = "[...document.querySelectorAll('[data-figure]')].map((one) => [one.dataset.figure, one.dataset.value])"
-        shown = dict(browser.run(pairs))
+        shown |= shown_figures(browser)
+        browser.type("#bidding-search", "oak-001")
+        assert browser.wait_for("#bidding-name") == "Feeder hamlet"
+        shown |= shown_figures(browser)
+        assert (browser.charts().faults, browser.errors) == ([], [])
     bills = tables["bills"]
     assert int(shown["household/elm-001"]) == bills.query("owner == 'elm-001'")["paid_micro"].sum()
     assert (
@@ -262,6 +270,60 @@ def test_the_page_leads_from_an_area_to_a_household(result, tables, tmp_path):
     assert float(shown["feeder_export/village"]) == pytest.approx(village["instructed_mw"].sum())
     assert int(shown["feeder_credit/village"]) == village["credit_micro"].sum()
     assert int(shown["remitted/elm-001/oak-001"]) == 500_000
+    # The gift is 0.25 in each of two hours.
+    assert [int(shown[f"household_{side}/oak-001"]) for side in ("sales", "purchases")] == [500_000, 0]
+    assert [int(shown[f"household_{side}/elm-001"]) for side in ("sales", "purchases")] == [0, -500_000]
+    assert int(shown["household_total/oak-001"]) == int(shown["household/oak-001"]) + 500_000
+
+
+@needs("chromium")
+def test_the_page_draws_a_curve_with_its_cleared_point(result, tables, tmp_path):
+    """The hamlet takes 100 kW, and its biogas adds 400 kW at 20. Households and losses change this by a few kW."""
+    curve = tables["feeder_curves"].query("region == 'hamlet' and interval == interval.min()")
+    for price, export_mw in ((19, -0.1), (21, 0.3)):
+        taken = curve[curve["price_eur_per_mwh"].fillna(-1) < price]
+        assert taken["power_mw"].sum() == pytest.approx(export_mw, abs=0.01)
+    with opened_browser(tmp_path) as browser:
+        browser.open(result.report.as_uri())
+        browser.click('[data-feeder="hamlet"]')
+        browser.run("choose(0)")
+        point = browser.run("({...document.querySelector('#bidding-curve circle').dataset})")
+        assert (float(point["clearedKw"]), float(point["price"])) == (pytest.approx(300, abs=10), pytest.approx(50))
+        touches = """(() => {
+            const { cx, cy } = document.querySelector("#bidding-curve circle");
+            const curve = document.querySelector("#bidding-curve path[fill=none]");
+            return curve.isPointInStroke(new DOMPoint(cx.baseVal.value, cy.baseVal.value));
+        })()"""
+        assert browser.run(touches)
+
+
+def test_the_page_ranks_the_feeders_as_that_of_a_study_does(result, tmp_path):
+    """The village's cable is full in both hours. The wind behind it sets 1, while the south pays up to 90."""
+    market().study().simulate(output=tmp_path / "study")
+    assert gridaccord("report", tmp_path / "study").code == 0
+    of_run, of_study = (embedded(folder) for folder in (result.folder, tmp_path / "study"))
+    assert of_study["regions"] == ["north", "south"]
+    for area, totals in of_study["region_totals"].items():
+        for name in ("demand_mwh", "lmp_weighted", "production_cost"):
+            assert totals[name] == pytest.approx(of_run["region_totals"][area][name], abs=0.01)
+    for document in (of_run, of_study):
+        village, *others = document["bidding"]["feeders"]
+        assert (village["name"], village["limits"], village["congested_h"]) == ("village", [["cable", 2]], 2)
+        assert (village["price_gap"], village["loading"]) == pytest.approx((89, 1), abs=0.01)
+        places = {one["name"]: (one["area"], one["parent"], one["head"], one["congested_h"]) for one in others}
+        assert places == {"hamlet": ("north", "north", "plant", 0), "street": ("south", "village", "green", 0)}
+
+
+def test_a_contract_within_a_feeder_stands_beside_the_bills(result):
+    tables = read_tables(result.folder / FOLDER)
+    rent = {"region": "street", "contract": "rent", "payer": "elm-001", "payee": "elm-002"}
+    rows = [*tables["contracts"].to_pylist(), rent | {"paid_micro": 70}, rent | {"paid_micro": -20}]
+    street = household_figures({**tables, "contracts": pa.Table.from_pylist(rows, tables["contracts"].schema)})[
+        "street"
+    ]
+    assert {row[0]: row[-2:] for row in street} == {"elm-001": [20, 500_070], "elm-002": [70, 20]}
+    metered_mwh = tables["bills"].to_pandas().query("owner == 'elm-001'")["metered_mwh"].sum()
+    assert street[0][1:3] == pytest.approx([0, -metered_mwh])
 
 
 def test_a_feeder_with_voltages_is_verified_and_has_the_ac_check_of_a_study(tmp_path):
@@ -278,6 +340,12 @@ def test_a_feeder_with_voltages_is_verified_and_has_the_ac_check_of_a_study(tmp_
     stated, solved = (tables[name].to_pandas().set_index("bus")["voltage_pu"] for name in ("voltages", "ac_buses"))
     assert stated.to_dict() == pytest.approx(solved.to_dict(), abs=1e-3)
     assert "voltage" in tables["limits"]["kind"].to_pylist()
+    currents = tables["feeder_currents"].to_pandas().set_index("branch")
+    loading = tables["ac_branches"].to_pandas().set_index("branch")["loading"].dropna()
+    assert (currents["current_mva"] / currents["rating_mva"]).to_dict() == pytest.approx(loading.to_dict(), abs=1e-3)
+    (lane,) = embedded(run)["bidding"]["feeders"]
+    assert lane["loading"] == pytest.approx(loading.max(), abs=1e-3)
+    assert lane["series"]["highest_pu"] == pytest.approx(lane["series"]["max_voltage_pu"], abs=1e-4)
 
     def lowered(schedule):
         (feeder,) = schedule.voltages.feeders
