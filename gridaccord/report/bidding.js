@@ -20,7 +20,7 @@ function feederTable(feeders) {
     ["bids in", "s", (one) => area(one.parent)],
     ["hours at a limit", "n", (one) => (known(one.congested_h) ? figure(`feeder_congested_h/${one.name}`, one.congested_h, feederHours(one.congested_h)) : null)],
     ["limit that binds longest", "s", (one) => one.limits[0]?.[0]],
-    [`widest price gap, ${PER_MWH}`, "n", (one) => (known(one.price_gap) ? euros(one.price_gap) : null)],
+    [`widest price difference, ${PER_MWH}`, "n", (one) => (known(one.price_difference) ? euros(one.price_difference) : null)],
     ["voltage, pu", "n", (one) => (known(one.lowest_pu) ? `${number(one.lowest_pu, 3)} to ${number(one.highest_pu, 3)}` : null)],
     ["highest loading", "n", (one) => (known(one.loading) ? percent(one.loading) : null)],
     ["net export, kWh", "n", (one) => figure(`feeder_export/${one.name}`, one.export_mwh, kilo(one.export_mwh))],

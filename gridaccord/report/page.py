@@ -9,9 +9,9 @@ from importlib.resources import files
 from gridaccord.report.figures import Json
 from gridaccord_base.json_text import json_text
 
-_INCLUDED = re.compile(r"\{\{(\w+\.(?:css|js))\}\}")
+_INCLUDED = re.compile(r"\{\{(\w+\.(?:css|html|js))\}\}")
 _OF_RUNS = ("sankey.js", "feeders.js", "carriers.js", "day_ahead.js", "agreement.js", "performance.js")
-_OF_BIDDING = ("bidding.js", "feeder_charts.js", "feeder_map.js")
+_OF_BIDDING = ("bidding.html", "bidding.js", "feeder_charts.js", "feeder_map.js")
 
 
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:
@@ -25,7 +25,7 @@ def page(figures: Json, title: str, facts: Mapping[str, str], places: object = N
 
 
 def filled(package: str, template: str, document: Json, left_out: Container[str] = ()) -> str:
-    """Return a package's template with its data, and with the styles and scripts of the report that it names."""
+    """Return a package's template with its data, and with the files of the report that it names."""
 
     def included(match: re.Match[str]) -> str:
         return "" if match[1] in left_out else files("gridaccord.report").joinpath(match[1]).read_text(encoding="utf-8")

@@ -53,7 +53,7 @@ class FeederFrames:
 
 
 def ranked_feeders(frames: FeederFrames, in_steps: InSteps) -> list[dict[str, Any]]:
-    """Return the figures of each feeder. The most hours at a limit come first, and then the widest gap in price."""
+    """Return the figures of each feeder. Hours at a limit decide the rank, and then the difference in price."""
     binds = frames.shadow_prices >= LEAST_CONGESTION_PER_MWH
     parts = (
         _by_region(frames.lmp, frames.region_of_bus.get),
@@ -64,7 +64,7 @@ def ranked_feeders(frames: FeederFrames, in_steps: InSteps) -> list[dict[str, An
     feeders = [_Feeder(frames, place, *(part(place.name) for part in parts)) for place in frames.feeders]
     ranked = sorted(
         ((feeder.summary(), feeder) for feeder in feeders),
-        key=lambda pair: (-(pair[0]["congested_h"] or 0), -(pair[0]["price_gap"] or 0), pair[0]["name"]),
+        key=lambda pair: (-(pair[0]["congested_h"] or 0), -(pair[0]["price_difference"] or 0), pair[0]["name"]),
     )
     return [
         summary | {"series": feeder.series(in_steps) if rank < MOST_DETAILED else None}
@@ -92,9 +92,9 @@ class _Feeder:
         """Without the feeder's ledger, only its export is known."""
         name = self.place.name
         hours = self.frames.hours
-        price_gap = self.lmp.sub(self.frames.head_lmp[name], axis=0).abs()
+        price_difference = self.lmp.sub(self.frames.head_lmp[name], axis=0).abs()
         extremes = {
-            "price_gap": price_gap.max().max(),
+            "price_difference": price_difference.max().max(),
             "lowest_pu": self.voltage_pu.min().min(),
             "highest_pu": self.voltage_pu.max().max(),
             "loading": self.loading.max().max(),

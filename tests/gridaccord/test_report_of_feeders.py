@@ -23,7 +23,7 @@ def study(tmp_path_factory):
     """Return a study of three hours, in which gas sets the price of 50.
 
     Each feeder has wind behind a cable for 100 kW. It fills the cable of feeder n for n % 4 hours, and else gives
-    40 kW. It costs n / 10, so a full cable leaves a gap in price of 50 - n / 10.
+    40 kW. It costs n / 10, so a full cable leaves a difference in price of 50 - n / 10.
     """
     areas = {"plant": "town"}
     units = {"gas": ("plant", "gas", 0, 100, 0, 50)}
@@ -49,7 +49,9 @@ def test_the_most_congested_feeders_come_first_and_only_they_have_charts(study):
     congested = feeders[: len(numbers)]
     assert [feeder["name"] for feeder in congested] == [f"f{number}" for number in numbers]
     assert [feeder["congested_h"] for feeder in feeders] == [3] * 50 + [2] * 50 + [1] * 50 + [0] * 50
-    assert [feeder["price_gap"] for feeder in congested] == pytest.approx([50 - n / 10 for n in numbers], abs=1e-3)
+    assert [feeder["price_difference"] for feeder in congested] == pytest.approx(
+        [50 - n / 10 for n in numbers], abs=1e-3
+    )
     assert [feeder["export_mwh"] for feeder in congested] == pytest.approx([0.12 + 0.06 * (n % 4) for n in numbers])
     assert [feeder["loading"] for feeder in feeders] == [1] * 150 + [0.4] * 50
     assert [bool(feeder["series"]) for feeder in feeders] == [True] * 20 + [False] * 180

@@ -309,7 +309,7 @@ def test_the_page_ranks_the_feeders_as_that_of_a_study_does(result, tmp_path):
     for document in (of_run, of_study):
         village, *others = document["bidding"]["feeders"]
         assert (village["name"], village["limits"], village["congested_h"]) == ("village", [["cable", 2]], 2)
-        assert (village["price_gap"], village["loading"]) == pytest.approx((89, 1), abs=0.01)
+        assert (village["price_difference"], village["loading"]) == pytest.approx((89, 1), abs=0.01)
         places = {one["name"]: (one["area"], one["parent"], one["head"], one["congested_h"]) for one in others}
         assert places == {"hamlet": ("north", "north", "plant", 0), "street": ("south", "village", "green", 0)}
 
