@@ -18,7 +18,7 @@ from topology.bidding_feeders import KEY, BiddingFeeder
 
 def feeder_frames(study: StoredStudy, outline: Mapping[str, Any], lmp: pd.DataFrame) -> FeederFrames | None:
     """Return the frames of the feeders, or None if none bids. A feeder owns its tie-lines."""
-    patterns = study.folder.manifest()["made_from"].get(KEY, ())
+    patterns = outline.get("feeders") or study.folder.manifest()["made_from"].get(KEY, ())
     if not (outline and (feeders := _feeders(outline, patterns))):
         return None
     region_of = outline["regions"]

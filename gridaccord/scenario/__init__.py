@@ -23,9 +23,11 @@ day_ahead/     the day-ahead stage of a case: its inputs, and its plans
 households     the offers and batteries of households with accounts of their own
 allotment      the offers with which units keep limits on CO2 and energy
 market_checks  refuses keys that do not fit the case, and warns of those without effect
+feeder_workers  feeders as the unit of parallel work
 upper_market   the market of the hub's regions, in which each bidding feeder is one resource
 market_model   a market as data: grid, regions, intervals, offers, and what stores expect
 market_stages  plans the days of a market, and relates its forecast to real time
+feeder_plans   lets many small feeders plan their stores alone
 store_time     moves the intervals to the time in which the stores of a PyPSA network fill and empty
 market         makes the market of a scenario
 """

@@ -35,6 +35,7 @@ from gridaccord.scenario.day_ahead.actual import in_real_time
 from gridaccord.scenario.day_ahead.feeder_rules import feeder_rule_warnings, with_unplanned_feeders
 from gridaccord.scenario.day_ahead.holders import with_default_holders
 from gridaccord.scenario.day_ahead.stores import in_periods, with_spillway
+from gridaccord.scenario.feeder_plans import with_lone_planners
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
     announced_outages,
@@ -158,6 +159,8 @@ def market_of(
         market = replace(market, ahead=ahead, forced_outages=outages, notes=(*market.notes, *notes))
     else:
         market = with_feeder_forecasts(of_intervals(scenario, case, intervals))
+        # Scenarios without this key keep the exact plan of earlier releases.
+        market = with_lone_planners(market) if scenario.feeders else market
     if scenario.commitment and (sites := market.upper.feeder_sites):
         unfollowed = feeder_rule_warnings(stated, sites, market.parameters.stores, buys_reserve=scenario.day_ahead)
         market = replace(market, notes=(*market.notes, *unfollowed))

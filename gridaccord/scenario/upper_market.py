@@ -16,6 +16,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.feeder_bid import FeederMarket
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.feeder_workers import for_each_market, from_streets_up
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder, feeder_parts, upper_network
 from topology.dc import DcNetwork
@@ -28,12 +29,16 @@ Instructions = Mapping[str, tuple[int, int]]
 
 @dataclass(frozen=True)
 class UpperMarket:
-    """`grid` and `region_of_any_site` are those of the whole market. `feeders` has children before their parents."""
+    """`grid` and `region_of_any_site` are those of the whole market. `feeders` has children before their parents.
+
+    The feeders of a market that `is_rough` have no voltages and no losses. Their curves then need no solver.
+    """
 
     grid: Grid
     region_of_any_site: Mapping[str, str]
     feeders: Sequence[BiddingFeeder]
     rules: MarketRules
+    is_rough: bool = False
     _last_split: list[tuple[DcNetwork, list[DcNetwork]]] = field(default_factory=list, init=False, compare=False)
 
     @cached_property
@@ -94,30 +99,40 @@ class UpperMarket:
     def divided_w(self, whole: DcNetwork, offers: Sequence[Offer], instructions: Instructions) -> dict[str, int]:
         """Return the power of each offer in a feeder, if the `heads` get these instructions. Raises SolverError."""
         known = dict(instructions)
-        for table, market, curve in reversed(self._bids(whole, offers).values()):
-            rows = scheduled(table, market.divided(*known[curve.id]).clearing)
-            known |= {row.resource: (row.power_w, row.price) for row in rows}
+        bids = self._bids(whole, offers)
+        for batch in reversed(from_streets_up(self.feeders)):
+            names = (self.feeders[number].name for number in batch)
+            calls = {name: (bids[name][1], *known[bids[name][2].id]) for name in names}
+            for name, division in for_each_market(FeederMarket.divided, calls).items():
+                known |= {row.resource: (row.power_w, row.price) for row in scheduled(bids[name][0], division.clearing)}
         return {offer.id: known[offer.id][0] for offer in offers if offer.bus in self.feeder_sites}
 
     def _bids(self, whole: DcNetwork, offers: Iterable[Offer]) -> dict[str, tuple[Offered, FeederMarket, Offer]]:
         """Return the offers, the market and the curve of each feeder. A street's curve is an offer in its parent."""
         by_region = grouped((self.region_of_any_site[offer.bus], offer) for offer in offers)
+        networks = self.feeder_networks(whole)
         bids = {}
-        for feeder, network in zip(self.feeders, self._feeder_networks(whole), strict=True):
-            own = by_region.get(feeder.name, [])
-            curves = {offer.id: Curve.of(offer) for offer in own}
-            table = offered(curves, {offer.id: Resource(offer.bus, "") for offer in own}, network, self.rules)
-            market = FeederMarket(network, 0, table.table.steps, self.rules)
-            curve = market.curve()
-            by_region.setdefault(feeder.parent, []).append(curve)
-            bids[feeder.name] = table, market, curve
-        return bids
+        for batch in from_streets_up(self.feeders):
+            markets = {}
+            for number in batch:
+                network = networks[number]
+                own = by_region.get(network.name, [])
+                curves = {offer.id: Curve.of(offer) for offer in own}
+                table = offered(curves, {offer.id: Resource(offer.bus, "") for offer in own}, network, self.rules)
+                markets[network.name] = table, FeederMarket(network, 0, table.table.steps, self.rules)
+            found = for_each_market(FeederMarket.curve, {name: (market,) for name, (_, market) in markets.items()})
+            for number, (name, curve) in zip(batch, found.items(), strict=True):
+                by_region.setdefault(self.feeders[number].parent, []).append(curve)
+                bids[name] = *markets[name], curve
+        return {feeder.name: bids[feeder.name] for feeder in self.feeders}
 
-    def _feeder_networks(self, whole: DcNetwork) -> list[DcNetwork]:
+    def feeder_networks(self, whole: DcNetwork) -> list[DcNetwork]:
+        """Return the network of each feeder, with its head as bus 0."""
         if not self.feeders:
             return []
         if not self._last_split or self._last_split[0][0] is not whole:
-            parts = feeder_parts(whole, self._regions_of(whole), self.feeders)
+            seen = replace(whole, resistance=None, feeders=()) if self.is_rough else whole
+            parts = feeder_parts(seen, self._regions_of(whole), self.feeders)
             self._last_split[:] = [(whole, [part.network for part in parts])]
         return self._last_split[0][1]
 

@@ -6,7 +6,7 @@ parts then join into one dispatch of the whole grid, so the rest of the simulati
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -21,6 +21,7 @@ from coordinator.market.limits import Limits
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules, tabulate
 from coordinator.market.voltages import Voltages
+from gridaccord.scenario.feeder_workers import for_each_market, from_streets_up
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord_base.grouping import grouped
@@ -61,6 +62,7 @@ class FeederClearing:
         """`names` and `sites` have an entry for each resource. Raises GridError."""
         self._network = network
         self._rules = rules
+        self._batches = from_streets_up(feeders)
         numbers = {region: number for number, region in enumerate(dict.fromkeys(region_of_bus))}
         self._region_of_bus = np.array([numbers[region] for region in region_of_bus], dtype=np.int64)
         parts = [
@@ -94,13 +96,18 @@ class FeederClearing:
         Raises SolverError, CertificateError, and the errors of `clear_upper`.
         """
         *books, upper_book = book.split([bidders.places for bidders in (*self._feeders, self.upper)])
-        curves: list[Curve] = []
-        markets = []
-        for bidders, own in zip(self._feeders, books, strict=True):
-            offered = self._offered(bidders, _with_curves(own, bidders, curves))
-            market = FeederMarket(bidders.part.network, 0, offered.table.steps, self._rules, certifies=certifies)
-            markets.append((offered, market))
-            curves.append(Curve.of(market.curve()))
+        names = [bidders.part.network.name for bidders in self._feeders]
+        curves: dict[int, Curve] = {}
+        offered: dict[int, Offered] = {}
+        markets: dict[int, FeederMarket] = {}
+        for batch in self._batches:
+            for number in batch:
+                bidders = self._feeders[number]
+                offered[number] = self._offered(bidders, _with_curves(books[number], bidders, curves))
+                steps = offered[number].table.steps
+                markets[number] = FeederMarket(bidders.part.network, 0, steps, self._rules, certifies=certifies)
+            found = for_each_market(FeederMarket.curve, {names[number]: (markets[number],) for number in batch})
+            curves.update(zip(batch, map(Curve.of, found.values()), strict=True))
         upper = clear_upper(_with_curves(upper_book, self.upper, curves))
         power_w = np.zeros(len(book.fixed_w))
         instructions: dict[int, tuple[int, int]] = {}
@@ -112,13 +119,14 @@ class FeederClearing:
                 instructions[child] = round(own_w.item(place)), price.item(bidders.site[place])
 
         instruct(self.upper, upper.power_w, np.rint(upper.lmp * _PER_MWH).astype(np.int64))
-        divisions = []
-        for number in reversed(range(len(markets))):
-            offered, market = markets[number]
-            divisions.append(division := market.divided(*instructions[number]))
-            own_w = scheduled_power_w(offered, division.clearing.accepted_w)
-            instruct(self._feeders[number], own_w, division.clearing.price)
-        return self._joined(power_w, upper, divisions[::-1])
+        divisions: dict[int, Division] = {}
+        for batch in reversed(self._batches):
+            calls = {names[number]: (markets[number], *instructions[number]) for number in batch}
+            divisions.update(zip(batch, for_each_market(FeederMarket.divided, calls).values(), strict=True))
+            for number in batch:
+                clearing = divisions[number].clearing
+                instruct(self._feeders[number], scheduled_power_w(offered[number], clearing.accepted_w), clearing.price)
+        return self._joined(power_w, upper, [divisions[number] for number in range(len(names))])
 
     def _offered(self, bidders: Bidders, book: Book) -> Offered:
         network = bidders.part.network
@@ -173,7 +181,7 @@ class FeederClearing:
         return rows
 
 
-def _with_curves(book: Book, bidders: Bidders, curves: Sequence[Curve]) -> Book:
+def _with_curves(book: Book, bidders: Bidders, curves: Mapping[int, Curve]) -> Book:
     return book.followed_by([curves[child] for child in bidders.children]) if bidders.children else book
 
 

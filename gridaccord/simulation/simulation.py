@@ -215,6 +215,7 @@ class Simulation:
         self.pickup_gap_cost = 0.0
         """The most that another pick-up of lost power could have saved, since any warm-up."""
         self.feeder_gap_cost = 0.0
+        self.lone_plan_gap_cost = 0.0
         self.loss_doubt_cost = 0.0
         """The most that the feeders that bid in their parents could have earned in addition, since any warm-up."""
         self._loss_refunds = LossRefunds(setting, self.tally.resources)
@@ -386,6 +387,7 @@ class Simulation:
         self.monitor.log = IncidentLog()
         self.pickup_gap_cost = 0.0
         self.feeder_gap_cost = 0.0
+        self.lone_plan_gap_cost = 0.0
         self.loss_doubt_cost = 0.0
         self.budgets.restart()
         if self.days:
@@ -550,6 +552,8 @@ class Simulation:
         self.kept_rules.add(self.number - 1, power_mw)
         self.pickup_gap_cost += cleared.pickup_gap_per_h * hours
         self.feeder_gap_cost += cleared.feeder_gap_per_h * hours
+        if setting.market.expectation.planned_alone:
+            self.lone_plan_gap_cost += self._forecast_gap_per_h(power_w, price_paid) * hours
         if self.setting.market.bidding_feeders:
             self.loss_doubt_cost += cleared.loss_doubt_per_h(self.monitor.roster.rules) * hours
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
@@ -583,6 +587,21 @@ class Simulation:
         for place, store in enumerate(self.real_stores.values(), len(power_w) - len(self.real_stores)):
             cost_per_h[place] += store.own_cost_per_h(self.number - 1, power_w.item(place))
         return cost_per_h
+
+    def _forecast_gap_per_h(self, power_w: FloatArray, price_per_mwh: FloatArray) -> float:
+        """Return the most that the stores could have gained in the last interval by foreseeing their prices.
+
+        A plan is optimal at its own prices. A better plan gains at most each price's error times the power left.
+        """
+        stores = self.setting.market.parameters.stores
+        gap_per_h = 0.0
+        for place, site in enumerate(stores, len(power_w) - len(stores)):
+            limits = site.store.limits_in(self.number - 1)
+            planned_per_mwh = self._target(site.store.name, self.number - 1).price_micro_per_mwh / MICRO
+            error_per_mwh = price_per_mwh.item(place) - planned_per_mwh
+            best_w = limits.discharge_w if error_per_mwh > 0 else -limits.charge_w
+            gap_per_h += max(error_per_mwh * (best_w - power_w.item(place)), 0.0) / W_PER_MW
+        return gap_per_h
 
     def _with_needed_shifts(self, free: _Network, cleared: Dispatch) -> _Network:
         """Return the network in which phase shifters turn about as far as the limits need at this dispatch.

@@ -62,9 +62,9 @@ def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
     assert grid.voltage is not None, "the market keeps voltages"
     data, joined, feeders = grid.voltage, controls(without_terminals(grid), grid.voltage), []
     for one in network.feeders:
-        inverters = inverters_of(grid, data, one.bus_ids)
-        buses = [grid.buses[grid.bus_position[bus]] for bus in one.bus_ids]
-        fixed_var, var_per_w = _reactive(grid, data, inverters, buses)
+        own = _only_buses(grid, one.bus_ids)
+        inverters = inverters_of(own, data, one.bus_ids)
+        fixed_var, var_per_w = _reactive(own, data, inverters, own.buses)
         held_pu = round(joined[one.bus_ids[0]].voltage_pu * (1 << PU_BITS))
         feeders.append(replace(one, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w, inverters=inverters))
     return replace(network, feeders=tuple(feeders))
@@ -252,6 +252,7 @@ def _feeder(
     def parts(values: ComplexArray, scale: float = W_PER_MW) -> IntArray:
         return _whole(grid, buses, np.array([values.real, values.imag]) * scale)
 
+    grid = _only_buses(grid, circuit.bus_ids)
     inverters = inverters_of(grid, data, circuit.bus_ids)
     fixed_var, var_per_w = _reactive(grid, data, inverters, buses)
     real_bus = {terminal.id: terminal.bus for terminal in grid.terminals}
@@ -280,6 +281,13 @@ def _feeder(
         load_model=None if load_model is None else _whole(grid, buses, load_model),
         guessed_minimum_pu=_whole(grid, buses, guessed_pu * (1 << PU_BITS)) if has_guess else None,
     )
+
+
+def _only_buses(grid: Grid, bus_ids: Sequence[str]) -> Grid:
+    """Return a grid with only these buses and their units, so that the work on a feeder does not grow with the rest."""
+    places = sorted(place for bus in bus_ids for place in grid.units_at.get(bus, ()))
+    buses = tuple(grid.buses[grid.bus_position[bus]] for bus in bus_ids)
+    return replace(grid, buses=buses, resources=tuple(grid.resources[place] for place in places))
 
 
 def _reactive(

@@ -354,7 +354,7 @@ class Outlook:
 
     @property
     def _plans_all_days(self) -> bool:
-        return bool(self._optimum or self._is_large.any() or self._all_columns <= _WHOLE_COLUMNS)
+        return bool(self._optimum or self._excerpt or self._is_large.any() or self._all_columns <= _WHOLE_COLUMNS)
 
     @property
     def _window_length(self) -> int:

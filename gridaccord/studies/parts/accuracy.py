@@ -48,7 +48,7 @@ def accuracy_of(simulation: Simulation, span: Span) -> Accuracy:
     accuracy = Accuracy(
         plans=gaps,
         horizon=0.0 if sees_all else max(excess_cost(outlook, own) - gaps, 0.0),
-        stores=outlook.excess_cost(span.start_s, span.end_s),
+        stores=outlook.excess_cost(span.start_s, span.end_s) + simulation.lone_plan_gap_cost,
     )
     if setting.market.case.grid.terminals:
         accuracy["pickup"] = simulation.pickup_gap_cost

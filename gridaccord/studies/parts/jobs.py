@@ -7,9 +7,11 @@ workers nor an interruption changes a result.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
+from actors.cluster.connection import OWN_CLUSTER, is_own_cluster
 from coordinator.commitment.stage import Say, quiet
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
@@ -23,6 +25,7 @@ from gridaccord.studies.parts.worker import Notes, Observe, run_part
 from gridaccord.studies.study_folder.cost_errors import distance_warnings
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.part import Part
+from gridaccord.studies.tasks.feeders import spread_feeders
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import Crash, TaskPool
 from gridaccord.studies.tasks.progress import Progress
@@ -200,8 +203,14 @@ def run_study(
 ) -> Sequence[Span]:
     """Complete the folder of a single study, and return its parts. Raises the errors of these and of `JobRunner`."""
     job = Job(scenario.name, inputs, sent_case(scenario, case), folder, made_from, tasks.resume)
-    workers = tasks.workers if scenario.part_days else 1
-    with locked_folder(folder.path, create=True), TaskPool(tasks.address, workers, tasks.say) as pool:
+    pool = TaskPool(tasks.address, tasks.workers if scenario.part_days else 1, tasks.say)
+    feeders: AbstractContextManager[None] = nullcontext()
+    has_workers = tasks.workers != 1 or not is_own_cluster(tasks.address)
+    if scenario.bidders and (scenario.voltage or scenario.losses) and has_workers and not scenario.part_days:
+        # The only part runs in this process, and hands the work of its feeders to the workers.
+        pool = TaskPool(OWN_CLUSTER, 1, tasks.say)
+        feeders = spread_feeders(tasks)
+    with locked_folder(folder.path, create=True), pool, feeders:
         for finished in JobRunner([job], pool, tasks.say).finished():
             if finished.error:
                 raise finished.error

@@ -59,6 +59,7 @@ def outline(setting: Setting) -> dict[str, Any]:
         "coordinates": {bus.id: (bus.latitude_deg, bus.longitude_deg) for bus in located},
         "places": market.places,
         "lines": lines,
+        "feeders": [feeder.name for feeder in market.bidding_feeders],
         "names": shown_names(dict(zip(setting.resources, setting.identities, strict=True))),
     }
 

@@ -3,4 +3,6 @@
 pool      runs tasks, and starts one again if its worker is lost
 progress  says how much of the work is done, and how much time is left
 options   the options of commands that choose the workers
+holders   actors that keep programs between calls
+feeders   spreads the feeders of one study over such actors
 """

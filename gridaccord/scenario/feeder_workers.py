@@ -1,0 +1,59 @@
+"""Feeders as the unit of parallel work. Their plans, curves and divisions depend on no other feeder.
+
+Callers hand a batch to `for_each_feeder`. It runs in this process, unless a study has chosen other workers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+from coordinator.market.feeder_bid import FeederMarket
+from gridaccord_base.grouping import grouped
+from topology.bidding_feeders import BiddingFeeder
+
+_Result = TypeVar("_Result")
+Calls = Mapping[str, tuple[Any, ...]]
+"""The arguments of a function, by the name of the feeder. The first argument is the feeder's program."""
+Workers = Callable[[Callable[..., Any], Calls], dict[str, Any]]
+"""Makes the calls, and returns their results in the same order. A worker keeps each feeder's latest program."""
+
+
+def in_this_process(function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
+    return {name: function(*arguments) for name, arguments in calls.items()}
+
+
+_workers = ContextVar[Workers]("feeder workers", default=in_this_process)
+
+
+@contextmanager
+def using_workers(workers: Workers) -> Iterator[None]:
+    """Let these workers take all batches within a `with` block."""
+    token = _workers.set(workers)
+    try:
+        yield
+    finally:
+        _workers.reset(token)
+
+
+def for_each_feeder(function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
+    """Return the result of each call. Raises the errors of the function, and those of the workers."""
+    return _workers.get()(function, calls)
+
+
+def for_each_market(method: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
+    """Do the same for a method of `FeederMarket`. A market without a solver is quicker to clear than to send."""
+    markets: dict[str, FeederMarket] = {name: arguments[0] for name, arguments in calls.items()}
+    results = for_each_feeder(method, {name: calls[name] for name in calls if markets[name].has_ac_rows})
+    return {name: results[name] if name in results else method(*arguments) for name, arguments in calls.items()}
+
+
+def from_streets_up(feeders: Sequence[BiddingFeeder]) -> list[list[int]]:
+    """Return the numbers of the feeders in batches. Each batch needs only the curves of the batches before it."""
+    height: dict[str, int] = {}
+    for feeder in feeders:
+        height[feeder.parent] = max(height.get(feeder.parent, 0), height.setdefault(feeder.name, 0) + 1)
+    batches = grouped((height[feeder.name], number) for number, feeder in enumerate(feeders))
+    return [batches[level] for level in sorted(batches)]

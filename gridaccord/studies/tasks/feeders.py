@@ -1,0 +1,87 @@
+"""Spreads the feeders of one study over Ray actors. Each feeder stays with its actor, which keeps its program."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from actors.cluster.connection import connected
+from actors.cluster.sources import library_versions
+from gridaccord.scenario.feeder_workers import Calls, in_this_process, using_workers
+from gridaccord.studies.tasks.holders import Holders, holder_count
+from gridaccord.studies.tasks.options import TaskOptions
+from gridaccord.studies.tasks.pool import check_libraries
+from gridaccord_base.grouping import grouped
+from gridaccord_base.text import count_of
+
+LEAST_FEEDERS = 10
+"""A smaller batch gains less than Ray takes to start."""
+
+
+class FeederHolder:
+    """Keeps the latest program of each of its feeders."""
+
+    def __init__(self, libraries: Mapping[str, str]) -> None:
+        self._libraries = libraries
+        self._programs: dict[str, object] = {}
+
+    def call(self, function: Callable[..., Any], programs: Mapping[str, object], calls: Calls) -> dict[str, Any]:
+        """Take new `programs`, and call the function with each feeder's program and its further arguments."""
+        if not self._programs:
+            check_libraries(self._libraries)
+        self._programs.update(programs)
+        return {name: function(self._programs[name], *arguments) for name, arguments in calls.items()}
+
+
+@contextmanager
+def spread_feeders(tasks: TaskOptions) -> Iterator[None]:
+    """Let actors take the large batches of feeders within a `with` block. Ray starts with the first such batch."""
+    with ExitStack() as connection, using_workers(_FeederActors(tasks, connection).work):
+        yield
+
+
+class _FeederActors:
+    def __init__(self, tasks: TaskOptions, connection: ExitStack) -> None:
+        self._tasks = tasks
+        self._connection = connection
+        self._holders: Holders | None = None
+        self._place_of: dict[str, int] = {}
+        self._sent: dict[str, tuple[object, object]] = {}
+        """The latest program of each feeder, and the actor that has it."""
+
+    def work(self, function: Callable[..., Any], calls: Calls) -> dict[str, Any]:
+        """The `Workers` of a study. Raises the errors of the function, ConnectionError, ServiceError."""
+        # A feeder that has an actor must stay there, where its curve is.
+        if len(calls) < LEAST_FEEDERS and not calls.keys() & self._sent.keys():
+            return in_this_process(function, calls)
+        holders = self._holders or self._start(len(calls))
+        for name in calls:
+            self._place_of.setdefault(name, len(self._place_of) % len(holders.handles))
+        names_at = grouped((self._place_of[name], name) for name in calls)
+
+        def call(place: int) -> Any:
+            handle = holders.handles[place]
+            programs = {}
+            for name in names_at[place]:
+                program, holder = self._sent.get(name, (None, None))
+                if program is not calls[name][0] or holder is not handle:
+                    programs[name] = calls[name][0]
+                    self._sent[name] = programs[name], handle
+            return handle.call.remote(function, programs, {name: calls[name][1:] for name in names_at[place]})
+
+        answers = holders.answers(names_at, call, "if memory is short, use more machines")
+        results = {name: result for answer in answers for name, result in answer.items()}
+        return {name: results[name] for name in calls}
+
+    def _start(self, feeders: int) -> Holders:
+        say, address, workers, _ = self._tasks
+        self._connection.enter_context(connected(address, workers))
+        count = holder_count(feeders, workers)
+        say(f"spreading {feeders} feeders over {count_of(count, '[worker|workers]')}")
+        self._holders = Holders(FeederHolder, count, lambda _: (library_versions(),), self._name_of, say)
+        self._connection.callback(self._holders.close)
+        return self._holders
+
+    def _name_of(self, place: int) -> str:
+        return f"feeder {next(name for name, at in self._place_of.items() if at == place)} and others"
