@@ -534,8 +534,12 @@ class DcNetwork:
     @cached_property
     def laplacian(self) -> sp.csc_matrix:
         """Susceptance-weighted Laplacian in W/rad; shape (buses, buses), sparse."""
-        weights = sp.diags(self.susceptance_w_per_rad.astype(np.float64))
-        return sp.csc_matrix(self.incidence.T @ weights @ self.incidence)
+        weight = self.susceptance_w_per_rad.astype(np.float64)
+        rows = np.column_stack([self.from_bus, self.to_bus, self.from_bus, self.to_bus]).ravel()
+        columns = np.column_stack([self.from_bus, self.to_bus, self.to_bus, self.from_bus]).ravel()
+        laplacian = sp.csc_matrix((np.outer(weight, [1, 1, -1, -1]).ravel(), (rows, columns)), (self.bus_count,) * 2)
+        laplacian.eliminate_zeros()
+        return laplacian
 
     @cached_property
     def components(self) -> IntArray:

@@ -96,7 +96,7 @@ class FeederMarket:
         rules = self.problem.rules
         supply = self._solver.supply()
         anchor = supply.anchor_micro_per_mwh if rules.prices_anchors else None
-        steps = _merged(supply.steps, MOST_STEPS - (anchor is not None))
+        steps = merged_steps(supply.steps, MOST_STEPS - (anchor is not None))
         if anchor is not None:
             insort(steps, Step(0, anchor), key=lambda step: step.price_micro_per_mwh)
         # The fixed cost sets no price. Chains limit it by the offered power, which is only the feeder's net power.
@@ -182,7 +182,7 @@ def allows(
     return misplaced_w <= rules.tolerance_w or forgone <= parent_gap_micro_per_h * MICRO
 
 
-def _merged(steps: Sequence[Step], most: int) -> list[Step]:
+def merged_steps(steps: Sequence[Step], most: int) -> list[Step]:
     """Join steps of one price. Then join the most alike neighbours at their mean price, until `most` are left."""
     width_w: dict[int, int] = {}
     for step in steps:

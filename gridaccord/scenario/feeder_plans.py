@@ -83,14 +83,15 @@ def _by_region(market: ScenarioMarket, offers: Sequence[Offer]) -> Mapping[str, 
 
 
 def _head_prices(market: ScenarioMarket, numbers: range) -> Forecast:
-    """Return the prices at the heads if all stores are idle, and if the feeders have no voltages and no losses."""
-    intervals = market.intervals[numbers.start : numbers.stop]
+    """Return the prices at the heads if all stores are idle, and if the feeders have no limits and no losses."""
+    intervals = market.upper.intervals(market.intervals[numbers.start : numbers.stop])
     parameters = replace(market.parameters, stores=())
     rough = replace(market, parameters=parameters, expectation=Expectation(), plans={}, has_rough_feeders=True)
     if market.planning.is_committed:
         rough = rough.with_plans(DayPlanner(rough).planned_days())
     whole = [*networks_of(market.case.grid, intervals, market.network_of)]
-    networks = [*map(rough.upper.network, whole)]
+    upper_of = {key: rough.upper.network(network) for key, network in {id(same): same for same in whole}.items()}
+    networks = [upper_of[id(network)] for network in whole]
     position = {site: place for place, site in enumerate(networks[0].site_ids)}
     offers = map(rough.upper.offers, whole, map(rough.expected_offers, numbers))
     books = (build_book(of_interval, {}, position, parameters.rules) for of_interval in offers)

@@ -13,14 +13,14 @@ from functools import cached_property
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.party.dispatch import Offered, offered, scheduled
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.feeder_bid import FeederMarket
+from coordinator.market.feeder_bid import MOST_STEPS, FeederMarket, merged_steps
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.feeder_workers import for_each_market, from_streets_up
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder, feeder_parts, upper_network
 from topology.dc import DcNetwork
-from topology.grid import Grid, feeder_resource
+from topology.grid import ELECTRICITY, Grid, feeder_resource
 from topology.varying import FEEDER_MVAR, FEEDER_MW, QUANTITIES
 
 Instructions = Mapping[str, tuple[int, int]]
@@ -31,7 +31,7 @@ Instructions = Mapping[str, tuple[int, int]]
 class UpperMarket:
     """`grid` and `region_of_any_site` are those of the whole market. `feeders` has children before their parents.
 
-    The feeders of a market that `is_rough` have no voltages and no losses. Their curves then need no solver.
+    The feeders of a market that `is_rough` have no limits and no losses, so each curve is the sum of its offers.
     """
 
     grid: Grid
@@ -93,8 +93,27 @@ class UpperMarket:
 
     def offers(self, whole: DcNetwork, offers: Sequence[Offer]) -> list[Offer]:
         """Return the offers of an interval with a curve in place of those in each feeder. Raises SolverError."""
-        curves = [curve for _, _, curve in self._bids(whole, offers).values() if curve.id in self.heads]
+        if self.is_rough:
+            curves = self._summed(offers)
+        else:
+            curves = [curve for _, _, curve in self._bids(whole, offers).values() if curve.id in self.heads]
         return [*(offer for offer in offers if offer.bus not in self.feeder_sites), *curves]
+
+    def _summed(self, offers: Sequence[Offer]) -> list[Offer]:
+        """Return the sum of the offers at the electric buses of each feeder. Converters count as idle."""
+        inside = (offer for offer in offers if offer.bus in self._electric_in_feeders)
+        by_feeder = grouped((self.top_feeder_of[self.region_of_any_site[offer.bus]].name, offer) for offer in inside)
+        curves = []
+        for feeder in dict.fromkeys(self.top_feeder_of.values()):
+            own = by_feeder.get(feeder.name, [])
+            steps = merged_steps([step for offer in own for step in offer.steps], MOST_STEPS)
+            fixed_w = sum(offer.fixed_w for offer in own)
+            curves.append(Offer(feeder_resource(feeder.name), feeder.head, fixed_w, tuple(steps)))
+        return curves
+
+    @cached_property
+    def _electric_in_feeders(self) -> frozenset[str]:
+        return self.feeder_sites & {bus.id for bus in self.grid.buses if bus.carrier == ELECTRICITY}
 
     def divided_w(self, whole: DcNetwork, offers: Sequence[Offer], instructions: Instructions) -> dict[str, int]:
         """Return the power of each offer in a feeder, if the `heads` get these instructions. Raises SolverError."""
@@ -131,8 +150,7 @@ class UpperMarket:
         if not self.feeders:
             return []
         if not self._last_split or self._last_split[0][0] is not whole:
-            seen = replace(whole, resistance=None, feeders=()) if self.is_rough else whole
-            parts = feeder_parts(seen, self._regions_of(whole), self.feeders)
+            parts = feeder_parts(whole, self._regions_of(whole), self.feeders)
             self._last_split[:] = [(whole, [part.network for part in parts])]
         return self._last_split[0][1]
 

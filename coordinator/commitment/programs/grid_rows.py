@@ -20,10 +20,10 @@ from coordinator.market.limits import Limits, Operation
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import public_name
-from coordinator.market.sites import site_matrix
+from coordinator.market.sites import site_entries
 from coordinator.market.voltages import Voltages
 from topology.arrays import FloatArray, IntArray
-from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork
 
 _OVERLOAD_W = 0.01
 _LINES_AT_ONCE = 50
@@ -50,12 +50,16 @@ class NetworkModel:
 
     def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
         self.network = network
-        self._transfer = PowerTransferFactors(network)
+        self._transfer = network.transfer
         self._factors_of: dict[int, FloatArray] = {}
         self.searches = [limits.search(network, rules) for limits in first_limits(network)]
         self.balances = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
-        at_links = site_matrix(network, network.link_to) - site_matrix(network, network.link_from)
-        self.feeds = sp.csc_matrix(sp.hstack([site_matrix(network, np.arange(len(network.site_ids))), at_links]))
+        sites = len(network.site_ids)
+        links = sites + np.arange(len(network.link_ids))
+        bus, site, ratio = site_entries(network, np.arange(sites))
+        places = np.concatenate([bus, network.link_to, network.link_from]), np.concatenate([site, links, links])
+        values = np.append(ratio, np.repeat([1.0, -1.0], len(links)))
+        self.feeds = sp.csc_matrix((values, places), (network.bus_count, sites + len(links)))
         self.idle_flow_w = self.flow_w(np.zeros(network.bus_count))
 
     def flow_w(self, injection_w: FloatArray) -> FloatArray:

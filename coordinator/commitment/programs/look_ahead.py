@@ -552,13 +552,13 @@ class LookAhead:
         }
         added, changed = self._grid.extend(injection_w, operations, refines_losses=refines_losses)
         has_changed = bool(changed)
-        # New limits change the flows, so they come before the losses.
-        if refines_losses and not (added or changed) and (passes := self._grid.passes):
+        # New limits change the flows, so they come before the losses. The rows of feeders settle along with the losses.
+        if refines_losses and not added and (passes := self._grid.passes):
             for number, operation in operations.items():
                 # A feeder has its AC losses, as in the market.
                 kinds = self._grid.kinds[number]
                 passes.losses[number] = passes.losses[number].beside(kind.at(operation) for kind in kinds)
-            has_changed = self._grid.refine_losses(injection_w, loss_w, self._lmp(solution))
+            has_changed |= self._grid.refine_losses(injection_w, loss_w, self._lmp(solution))
         if has_changed:
             self._load()
         elif added:

@@ -17,7 +17,7 @@ from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules
 from coordinator.market.quadratic_program import quadratic_optimum
 from topology.arrays import BoolArray, FloatArray, IntArray, to_whole
-from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork
 
 
 class LossPasses:
@@ -27,9 +27,6 @@ class LossPasses:
         self._networks = networks
         self._angles_of: dict[int, tuple[IntArray, sp.coo_matrix, sp.coo_matrix]] = {}
         self._rules = rules
-        distinct = {id(network): network for network in networks}
-        transfers = {key: PowerTransferFactors(network) for key, network in distinct.items()}
-        self._transfers = [transfers[id(network)] for network in networks]
         self.losses = [losses for network in networks if (losses := Losses.first(network)) is not None]
         self._series = [*map(CurvedLosses.none_yet, self.losses)]
         self._moves = Moves()
@@ -76,7 +73,7 @@ class LossPasses:
     def _use(self, period: int, losses: Losses) -> None:
         self.losses[period] = losses
         toll = losses.line_toll(self._networks[period].branch_count) / PER_MWH
-        self.toll_per_mwh[period] = self._transfers[period].congestion_prices(toll)
+        self.toll_per_mwh[period] = self._networks[period].transfer.congestion_prices(toll)
 
     def without_curvature(self) -> None:
         """Take the effect of the last moves out of the tolls."""

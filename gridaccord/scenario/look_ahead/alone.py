@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from actors.fleet.plan import Target
 from coordinator.commitment.programs.periods import Period
+from coordinator.market.feeder_bid import without_idle_outages
 from coordinator.market.offers import MarketRules, Offer, Step, build_book, tabulate
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.look_ahead.outlook import Outlook
@@ -43,7 +44,7 @@ class FeederHorizon(NamedTuple):
 
     def _period(self, number: int) -> Period:
         place = number - self.numbers.start
-        network = self.networks[place]
+        network = without_idle_outages(self.networks[place])
         offers = self.offers[place]
         limits = (site.store.limits_in(number) for site in self.sites)
         own_w = sum(abs(offer.fixed_w) + sum(step.width_w for step in offer.steps) for offer in offers)
