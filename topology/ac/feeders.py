@@ -215,10 +215,10 @@ def _real_feeders(
     ends = grid.ends_of(branches)
     is_held = np.array([_holds(joined, bus.id) for bus in grid.buses])
     is_firm = is_held & ~_has_small_generators(grid, data, joined)
-    for buses, _ in _hanging_parts(ends, is_firm):
+    for buses, _ in hanging_parts(ends, is_firm):
         if len({grid.buses[bus].area for bus in buses[1:]}) == 1:
             is_held[buses[1:]] = False
-    for buses, inside in _hanging_parts(ends, is_held):
+    for buses, inside in hanging_parts(ends, is_held):
         yield [grid.buses[bus] for bus in buses], [branches[branch] for branch in inside]
 
 
@@ -230,7 +230,7 @@ def _has_small_generators(grid: Grid, data: ReactiveData, joined: Mapping[str, U
     return np.array([bus.id in small for bus in grid.buses])
 
 
-def _hanging_parts(ends: IntArray, is_held: BoolArray) -> Iterator[tuple[IntArray, list[int]]]:
+def hanging_parts(ends: IntArray, is_held: BoolArray) -> Iterator[tuple[IntArray, list[int]]]:
     """Yield the buses and the branches of each part that touches exactly one held bus. That bus comes first."""
     tails, heads = ends[~is_held[ends].any(axis=1)].T
     part = component_labels(tails, heads, len(is_held))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import ChainMap
 from collections.abc import Iterable, Mapping, MutableMapping, Sequence
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass, field, replace
 
 import numpy as np
 
@@ -18,6 +18,7 @@ from coordinator.market.coupling.wire import integers
 from gridaccord_base.text import suggestion
 from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_state import PLAUSIBLE_PU
+from topology.ac.feeder_switching import FeederBranch, branches_of, buses_behind_heads, rewired
 from topology.dc import (
     FEEDER_LIMIT,
     PER_POSITION,
@@ -51,8 +52,9 @@ class ChangedGrid:
     """A region's grid after some changes. `grid` is the very object of genesis if its network is the same.
 
     `lines` includes the branches that are out of service. `ties` and `links` have the new limits at the region's ends.
-    `skipped` has the reason for each change that does not fit, by its name. `feeders` have the new reactive power
-    and voltages. `grid` lacks these, because all that the region publishes follows from it.
+    `skipped` has the reason for each change that does not fit, by its name. `feeders` have the new branches, reactive
+    power and voltages. `grid` lacks these, because all that the region publishes follows from it. `feeder_branches` has
+    the AC models of branches, also of those that are out of service.
     """
 
     grid: RegionGrid
@@ -61,6 +63,7 @@ class ChangedGrid:
     links: Mapping[str, Limits]
     skipped: Mapping[str, str]
     feeders: tuple[Feeder, ...] = ()
+    feeder_branches: Mapping[str, FeederBranch] = field(default_factory=dict)
 
 
 def lines_of(network: DcNetwork) -> dict[str, Line]:
@@ -92,7 +95,9 @@ def changed_grid(first: RegionGrid, public: Interconnection, changes: Sequence[G
             draft.apply(change)
         except GridError as error:
             skipped[change.name] = str(error)
-    return ChangedGrid(draft.grid() if changes else first, draft.lines, draft.ties, draft.links, skipped, draft.feeders)
+    feeders, _ = _switched(draft.feeders, draft.feeder_branches, draft.lines)
+    grid = draft.grid() if changes else first
+    return ChangedGrid(grid, draft.lines, draft.ties, draft.links, skipped, feeders, draft.feeder_branches)
 
 
 def with_feeders(grid: RegionGrid, feeders: tuple[Feeder, ...]) -> RegionGrid:
@@ -122,6 +127,8 @@ class _Draft:
         """The scale of the angles at each bus that has ever had a branch (see `topology.susceptances`)."""
         self.lines = dict(self._first_lines)
         self.feeders = network.feeders
+        """The feeders with the branches of genesis, so that a bus keeps its data while it is cut off."""
+        self.feeder_branches = branches_of(network.feeders)
         self.ties: dict[str, Limits] = {}
         self.links: dict[str, Limits] = {}
 
@@ -134,6 +141,7 @@ class _Draft:
             ChainMap({}, self.lines),
             {},
         )
+        feeder_branches = dict(self.feeder_branches)
         for bus in change.buses:
             if bus in carriers or bus in self._foreign_buses:
                 raise GridError(source, f"bus {bus}", "this name is taken", "choose another name")
@@ -143,11 +151,10 @@ class _Draft:
                 ties[branch.id] = self._tie_limits(source, branch)
                 continue
             lines[branch.id] = _changed_line(source, branch, lines)
-            for feeder in self._first.network.feeders:
-                models = (lines[branch.id].model, self.lines.get(branch.id, lines[branch.id]).model)
-                if any({one.from_bus, one.to_bus} & {*feeder.bus_ids[1:]} for one in models):
-                    problem = f"it belongs to the {feeder.name}, whose AC model a change cannot describe"
-                    raise GridError(source, f"branch {branch.id}", problem, "with `voltage`, feeders stay as they are")
+            model = lines[branch.id].model
+            before = feeder_branches.get(branch.id)
+            if before or {model.from_bus, model.to_bus} & buses_behind_heads(self.feeders):
+                feeder_branches[branch.id] = _feeder_branch(source, self.feeders, branch, model, before)
             if branch.model is not None:
                 self._connect(source, f"branch {branch.id}", branch.model, carriers, scales)
         for name, limits in change.links:
@@ -155,11 +162,14 @@ class _Draft:
             if name not in own:
                 raise _unknown(source, "", "link", name, own)
             _check_limits(source, f"link {name}", limits)
+        if change.rewires_feeders:
+            _check_heads(source, self.feeders, feeder_branches, lines)
         if change.changes_feeders:
             self.feeders = _changed_feeders(source, self.feeders, change)
         self._carriers |= carriers.maps[0]
         self._scales |= scales.maps[0]
         self.lines |= lines.maps[0]
+        self.feeder_branches = feeder_branches
         self.ties |= ties
         self.links |= dict(change.links)
 
@@ -214,6 +224,11 @@ class _Draft:
     def _network(self) -> DcNetwork:
         before, place = self._first.network, {bus: place for place, bus in enumerate(self._carriers)}
         lines = {name: line for name, line in self.lines.items() if line.in_service}
+        # No current is known in a part that is cut off from its head, so the ratings limit its active power.
+        for name, cut_off in _switched(self.feeders, self.feeder_branches, self.lines)[1].items():
+            if lines[name].limits.max_w > cut_off.rating_va:
+                rated = replace(lines[name].limits, min_w=-cut_off.rating_va, max_w=cut_off.rating_va)
+                lines[name] = replace(lines[name], limits=rated)
         models = [line.model for line in lines.values()]
         limits = np.array([astuple(line.limits) for line in lines.values()], dtype=np.int64).reshape(-1, 4).T
         # A susceptance that has not changed is taken as it is, because scaling it back and forth could round it.
@@ -249,6 +264,43 @@ class _Draft:
             security=None if before.security is None else Security(can_fail, limits[2], limits[3]),
             resistance=None if before.resistance is None else integers(one.resistance for one in models),
         )
+
+
+def _feeder_branch(
+    source: str, feeders: Sequence[Feeder], branch: BranchChange, model: BranchModel, before: FeederBranch | None
+) -> FeederBranch:
+    """Return the AC model of a branch after a change. `model` is its new DC model."""
+    where = f"branch {branch.id}"
+    admittances = branch.admittances or (before.admittances if before and branch.model is None else None)
+    rating_va = before.rating_va if before and branch.rating_va is None else branch.rating_va
+    if not branch.in_feeder or admittances is None or rating_va is None:
+        problem = "it belongs to a feeder, and the change lacks its AC model"
+        raise GridError(source, where, problem, "without that, and with `voltage`, feeders stay as they are")
+    for bus in sorted({model.from_bus, model.to_bus}.difference(*(feeder.bus_ids for feeder in feeders))):
+        raise GridError(source, where, f"it joins a feeder to bus {bus}, which lies in none", "correct its ends")
+    if max(map(abs, admittances)) >= FEEDER_LIMIT or not any(admittances[4:]) or not 0 < rating_va <= UNLIMITED_W:
+        raise GridError(source, where, "its impedance, ratio or rating is out of range", "correct it")
+    return FeederBranch(model.from_bus, model.to_bus, admittances, rating_va)
+
+
+def _switched(
+    feeders: tuple[Feeder, ...], branches: Mapping[str, FeederBranch], lines: Mapping[str, Line]
+) -> tuple[tuple[Feeder, ...], dict[str, FeederBranch]]:
+    """Return the feeders that the branches in service make, and the branches that are in service but in none."""
+    closed = {name: one for name, one in branches.items() if name not in lines or lines[name].in_service}
+    if closed != branches_of(feeders):
+        feeders = rewired(feeders, closed)
+    inside = {name for feeder in feeders for name in feeder.branch_ids}
+    return feeders, {name: one for name, one in closed.items() if name not in inside}
+
+
+def _check_heads(
+    source: str, feeders: tuple[Feeder, ...], branches: Mapping[str, FeederBranch], lines: Mapping[str, Line]
+) -> None:
+    """Raise GridError if a part would hang on several heads. The market could not keep its voltages."""
+    outside = {bus for one in _switched(feeders, branches, lines)[1].values() for bus in (one.from_bus, one.to_bus)}
+    if heads := sorted(outside - buses_behind_heads(feeders)):
+        raise GridError(source, "", f"a feeder would join the heads {' and '.join(heads)}", "open one of its branches")
 
 
 def _check_taps(source: str, feeders: Sequence[Feeder], change: GridChange) -> None:

@@ -58,12 +58,20 @@ class BranchModel(Record):
 
 @dataclass(frozen=True, slots=True)
 class BranchChange(Record):
-    """New data of a branch. None keeps a value. A new branch needs `model` and `limits`; a tie-line takes `limits`."""
+    """New data of a branch. None keeps a value. A new branch needs `model` and `limits`; a tie-line takes `limits`.
 
+    A branch in a feeder of `voltage` needs `in_feeder`. Validators skip a change without this mark, as earlier releases
+    do. Its `model` needs `admittances`, and a new one also `rating_va`. Both are as in `FeederBranch`.
+    """
+
+    ADDED = 3
     id: Id
     in_service: bool | None = None
     limits: Limits | None = None
     model: BranchModel | None = None
+    in_feeder: bool = False
+    admittances: tuple[Int64, Int64, Int64, Int64, Int64, Int64] | None = None
+    rating_va: Int64 | None = None
 
     def without_negative_resistance(self) -> BranchChange:
         """Return the change for a chain before protocol version 6, which counts a negative resistance as zero."""
@@ -113,8 +121,12 @@ class GridChange(Record):
         return bool(self.buses or self.branches or self.links)
 
     @property
+    def rewires_feeders(self) -> bool:
+        return any(one.in_feeder or one.admittances or one.rating_va is not None for one in self.branches)
+
+    @property
     def changes_feeders(self) -> bool:
-        return bool(self.reactive or self.heads or self.taps)
+        return bool(self.reactive or self.heads or self.taps or self.rewires_feeders)
 
     @property
     def is_empty(self) -> bool:

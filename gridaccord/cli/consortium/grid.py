@@ -197,6 +197,9 @@ class _Region:
             raise ConfigurationError(
                 f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
             )
+        if wanted.rewires_feeders and not Rule.FEEDER_SWITCHING.applies(self._views[self.name]):
+            problem = f"with `voltage`, a feeder's `branches` need protocol version {Rule.FEEDER_SWITCHING.since}"
+            raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
         if wanted.taps and not Rule.TAPS_STAY.applies(self._views[self.name]):
             problem = f"`taps` needs protocol version {Rule.TAPS_STAY.since}"
             raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
@@ -282,7 +285,11 @@ def _described(one: GridChange) -> Iterator[str]:
             facts.append("in service" if branch.in_service else "out of service")
         if model is not None:
             facts.append(f"{model.from_bus} to {model.to_bus}, {model.susceptance_w_per_rad / W_PER_MW:,.0f} MW/rad")
-        yield f"  branch {branch.id}: {', '.join(facts + ([_range(branch.limits)] if branch.limits else []))}"
+        if branch.rating_va is not None and branch.rating_va < UNLIMITED_W:
+            facts.append(f"{branch.rating_va / W_PER_MW:g} MVA")
+        elif branch.limits:
+            facts.append(_range(branch.limits))
+        yield f"  branch {branch.id}: {', '.join(facts)}"
     yield from (f"  link {name}: {_range(limits)}" for name, limits in one.links)
     for entry in one.reactive:
         per_mw = entry.var_per_w / (1 << RATIO_BITS)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import cmath
+import math
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import astuple, replace
@@ -21,10 +23,11 @@ from coordinator.interval.statements.grids import (
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
+from topology.ac.feeder_switching import FeederBranch, buses_behind_heads
 from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W, build_dc_network
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid
 from topology.regions import Interconnection
-from topology.units import RATIO_BITS, watts
+from topology.units import RATIO_BITS, W_PER_MW, watts
 
 _MOST_MW = 10**7
 Id = Annotated[str, Field(min_length=1, max_length=ID_BYTES_MAX // 4)]
@@ -141,6 +144,9 @@ class ChangeFile(Strict):
     def branch_changes(self, before: ChangedGrid, public: Interconnection) -> tuple[BranchChange, ...]:
         """Return the changes of branches, given the grid without them. Raises ConfigurationError, GridError."""
         limits = {name: line.limits for name, line in before.lines.items()} | _tie_limits(public) | {**before.ties}
+        for name, branch in before.feeder_branches.items():
+            if name in before.lines and limits[name].max_w > branch.rating_va:
+                limits[name] = replace(limits[name], min_w=-branch.rating_va, max_w=branch.rating_va)
         return tuple(self._branch_change(entry, before, limits) for entry in self.branches)
 
     def _branch_change(self, entry: BranchEntry, before: ChangedGrid, limits: Mapping[str, Limits]) -> BranchChange:
@@ -150,7 +156,24 @@ class ChangeFile(Strict):
         if entry.from_bus is None and entry.id not in limits:
             raise ConfigurationError(f"the region has no branch {entry.id}{suggestion(entry.id, limits)}")
         model = None if entry.reactance_pu is None else self._model(entry, before)
-        return BranchChange(entry.id, entry.in_service, _limits(entry, limits.get(entry.id)), model)
+        change = BranchChange(entry.id, entry.in_service, _limits(entry, limits.get(entry.id)), model)
+        ends_in_feeder = {entry.from_bus, entry.to_bus} & buses_behind_heads(before.grid.network.feeders)
+        is_in_feeder = ends_in_feeder or (entry.id in before.feeder_branches and entry.id in before.lines)
+        return self._in_feeder(change, entry, before.feeder_branches.get(entry.id)) if is_in_feeder else change
+
+    def _in_feeder(self, change: BranchChange, entry: BranchEntry, old: FeederBranch | None) -> BranchChange:
+        """Return the change with its AC model. A rating limits the current, and the branch keeps its charging."""
+        if (limits := change.limits) is not None:
+            change = replace(change, rating_va=max(1, -limits.min_w, limits.max_w))
+            if limits.min_w == -limits.max_w:
+                change = replace(change, limits=replace(limits, min_w=-UNLIMITED_W, max_w=UNLIMITED_W))
+        if change.model is not None:
+            series_va = self.base_mva * W_PER_MW / complex(entry.resistance_pu or 0, entry.reactance_pu or 0)
+            turns = cmath.rect((1 << PU_BITS) / entry.tap, -math.radians(entry.shift_deg))
+            end_fine = old.admittances[2:4] if old else (0, 0)
+            admittances = round(series_va.real), round(series_va.imag), *end_fine, round(turns.real), round(turns.imag)
+            change = replace(change, admittances=admittances)
+        return replace(change, in_feeder=True)
 
     def _model(self, entry: BranchEntry, before: ChangedGrid) -> BranchModel:
         """Return the branch as `init` would model it."""

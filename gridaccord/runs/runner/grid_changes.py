@@ -12,6 +12,7 @@ from coordinator.interval.statements.grids import BranchChange, GridChange, Limi
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.horizon import switches_between_regions
 from gridaccord.scenario.scenario import Fault, FaultKind
+from topology.ac.feeder_switching import branches_of, buses_behind_heads
 from topology.ac.feeders import market_network, with_reactive_of
 from topology.bidding_feeders import BiddingFeeder, feeder_parts
 from topology.dc import DcNetwork, build_dc_network
@@ -19,6 +20,8 @@ from topology.errors import GridError
 from topology.grid import Grid
 from topology.series import Key
 from topology.varying import QUANTITIES, SET_POINT, Values, of_network, varied_grid
+
+_ONLY_IN_MEMORY = "use `couple` or `sweep`, or add `ignore_series: [branch_in_service]` to the scenario"
 
 
 def grid_changes(
@@ -50,7 +53,8 @@ def grid_changes(
         if not values:
             continue
         same, first = [interval for _, interval in group], first or build_dc_network(grid)
-        network = build_dc_network(varied_grid(grid, values))
+        varied = varied_grid(grid, values)
+        network = build_dc_network(varied)
         if feeders:
             # This refuses a switch that joins a feeder to a second bus.
             feeder_parts(network, [region_of_site[bus] for bus in network.bus_ids], feeders)
@@ -58,6 +62,8 @@ def grid_changes(
             [*_branch_changes(first, network, region_of_site, parents)],
             [*_link_changes(first, network, region_of_site)],
         )
+        if grid.voltage is not None:
+            branches = _with_ac_models(branches, grid, varied)
         for region in dict.fromkeys(region for region, _ in (*branches, *links)):
             change = GridChange(
                 same[0].time,
@@ -120,6 +126,48 @@ def _branch_changes(
         change = BranchChange(name, None, limits, model) if name in after else BranchChange(name, in_service=False)
         if change != BranchChange(name):
             yield from ((region, change) for region in regions)
+
+
+def _with_ac_models(
+    branches: Sequence[tuple[str, BranchChange]], grid: Grid, varied: Grid
+) -> list[tuple[str, BranchChange]]:
+    """Return the changes with the AC models of the branches in feeders. Raises GridError."""
+    first = market_network(grid)
+    behind = buses_behind_heads(first.feeders)
+    inside = {one.id for one in grid.branches if {one.from_bus, one.to_bus} & behind}
+    if inside.isdisjoint(change.id for _, change in branches):
+        return [*branches]
+    network = market_network(varied)
+    _check_same_buses(first, network)
+    lines = lines_of(network)
+    known = branches_of(first.feeders) | branches_of(network.feeders)
+
+    def in_feeder(change: BranchChange) -> BranchChange:
+        if change.in_service is False:
+            return replace(change, in_feeder=True)
+        if change.id not in known:
+            problem = f"branch {change.id} closes in a part of a feeder that hangs on no head"
+            raise GridError(grid.name, "voltage", problem, _ONLY_IN_MEMORY)
+        ac = known[change.id]
+        limits = lines[change.id].limits
+        return replace(change, limits=limits, in_feeder=True, admittances=ac.admittances, rating_va=ac.rating_va)
+
+    return [(region, in_feeder(change) if change.id in inside else change) for region, change in branches]
+
+
+def _check_same_buses(first: DcNetwork, network: DcNetwork) -> None:
+    """Raise GridError unless switching only moves buses between feeders, or cuts them off."""
+    behind = buses_behind_heads(first.feeders)
+    later = [one for one in network.feeders if behind.intersection(one.bus_ids)]
+    heads = {one.bus_ids[0] for one in first.feeders}
+    part_of = dict(zip(network.bus_ids, network.components.tolist(), strict=True))
+    supplied = {part_of[head] for head in heads}
+    moved = {bus for bus in behind if part_of[bus] in supplied} ^ buses_behind_heads(later)
+    taps = {tap.branch for one in later for tap in one.taps} - {tap.branch for one in first.feeders for tap in one.taps}
+    if moved or taps:
+        what = f"bus {min(moved)}" if moved else f"the tap changer of {min(taps)}"
+        problem = f"switching moves {what} into or out of the feeders, which chains cannot follow"
+        raise GridError(first.name, "voltage", problem, _ONLY_IN_MEMORY)
 
 
 def _link_changes(

@@ -221,3 +221,11 @@ def test_a_negative_resistance_needs_version_6(monkeypatch: pytest.MonkeyPatch, 
     branch = BranchChange("ab", model=BranchModel("a", "b", 1000, resistance=-1, is_signed=True))
     change = GridChange("x", 0, branches=(branch,))
     assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == [code]
+
+
+@pytest.mark.parametrize(("version", "code"), [(8, "malformed"), (9, "not_operator")])
+def test_switching_in_a_feeder_needs_version_9(monkeypatch: pytest.MonkeyPatch, version: int, code: str) -> None:
+    chain = partial(IntervalChain, version=version)
+    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", chain)
+    change = GridChange("x", 0, branches=(BranchChange("ab", in_service=False, in_feeder=True),))
+    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == [code]

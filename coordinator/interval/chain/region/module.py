@@ -158,6 +158,8 @@ def _on_grid_change(context: Context, content: bytes) -> None:
     """Store a change of the grid. It affects only intervals whose gate is still open."""
     books, change = RegionIntervals(context), GridChange.decode(content)
     has_profiles = Rule.REACTIVE_PROFILES.applies(context.view)
+    if change.rewires_feeders and not Rule.FEEDER_SWITCHING.applies(context.view):
+        raise DecodeError(f"a change of a feeder's branches needs protocol version {Rule.FEEDER_SWITCHING.since}")
     if change.changes_feeders and not has_profiles:
         raise DecodeError(f"a change of feeders needs protocol version {Rule.REACTIVE_PROFILES.since}")
     if change.taps and not Rule.TAPS_STAY.applies(context.view):

@@ -262,11 +262,7 @@ def _networks(record: RunRecord) -> Iterator[tuple[RegionHistory, Interval, DcNe
     """Yield each region with each interval that it has scheduled, and its network."""
     for region, first in zip(record.regions, record.folder.grids, strict=False):
         for interval in sorted(region.schedules):
-            yield (
-                region,
-                interval,
-                (record.folder.grid_in(first.index, interval) if record.folder.later else first).network,
-            )
+            yield region, interval, record.folder.grid_in(first.index, interval).network
     for feeder in record.feeders:
         yield from ((feeder.history, interval, outcome.network) for interval, outcome in feeder.outcomes.items())
 

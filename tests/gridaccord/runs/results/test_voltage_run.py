@@ -258,7 +258,7 @@ def test_a_report_names_the_low_voltage_of_a_suspended_feeder(tmp_path):
     assert "by up to 0.05 pu (bus far, near)" in ran.out
 
 
-def test_a_change_of_the_grid_cannot_touch_a_feeder():
+def test_a_change_of_an_earlier_release_cannot_touch_a_feeder():
     cut = lane().cut()
     change = GridChange("works", 0, 3600, branches=(BranchChange("2", in_service=False),))
     changed = changed_grid(cut.regions[1], cut.interconnection, [change])
