@@ -134,25 +134,15 @@ def announced_outages(
     return tuple(found)
 
 
-def check_feeders_stay(
-    network: DcNetwork,
-    between: Container[Key],
-    intervals: Sequence[MarketInterval],
-    faults: Sequence[Fault],
-    source: str,
+def check_feeder_ties(
+    network: DcNetwork, between: Container[Key], intervals: Sequence[MarketInterval], source: str
 ) -> None:
-    """Raise ConfigurationError if a series or a fault would change the branches of a feeder, which chains keep.
-
-    The switches `between` regions may change.
-    """
-    inside = {branch for feeder in network.feeders for branch in feeder.branch_ids}
-    reason = "chains keep the branches of a feeder while `voltage` is set"
-    for quantity, name in of_network(intervals[0].changes) if inside else ():
-        if QUANTITIES[quantity].owner == "branch" and name in inside and (quantity, name) not in between:
+    """Raise ConfigurationError if a series would change a feeder's tie-line. The switches `between` regions may."""
+    ties = {name for feeder in network.feeders for name in feeder.branch_ids if ("branch_in_service", name) in between}
+    reason = "chains keep the tie-line of a feeder while `voltage` is set, unless the feeder bids in its parent"
+    for quantity, name in of_network(intervals[0].changes) if ties else ():
+        if QUANTITIES[quantity].owner == "branch" and name in ties and (quantity, name) not in between:
             raise _refusal(source, (quantity, name), reason, "use `couple` or `sweep`")
-    for line in (one.line for one in faults if one.kind is FaultKind.LINE_OUTAGE):
-        if line in inside and ("branch_in_service", line) not in between:
-            raise ConfigurationError(f"faults: line {line} cannot fail, because {reason}; choose another line")
 
 
 def _why_constant(

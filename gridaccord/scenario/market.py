@@ -40,7 +40,7 @@ from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
     announced_outages,
     check_devices,
-    check_feeders_stay,
+    check_feeder_ties,
     check_gapless,
     of_one_length,
     switches_between_regions,
@@ -254,13 +254,7 @@ def _market(
     names = {feeder.name for feeder in feeders}
     upper_sites = {site: region for site, region in region_of_site.items() if region not in names}
     if on_chains:
-        check_feeders_stay(
-            network,
-            switches_between_regions(case.grid, upper_sites),
-            intervals,
-            scenario.faults,
-            scenario.shown_case,
-        )
+        check_feeder_ties(network, switches_between_regions(case.grid, upper_sites), intervals, scenario.shown_case)
     outages = announced_outages(case.grid, upper_sites, intervals, scenario.shown_case) if on_chains else ()
     is_before_0_6 = bool(choices and choices.is_before_0_6)
     is_current = not (choices and choices.is_before_0_9)

@@ -78,8 +78,8 @@ def test_what_cannot_work_is_refused_by_name(tmp_path, grid, keys, problem):
         ga.Study(saved(tmp_path, grid), voltage=True, **keys).simulate()
 
 
-def test_chains_refuse_a_feeder_whose_branches_change(tmp_path):
-    study = ga.Study(saved(tmp_path, rating__2=[0.1, 0.2]), voltage=True)
+def test_chains_refuse_a_feeder_whose_tie_line_changes(tmp_path):
+    study = ga.Study(saved(tmp_path, rating__1=[0.1, 0.2]), voltage=True)
     with pytest.raises(ga.GridAccordError, match=r"while `voltage` is set.*ignore_series: \[rating\]"):
         prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
 
