@@ -73,6 +73,6 @@ class LossRefunds(SharedByCopies):
         if groups is None:
             feeders = {feeder.name for feeder in market.bidding_feeders}
             return [tuple(region for region in self._resources.regions if region not in feeders)]
-        ties = market.cut_of(market.network_of(market.case.grid)).interconnection
+        ties = market.cut_of(market.upper.network(market.network_of(market.case.grid))).interconnection
         tree = grouped(ties, groups) if isinstance(groups, int) else groups
         return [*map(tuple, named(tree, ties.region_names).values())]

@@ -76,6 +76,13 @@ def test_a_feature_gives_the_results_of_the_whole_grid(name, coupled):
     assert bidding.cost_errors["feeders"] == 0
 
 
+def test_a_tree_does_not_see_the_converter_in_a_feeder():
+    case = heated("m", "lane")
+    whole = ga.Study(case, start=hour(0)).simulate()
+    bidding = ga.Study(case, start=hour(0), **BIDS).simulate(groups=2)
+    assert_frame_equal(bidding.dispatch, whole.dispatch, check_like=True, atol=1e-3)
+
+
 def test_a_feeder_keeps_the_rent_of_its_tie_line_because_it_gets_the_price_of_its_head():
     rents = ga.Study(town(), **BIDS).simulate().regions.congestion_rent.sum()
     assert rents.to_dict() == pytest.approx({"west": 4 * 30 / 2, "east": 4 * 30 / 2, "lane": 2 * 45})
@@ -101,8 +108,6 @@ def test_a_sweep_compares_the_feeders_with_the_central_optimum():
 @pytest.mark.parametrize(
     ("keys", "arguments", "text"),
     [
-        ({"groups": 2}, {}, "`groups`"),
-        ({}, {"groups": 2}, "`groups`"),
         ({"pricing": "zonal"}, {}, "`pricing: zonal`"),
         ({}, {"pricing": "pay-as-bid"}, "`pricing: pay-as-bid`"),
         ({"security": ["units"]}, {}, "`security` against outages that take power"),
