@@ -43,6 +43,8 @@ def card_of(consortium: Consortium, base: Path) -> ParentCard | None:
         raise ConfigurationError(f"intervals.{key}: only a hub uses this, and a community has none; remove it")
     if consortium.day_ahead is not None:
         raise ConfigurationError("day_ahead: a feeder has no day-ahead stage of its own; remove this section")
+    if consortium.tree:
+        raise ConfigurationError("tree: only a hub uses this, and a community has none; remove it")
     if not settings.stepper and settings.opening_s >= (lead_s := feeder_lead_s(settings)):
         problem = f"one unopened offer would make the curve late, as it is due {lead_s} s after your gate"
         raise ConfigurationError(f"intervals.opening_s: {problem}; give less, or use `timing: auto`")

@@ -172,7 +172,8 @@ class Documents:
         if chain.role is ChainRole.REGION:
             salt = self._private[chain.name].salt
         chain = self.with_books(chain)
-        in_tree = {IN_TREE: "true"} if self.tree is not None and chain.role is ChainRole.REGION else {}
+        is_in_tree = self.tree is not None and chain.role is ChainRole.REGION and chain.parent is None
+        in_tree = {IN_TREE: "true"} if is_in_tree else {}
         bound = self._grid_files.get(chain.name, {}) if self.charter.version >= Rule.BOUND_FILES.since else {}
         named = {name: self._members[name].participant_key for name in self._parties(chain)}
         named |= {validator_of(name): self._members[name].validator_key for name in self._followers.get(chain.name, ())}

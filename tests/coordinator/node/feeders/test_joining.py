@@ -203,6 +203,7 @@ def test_both_sides_refuse_what_does_not_fit(tmp_path):
         ({"parent": None}, lost_load, "parent_cards: a community bids in the region of its card"),
     ):
         assert message in refusal(*story.founding(chain, market))
+    assert "tree: only a hub uses this" in refusal(*story.founding({}, lost_load, tree=True))
     card = (tmp_path / "card.yaml").read_text()
     (tmp_path / "other.yaml").write_text(card.replace("bus: sub", "bus: yard"))
     assert "give it only the bus yard" in refusal(*story.founding({}, lost_load, parent_cards=["other.yaml"]))
