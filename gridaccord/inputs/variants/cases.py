@@ -7,14 +7,14 @@ from dataclasses import replace
 
 from gridaccord.inputs.variants import codes
 from gridaccord.inputs.variants.elements import refusal
-from gridaccord.inputs.variants.keys import Change
+from gridaccord.inputs.variants.keys import VOLTAGE_LIMITS, Change
 from gridaccord.inputs.variants.lines import with_line
 from gridaccord.inputs.variants.links import with_link
 from gridaccord.inputs.variants.stores import with_store
 from gridaccord.inputs.variants.units import with_unit
 from gridaccord_base.diagnostics import Diagnostic
 from topology.errors import GridError
-from topology.grid import Bus, Case
+from topology.grid import Bus, BusData, Case
 from topology.plausibility import check_plausibility
 from topology.validation import validate
 
@@ -23,7 +23,11 @@ def _with_bus(case: Case, change: Change) -> Case:
     """Return the case with a new bus of electricity, which has no demand. Raises GridError."""
     if change.id in case.grid.bus_position:
         raise refusal(f"bus {change.id} exists already", "give another id")
-    return replace(case, grid=replace(case.grid, buses=(*case.grid.buses, Bus(change.id, **change.values))))
+    values = change.values
+    if limits_pu := {key: values.pop(key) for key in VOLTAGE_LIMITS if key in values}:
+        buses = case.reactive.buses | {change.id: BusData(**limits_pu)}
+        case = replace(case, reactive=replace(case.reactive, buses=buses))
+    return replace(case, grid=replace(case.grid, buses=(*case.grid.buses, Bus(change.id, **values))))
 
 
 _EDITORS = {"bus": _with_bus, "line": with_line, "link": with_link, "unit": with_unit, "store": with_store}

@@ -19,11 +19,12 @@ _NEEDED = {
     "store": ("bus", "max_mwh", "charge_mw", "discharge_mw"),
 }
 _OUTAGES = ("outage_rate", "repair_h")
+VOLTAGE_LIMITS = ("min_voltage_pu", "max_voltage_pu")
 _OPTIONAL = {
-    "bus": ("base_kv",),
+    "bus": ("base_kv", *VOLTAGE_LIMITS),
     "line": ("resistance_pu", *_OUTAGES),
     "link": ("min_mw", "efficiency", "marginal_cost", *_OUTAGES),
-    "unit": ("min_mw", "co2_t_per_mwh", *_OUTAGES),
+    "unit": ("min_mw", "co2_t_per_mwh", "voltage_pu", *_OUTAGES),
     "store": ("charge_efficiency", "discharge_efficiency", "initial_mwh"),
 }
 
@@ -83,6 +84,12 @@ class Change(Strict):
     """For `adequacy`: the share of time in which a unit, line or link is in forced outage. 0.04 is 4 %."""
     repair_h: Annotated[float, Field(ge=SHORTEST_REPAIR_H)] | None = None
     """For `adequacy`: the mean length of a forced outage."""
+    min_voltage_pu: Annotated[float, Field(ge=0, le=1)] | None = None
+    """The lowest voltage of a bus. Give both limits or neither."""
+    max_voltage_pu: Annotated[float, Field(ge=1, le=1.5)] | None = None
+    """The highest voltage of a bus."""
+    voltage_pu: Annotated[float, Field(gt=0.5, lt=1.5)] | None = None
+    """The voltage that a unit holds, with any reactive power. A new unit of 0 MW makes its bus the head of a feeder."""
 
     @model_validator(mode="after")
     def _has_the_keys_of_its_kind(self) -> Change:
@@ -99,6 +106,8 @@ class Change(Strict):
             raise ValueError(f"a {self.kind} has no {unused[0]}; use {', '.join(allowed)}")
         if self.change and not self.values:
             raise ValueError(f"this changes nothing; give one of {', '.join(allowed)}")
+        if (self.min_voltage_pu is None) != (self.max_voltage_pu is None):
+            raise ValueError("give both min_voltage_pu and max_voltage_pu, or neither")
         missing = [key for key in _NEEDED[self.kind] if key not in self.values]
         if self.add and self.like is None and missing:
             like = "" if self.add == "bus" else ", or `like`"
@@ -108,8 +117,9 @@ class Change(Strict):
     @model_validator(mode="after")
     def _has_a_size(self) -> Change:
         """A new consumer's highest power is 0 or less. Such a value cannot scale an existing element."""
-        is_new_consumer = self.add == "unit" and self.like is None and (self.min_mw or 0) < 0
-        if self.max_mw is not None and self.max_mw <= 0 and not is_new_consumer:
+        is_new_unit = self.add == "unit" and self.like is None
+        needs_no_size = is_new_unit and ((self.min_mw or 0) < 0 or (self.voltage_pu and self.max_mw == 0))
+        if self.max_mw is not None and self.max_mw <= 0 and not needs_no_size:
             raise ValueError(
                 f"a max_mw of {self.max_mw:g} is not allowed; give more than 0, or use `remove`. "
                 "For a consumer, add a unit with a negative min_mw, and without `like`"

@@ -17,7 +17,7 @@ from gridaccord.inputs.variants.elements import (
 )
 from gridaccord.inputs.variants.keys import Change
 from topology.budgets import budget_doubt
-from topology.grid import MINIMUM, Case, CostRow, Resource, UnitRules
+from topology.grid import MINIMUM, Case, CostRow, Resource, UnitData, UnitRules
 from topology.varying import CO2, COSTS, FIXED_CO2
 
 
@@ -32,6 +32,7 @@ def with_unit(case: Case, change: Change) -> Case:
     factor = size_factor(change.max_mw, unit.max_mw)
     values = scaled(unit, factor, "min_mw", "ramp_mw_per_h") | change.values
     values.pop("marginal_cost", None)
+    values.pop("voltage_pu", None)
     part_load = unit.part_load_co2 if change.co2_t_per_mwh is None else ()
     values["part_load_co2"] = tuple((power_mw * factor, t_per_h * factor) for power_mw, t_per_h in part_load)
     unit = replace(unit, id=change.id, in_service=not change.remove, **values)
@@ -45,6 +46,9 @@ def with_unit(case: Case, change: Change) -> Case:
     )
     case = _with_budgets_of_original(case, change, factor) if change.add else case
     case = with_ac_data(case, change, "units", "ranges", "curves")
+    if change.voltage_pu is not None:
+        units = case.reactive.units | {change.id: UnitData(change.voltage_pu)}
+        case = replace(case, reactive=replace(case.reactive, units=units))
     case = with_reserve_data(case, change, factor)
     return with_columns(case, change, _series_factors(change, factor))
 

@@ -63,6 +63,24 @@ def test_no_series_undoes_a_change(series, change, expected):
     assert cost(change, source=with_series(series)) == expected
 
 
+def test_changes_build_a_feeder_whose_voltage_limits_a_roof():
+    """With R = 1 pu and hardly any reactance, a roof lifts 1.02 pu to 1.04 pu with 1.04 * 0.02 pu of power."""
+    cable = {"add": "line", "resistance_pu": 1, "reactance_pu": 0.001, "rating_mw": 9}
+    changes = [
+        {"add": "bus", "id": "head", "area": "lane"},
+        {"add": "bus", "id": "far", "area": "lane", "min_voltage_pu": 0.9, "max_voltage_pu": 1.04},
+        cable | {"id": "feed", "from_bus": "b", "to_bus": "head"},
+        cable | {"id": "cable", "from_bus": "head", "to_bus": "far"},
+        {"add": "unit", "id": "tap", "bus": "head", "max_mw": 0, "marginal_cost": 0, "voltage_pu": 1.02},
+        {"add": "unit", "id": "roof", "bus": "far", "max_mw": 5, "marginal_cost": 1},
+        {"change": "unit", "id": "gas", "voltage_pu": 1},
+    ]
+    result = ga.Study(frames(), changes=changes, voltage=True).simulate()
+    assert result.dispatch["roof"].tolist() == pytest.approx([100 * 1.04 * 0.02] * 2, rel=1e-3)
+    with pytest.raises(ga.GridAccordError, match="give both min_voltage_pu and max_voltage_pu"):
+        ga.Study(frames(), changes=[changes[0] | {"max_voltage_pu": 1.1}])
+
+
 def test_actual_values_grow_with_a_unit():
     source = with_series({"available:wind": [10, 20]}) | {"actual": pd.DataFrame({"available:wind": [5, 5]}, TIMES)}
     assert cost({"change": "unit", "id": "wind", "max_mw": 200}, source=source, day_ahead=True) == 20 * 10 + 110 * 40
