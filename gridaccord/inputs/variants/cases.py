@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from gridaccord.inputs.variants import codes
 from gridaccord.inputs.variants.elements import refusal
-from gridaccord.inputs.variants.keys import VOLTAGE_LIMITS, Change
+from gridaccord.inputs.variants.keys import AC_KEYS_OF_BUS, Change
 from gridaccord.inputs.variants.lines import with_line
 from gridaccord.inputs.variants.links import with_link
 from gridaccord.inputs.variants.stores import with_store
@@ -24,8 +24,8 @@ def _with_bus(case: Case, change: Change) -> Case:
     if change.id in case.grid.bus_position:
         raise refusal(f"bus {change.id} exists already", "give another id")
     values = change.values
-    if limits_pu := {key: values.pop(key) for key in VOLTAGE_LIMITS if key in values}:
-        buses = case.reactive.buses | {change.id: BusData(**limits_pu)}
+    if ac_values := {key: values.pop(key) for key in AC_KEYS_OF_BUS if key in values}:
+        buses = case.reactive.buses | {change.id: BusData(**ac_values)}
         case = replace(case, reactive=replace(case.reactive, buses=buses))
     return replace(case, grid=replace(case.grid, buses=(*case.grid.buses, Bus(change.id, **values))))
 

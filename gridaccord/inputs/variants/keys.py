@@ -19,9 +19,9 @@ _NEEDED = {
     "store": ("bus", "max_mwh", "charge_mw", "discharge_mw"),
 }
 _OUTAGES = ("outage_rate", "repair_h")
-VOLTAGE_LIMITS = ("min_voltage_pu", "max_voltage_pu")
+AC_KEYS_OF_BUS = ("min_voltage_pu", "max_voltage_pu", "demand_mvar")
 _OPTIONAL = {
-    "bus": ("base_kv", *VOLTAGE_LIMITS),
+    "bus": ("base_kv", *AC_KEYS_OF_BUS),
     "line": ("resistance_pu", *_OUTAGES),
     "link": ("min_mw", "efficiency", "marginal_cost", *_OUTAGES),
     "unit": ("min_mw", "co2_t_per_mwh", "voltage_pu", *_OUTAGES),
@@ -88,6 +88,8 @@ class Change(Strict):
     """The lowest voltage of a bus. Give both limits or neither."""
     max_voltage_pu: Annotated[float, Field(ge=1, le=1.5)] | None = None
     """The highest voltage of a bus."""
+    demand_mvar: float | None = None
+    """The fixed reactive demand of a bus with these limits. Without this key, its loads have a power factor of 0.95."""
     voltage_pu: Annotated[float, Field(gt=0.5, lt=1.5)] | None = None
     """The voltage that a unit holds, with any reactive power. A new unit of 0 MW makes its bus the head of a feeder."""
 
@@ -108,6 +110,8 @@ class Change(Strict):
             raise ValueError(f"this changes nothing; give one of {', '.join(allowed)}")
         if (self.min_voltage_pu is None) != (self.max_voltage_pu is None):
             raise ValueError("give both min_voltage_pu and max_voltage_pu, or neither")
+        if self.demand_mvar is not None and self.min_voltage_pu is None:
+            raise ValueError("demand_mvar needs the limits of the bus; give min_voltage_pu and max_voltage_pu")
         missing = [key for key in _NEEDED[self.kind] if key not in self.values]
         if self.add and self.like is None and missing:
             like = "" if self.add == "bus" else ", or `like`"
