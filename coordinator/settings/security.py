@@ -26,12 +26,14 @@ class SecuritySettings(Protocol):
 
     security: Outages
     losses: bool
-    voltage: bool
     value_of_lost_load: int | None
     violation_price: int | None
     monitored: tuple[str, ...]
     monitored_from_kv: float | None
     emergency_factor: float | None
+
+    @property
+    def voltage(self) -> bool | tuple[str, ...]: ...
 
 
 def monitoring_of(settings: SecuritySettings) -> Monitoring:

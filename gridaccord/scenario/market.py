@@ -136,7 +136,7 @@ def market_of(
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     if choices and choices.is_before_0_7:
         case = replace(case, reactive=replace(case.reactive, keeps_guessed_minimums=True), store_costs={})
-    case = case.operated_with(scenario.security, scenario.losses, scenario.voltage, monitoring_of(scenario))
+    case = case.operated_with(scenario.security, scenario.losses, bool(scenario.voltage), monitoring_of(scenario))
     if scenario.voltage and not (choices and choices.is_before_0_8):
         case = replace(case, grid=replace(case.grid, buses_without_guess=_buses_without_guess(scenario, case)))
     stated = case
@@ -275,7 +275,7 @@ def _market(
             raise ConfigurationError(f"{count} stores have the name {name}; rename all but one")
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
-    notes = tuple(warnings_about(scenario, case, network, parameters, intervals))
+    notes = tuple(warnings_about(scenario, case, network, parameters, intervals, region_of_site))
     notes = with_plan_doubt(notes, case, scenario.keys_unknown_to_pypsa())
     notes += tuple(fixed_shifter_warnings(case.grid, network))
     if central:

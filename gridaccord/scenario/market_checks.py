@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 
 from actors.fleet.plan import MILLION
 from coordinator.interval.statements.schedules import STEPS_MAX
@@ -111,8 +112,26 @@ def checked_rules(scenario: Scenario, case: Case, on_chains: bool) -> MarketRule
     return rules
 
 
+def _sites_without_voltage(scenario: Scenario, region_of_site: Mapping[str, str]) -> set[str]:
+    """Return the sites of the regions that a list under `voltage` leaves out. Raises ConfigurationError."""
+    if isinstance(scenario.voltage, bool):
+        return set()
+    regions = dict.fromkeys(region_of_site.values())
+    named = set[str]()
+    for name in scenario.voltage:
+        if not (matches := [region for region in regions if region == name or fnmatchcase(region, name)]):
+            raise ConfigurationError(f"voltage: no region matches {name}{suggestion(name, regions)}")
+        named.update(matches)
+    return {site for site, region in region_of_site.items() if region not in named}
+
+
 def warnings_about(
-    scenario: Scenario, case: Case, network: DcNetwork, parameters: FleetParameters, intervals: Sequence[MarketInterval]
+    scenario: Scenario,
+    case: Case,
+    network: DcNetwork,
+    parameters: FleetParameters,
+    intervals: Sequence[MarketInterval],
+    region_of_site: Mapping[str, str],
 ) -> Iterator[Diagnostic]:
     """Yield the warnings about the case, and about what its market leaves out."""
     rules = parameters.rules
@@ -127,7 +146,7 @@ def warnings_about(
     refilled = {store.name for store in stores if 0 < store.stored_wh <= store.limits_in(len(intervals) - 1).least_wh}
     yield from free_energy_warnings(case, refilled)
     yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
-    yield from feeder_warnings(case.grid, network)
+    yield from feeder_warnings(case.grid, network, _sites_without_voltage(scenario, region_of_site))
     yield from loss_warnings(case.grid, case.reactive, network)
     yield from voltage_warnings(case)
     if parameters.relax_minimum and scenario.minimums is None:

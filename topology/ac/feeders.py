@@ -5,7 +5,7 @@ A part that lies between several such buses is no feeder. Its voltages depend on
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -81,8 +81,8 @@ def check_has_feeders(grid: Grid, network: DcNetwork) -> None:
         raise GridError(grid.name, "voltage", problem, remedy)
 
 
-def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
-    """Yield what `voltage` leaves out, or has to guess."""
+def feeder_warnings(grid: Grid, network: DcNetwork, exempt: Container[str] = ()) -> Iterator[Diagnostic]:
+    """Yield what `voltage` leaves out, or has to guess. Nobody expects the `exempt` buses to lie in a feeder."""
     if (data := grid.voltage) is None:
         return
     grid = without_terminals(grid)
@@ -102,7 +102,7 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
     checks = (
         codes.BUSES_OUTSIDE_FEEDERS.counted(
             "[bus lies|buses lie] in no feeder, so the market ignores [its voltage|their voltages]",
-            [bus for bus in free if bus not in inside],
+            [bus for bus in free if bus not in inside and bus not in exempt],
         ),
         codes.REACTIVE_DATA_GUESSED.counted(
             f"feeder [bus has|buses have] assumed voltage limits{unkept}", [one for one in free if one in assumed]

@@ -127,7 +127,7 @@ def _interval_settings(
         **scenario.model_dump(include={*SECURITY_KEYS}, exclude_defaults=True),
         losses=scenario.losses,
         connection_limits=scenario.connection_limits,
-        voltage=scenario.voltage,
+        voltage=bool(scenario.voltage),
         split_loads=scenario.splits_loads,
         regions=BY_AREA if scenario.feeders else scenario.regions,
         asset=market.asset,

@@ -12,8 +12,8 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.markets.support.feeders import controlled_lane, saved
 from tests.gridaccord.support import gridaccord, rows
-from tests.support.feeders import sunny_lane
-from topology.grid import ReactiveData, UnitData
+from tests.support.feeders import feeder_case, sunny_lane
+from topology.grid import Bus, ReactiveData, UnitData
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 
@@ -76,6 +76,19 @@ def test_perfect_foresight_lets_a_battery_relieve_the_voltage(tmp_path):
 def test_what_cannot_work_is_refused_by_name(tmp_path, grid, keys, problem):
     with pytest.raises(ga.GridAccordError, match=problem):
         ga.Study(saved(tmp_path, grid), voltage=True, **keys).simulate()
+
+
+def test_only_the_regions_that_voltage_names_must_lie_in_feeders():
+    grid = sunny_lane()
+    case = feeder_case(replace(grid, buses=(*grid.buses, Bus("island", area="town"))))
+
+    def outside(voltage):
+        diagnostics = ga.Study(case, voltage=voltage).simulate().diagnostics
+        return [bus for one in diagnostics if one.code == "buses-outside-feeders" for bus in one.subjects]
+
+    assert [outside(True), outside(["town", "lane"]), outside(["l*"])] == [["island"], ["island"], []]
+    with pytest.raises(ga.GridAccordError, match="voltage: no region matches lame"):
+        outside(["lame"])
 
 
 def test_chains_refuse_a_feeder_whose_tie_line_changes(tmp_path):
