@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import numpy as np
+import pandas as pd
 import pytest
 import yaml
 
@@ -75,10 +77,37 @@ def test_the_evening_costs_little_more_than_its_bound() -> None:
     assert "prices-without-ramps" not in [diagnostic.code for diagnostic in result.diagnostics]
 
 
+def lane_flow(dispatch_mw: pd.Series) -> tuple[list[float], float]:
+    """Return the voltages from `ash-0` to `ash-4`, and the losses in MW, by sweeps up and down the lane."""
+    impedances_pu = np.array([2.9 + 9.6j, *[32 + 12.5j] * 4]) / 100
+    powers_mw = np.array([0, *(dispatch_mw[f"load-ash-00{number}"] for number in range(1, 5))])
+    powers_mw[-1] += dispatch_mw["battery-ash"]
+    voltages_pu = np.full(5, 1.03 + 0j)
+    for _ in range(20):
+        currents_pu = np.conj(powers_mw / voltages_pu)[::-1].cumsum()[::-1]
+        voltages_pu = 1.03 + (impedances_pu * currents_pu).cumsum()
+    return abs(voltages_pu).tolist(), impedances_pu.real @ abs(currents_pu) ** 2
+
+
+@proves("rts_gmlc/feeders.yaml")
+@pytest.mark.filterwarnings("ignore::gridaccord.DiagnosticWarning")
+def test_the_voltage_curtails_the_last_roof_and_the_battery_sells_its_sun_at_the_peak() -> None:
+    """The tests above have the plans."""
+    result = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml", intervals=3, commitment=False, strict=True).simulate()
+    lane = [f"ash-{number}" for number in range(5)]
+    for time, dispatch_mw in result.dispatch.iterrows():
+        assert result.voltages.loc[time, lane].tolist() == pytest.approx(lane_flow(dispatch_mw)[0], abs=1e-5)
+    assert result.voltages["ash-3"].iloc[0] == pytest.approx(1.05, abs=1e-5)
+    sunny = result.dispatch.iloc[0]
+    assert sunny["load-ash-004"] < 0.005 < 0.012 < sunny["load-ash-001"]
+    assert result.prices["ash-4"].iloc[0] == pytest.approx(0, abs=0.01)
+    assert result.dispatch["battery-ash"].tolist() == pytest.approx([-0.01, 0, 0.88 * 0.01], abs=1e-4)
+
+
 @proves("rts_gmlc/feeders.yaml")
 @pytest.mark.real_time  # The product simulates this run itself.
 def test_a_household_buys_the_sun_of_a_roof_in_another_area(tmp_path: Path) -> None:
-    """The test above has the plans, and `make run` the committees."""
+    """The tests above have the plans, and `make run` the committees."""
     keys = {"intervals": 1, "commitment": False, "committee": 1, "cluster": {"network": "simulated"}}
     run = ga.Study(EXAMPLES / "rts_gmlc/feeders.yaml", **keys).run(output=tmp_path / "run")
     assert run.verified
@@ -91,6 +120,8 @@ def test_a_household_buys_the_sun_of_a_roof_in_another_area(tmp_path: Path) -> N
     for feeder in table(run.folder, "bidding_feeders").itertuples():
         own = bills[bills.region == feeder.region]
         loss_mwh = 0.4 * own.metered_mwh.sum() ** 2 / 100
+        if feeder.region == "ash":
+            loss_mwh += lane_flow(run.dispatch.iloc[0])[1]
         assert feeder.metered_mwh == pytest.approx(own.metered_mwh.sum() - loss_mwh, abs=2e-4)
     assert bills.metered_mwh["unit-biogas"] == pytest.approx(0.5 * (run.prices["elm"].item() > 20), abs=1e-5)
 
