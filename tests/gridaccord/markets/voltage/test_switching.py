@@ -228,3 +228,9 @@ def test_validators_skip_a_switch_that_joins_two_heads_or_leaves_the_feeders():
     grid = replace(grid, buses=buses, branches=branches, resources=units, voltage=data)
     assert "would join the heads green and mill" in announced(grid, CLOSED | {"to_bus": "barn"}).skipped["works"]
     assert "to bus island, which lies in none" in announced(grid, CLOSED | {"to_bus": "island"}).skipped["works"]
+
+
+def test_the_changes_of_a_scenario_open_a_line_and_close_a_switch():
+    changes = [{"remove": "line", "id": "long"}, {"add": "line", **CLOSED, "id": "closed"}]
+    result = study_of(lane(), {}, changes=changes, **BIDS).simulate()
+    assert result.dispatch["roof"].item() == pytest.approx(export_mw(FEED_PU + 2 * SHORT_PU), abs=5e-6)

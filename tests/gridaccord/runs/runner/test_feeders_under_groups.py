@@ -15,7 +15,7 @@ from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.markets.support.markets import market_of
-from tests.gridaccord.runs.runner.test_bidding_feeders import assert_same
+from tests.gridaccord.runs.runner.test_bidding_feeders import assert_same, lossy, verified
 from topology.csv_folder import write_csv_folder
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
@@ -151,3 +151,19 @@ def test_init_founds_a_feeder_below_a_region_of_a_group(tmp_path):
     alpha = Home(tmp_path / "out/alpha")
     assert b"feeder-ash" in alpha.genesis("north").encoded
     assert b'"ash"' not in alpha.genesis("upland").encoded + alpha.genesis("hub").encoded
+
+
+@pytest.mark.heavy
+@pytest.mark.real_time  # The product simulates this run itself.
+@pytest.mark.parametrize(
+    ("groups", "bidding"),
+    [([["north"], "south"], ["hamlet", "village"]), (["north", ["south", "village"]], ["hamlet"])],
+    ids=["bidding", "curve of the tree"],
+)
+def test_both_kinds_of_feeders_keep_their_voltages(tmp_path, groups, bidding):
+    market = lossy().with_keys(bid_in_parent=bidding, batteries=[])
+    wind_mw = market.study().simulate().dispatch["wind"].tolist()
+    assert max(wind_mw) < 0.45
+    assert verified(market.with_keys(groups=groups), tmp_path).dispatch["wind"].tolist() == pytest.approx(
+        wind_mw, abs=1e-3
+    )
