@@ -96,7 +96,11 @@ def plan_day(
         return replace(stage, planned={region: own._replace(sharing=sharing) for region, own in planned.items()})
     say("pricing the day-ahead market")
     offered_w = dict(_offered_w(dispatched))
-    requests = [rehearsal_at_prices(day, planned[day.region].plan, offered_w, prices) for day in days]
+    # Feeders choose their set points by the costs of their offers.
+    keeps_costs = not grid.has_losses or bool(grid.networks[0].feeders)
+    requests = [
+        rehearsal_at_prices(day, planned[day.region].plan, offered_w, prices, keeps_costs=keeps_costs) for day in days
+    ]
     grids = [KnownGrid(exact_w=request.planned_w) for request in requests]
     for known, intervals in zip(grids, rehearse(sessions, requests, points), strict=True):
         known.learn(intervals)

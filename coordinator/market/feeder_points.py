@@ -16,7 +16,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise
-from math import isclose
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -46,7 +45,6 @@ _LEAST_GAIN_SHARE = 3e-4
 """A further point must gain this share of the worth of the curve's power at the usual price."""
 _LEAST_CONVEX_MICRO_PER_MWH = MICRO // 2
 _SAME_PRICE_SHARE = 5e-3
-_SQUEEZED_SHARE = 2e-3
 _NOTABLE_IMPORT_SHARE = 0.02
 _HOLDING_SHARE = 0.25
 """No loss factor bridges a difference of this share of a price."""
@@ -224,25 +222,12 @@ class PointsFeeder:
         width_w = max(highest.export_w - self._lowest(ends[0]).export_w, self._problem.rules.tolerance_w)
         least_gain = _LEAST_GAIN_SHARE * width_w * _USUAL_MICRO_PER_MWH
         for _ in range(_MOST_SOLVES_WITH_AC):
-            probes = (_probe(chord, expected) for chord in self._chords(self._corners(ends)))
+            probes = (_probe(chord, expected) for chord in self._chords(_convex([*self._solved.values()], ends)))
             gain, price = max((probe for probe in probes if probe[1] not in self._solved), default=(0, 0))
             if gain <= least_gain:
                 break
             self._solve_at(price)
-        return self._corners(ends)
-
-    def _corners(self, ends: tuple[int, int]) -> list[Point]:
-        """Return the hull of the points so far, without an end that only squeezes a few more watts through a limit.
-
-        Such an end has the losses and the dispatch of an extreme price, but the parent would take it at a usual price.
-        """
-        points = _convex([*self._solved.values()], ends)
-        for end, inner in ((-1, -2), (0, 1)):
-            is_expected = any(points[end] is self._solved[price] for price in self._expected.values())
-            is_limited = len(points) > 1 and _is_limited(points[end]) and not is_expected
-            if is_limited and isclose(points[end].export_w, points[inner].export_w, rel_tol=_SQUEEZED_SHARE):
-                del points[end]
-        return points
+        return _convex([*self._solved.values()], ends)
 
     def _lowest(self, floor: int) -> Point:
         """Return the point with the least export.

@@ -22,7 +22,15 @@ from coordinator.market.coupling.rows.own_losses import first_losses
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.curved_losses import PER_MWH
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MarketRules, Offer, Step, StepTable, build_book, tabulate
+from coordinator.market.offers import (
+    PRICE_LIMIT_MICRO_PER_MWH,
+    MarketRules,
+    Offer,
+    Step,
+    StepTable,
+    build_book,
+    tabulate,
+)
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray, to_whole
@@ -138,14 +146,22 @@ def rehearsal(day: RegionDay, plan: Plan | None, awards_w: Mapping[str, Awards] 
 
 
 def rehearsal_at_prices(
-    day: RegionDay, plan: Plan, offered_w: Mapping[tuple[str, int], int], prices: Mapping[str, Sequence[int]]
+    day: RegionDay,
+    plan: Plan,
+    offered_w: Mapping[tuple[str, int], int],
+    prices: Mapping[str, Sequence[int]],
+    *,
+    keeps_costs: bool,
 ) -> Rehearsal:
     """Return offers in which the planned power of each resource is its best answer to the planned price.
 
     The rehearsal then has the plan's flows and prices, and meets each limit that has a price. `offered_w` has the power
     of the resources besides units and stores, by name and interval.
-    """
 
+    The price of each bus weights its losses, so a small error of the plan must not move a price. Unless the rehearsal
+    `keeps_costs`, all steps therefore ask nearly the planned price.
+    """
+    near = PRICE_LIMIT_MICRO_PER_MWH if keeps_costs else _NEAR_MICRO_PER_MWH
     planned_w = [Counter[str]() for _ in day.offers]
 
     def at_plan(offer: Offer, power_w: int, number: int) -> Offer:
@@ -156,9 +172,8 @@ def rehearsal_at_prices(
         planned = prices[offer.bus][number]
         below = within(output, Band(output.min_w, power_w)).steps
         above = within(output, Band(power_w, output.max_w)).steps
-        # A small error of the plan must not move a price, because the price of each bus weights its losses.
-        steps = [*_between(below, planned - _NEAR_MICRO_PER_MWH, planned)]
-        steps += _between(above, planned, planned + _NEAR_MICRO_PER_MWH)
+        steps = [*_between(below, planned - near, planned)]
+        steps += _between(above, planned, planned + near)
         return replace(offer, steps=tuple(steps))
 
     by_interval = []
