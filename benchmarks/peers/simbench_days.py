@@ -5,6 +5,7 @@
 It needs pandapower and simbench. The grids are those of scenario 2, with their stores. SimBench has no market, so
 generators become controllable and cost nothing, and the grid above costs 100 per MWh. The sunny days of some grids
 are also saved with reactive ranges, and with controllers. Their voltages may then be at most 1.05 pu.
+The folder `stores` has days whose batteries are controllable too, and so bid.
 """
 
 import sys
@@ -24,6 +25,7 @@ GRIDS = (
     "MVLV-semiurb-3.202",
 )
 WITH_CONTROLS = ("LV-rural1-", "LV-rural2-", "MV-rural-", "MV-semiurb-")
+WITH_STORES = ("LV-rural1-", "LV-rural2-", "LV-semiurb4-")
 QUARTERS = 96
 MVAR_PER_MW = 0.33
 """That is a power factor of 0.95."""
@@ -46,7 +48,7 @@ def add_controllers(net: Any) -> None:
 
 
 folder = Path(sys.argv[1])
-folder.mkdir(parents=True, exist_ok=True)
+(folder / "stores").mkdir(parents=True, exist_ok=True)
 for grid in sys.argv[2:] or GRIDS:
     net = simbench.get_simbench_net(f"1-{grid}-2-sw")
     year = net.profiles
@@ -63,6 +65,10 @@ for grid in sys.argv[2:] or GRIDS:
         net.profiles = {kind: table[day * QUARTERS : (day + 1) * QUARTERS] for kind, table in year.items()}
         stem = f"{grid.rstrip('-')}-{name}"
         pandapower.to_json(net, str(folder / f"{stem}.json"))
+        if grid in WITH_STORES:
+            changed = deepcopy(net)
+            changed.storage["controllable"] = True
+            pandapower.to_json(changed, str(folder / "stores" / f"{stem}.json"))
         if name == "sunny" and grid in WITH_CONTROLS:
             for variant, add in (("ranges", add_ranges), ("controllers", add_controllers)):
                 changed = deepcopy(net)
