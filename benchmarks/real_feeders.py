@@ -82,7 +82,7 @@ def _one_bus(times: pd.DatetimeIndex) -> dict[str, pd.DataFrame]:
 
 def _profit_and_regret(store: UnitStore, result: StudyResult, hours: float) -> tuple[float, float]:
     """Return what a battery has earned, and what it could have earned more with the same last energy."""
-    name = f"storage-{_PREFIX}{store.id}"
+    name = _PREFIX + store.id
     prices = result.prices[_PREFIX + store.bus].to_numpy()
     kept = (1 - store.loss_per_h) ** hours
     age = np.subtract.outer(np.arange(len(prices)), np.arange(len(prices)))

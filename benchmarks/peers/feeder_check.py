@@ -44,7 +44,7 @@ wanted_mw = pd.DataFrame(demand_mw.T).groupby(net.load.bus.to_numpy()).transform
 shed_mw = wanted_mw + stated("load-", net.load.bus)
 served = 1 - np.divide(shed_mw, wanted_mw, out=np.zeros_like(shed_mw), where=abs(shed_mw) > 1e-6)
 stored_mw = profiles.get("storage", sun)[net.storage.get("profile", [])].to_numpy() * net.storage.p_mw.to_numpy()
-bid_mw = stated("storage-storage_", net.storage.index)
+bid_mw = stated("storage_", net.storage.index)
 stored_mw = np.where(np.isnan(bid_mw), stored_mw, -bid_mw)
 net.ext_grid = net.ext_grid.assign(min_q_mvar=-200.0, max_q_mvar=200.0)
 for table in (net.load, net.storage, net.ext_grid):
