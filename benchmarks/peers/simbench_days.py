@@ -67,7 +67,7 @@ for grid in sys.argv[2:] or GRIDS:
         pandapower.to_json(net, str(folder / f"{stem}.json"))
         if grid in WITH_STORES:
             changed = deepcopy(net)
-            changed.storage["controllable"] = True
+            changed.storage = net.storage.assign(controllable=True, min_q_mvar=0.0, max_q_mvar=0.0)
             pandapower.to_json(changed, str(folder / "stores" / f"{stem}.json"))
         if name == "sunny" and grid in WITH_CONTROLS:
             for variant, add in (("ranges", add_ranges), ("controllers", add_controllers)):

@@ -45,7 +45,7 @@ _LEAST_GAIN_SHARE = 3e-4
 """A further point must gain this share of the worth of the curve's power at the usual price."""
 _LEAST_CONVEX_MICRO_PER_MWH = MICRO // 2
 _SAME_PRICE_SHARE = 5e-3
-_NOTABLE_IMPORT_SHARE = 0.02
+_NOTABLE_EXPORT_SHARE = 0.02
 _HOLDING_SHARE = 0.25
 """No loss factor bridges a difference of this share of a price."""
 _NOISE_W = 0.01
@@ -95,6 +95,7 @@ class PointsFeeder:
         self._is_guided = is_guided and self.has_ac_rows
         self._solved: dict[int, Point] = {}
         """The points of the curve so far, by their prices."""
+        self._near_limits: dict[int, bool] = {}
         largest_ratio = np.abs(network.conversions.matrix(network.bus_count)).max(initial=1)
         idle_w = sum(int(circuit.series_va.shape[1]) for circuit in network.feeders) << 20
         self._reach_w = int(2 * largest_ratio * (steps.width_w.sum() + steps.withdrawal_w.sum())) + idle_w + 1024
@@ -218,8 +219,8 @@ class PointsFeeder:
     def _guided_points(self, ends: tuple[int, int]) -> list[Point]:
         """Return the points at the expected prices and at the ends, and where a chord could lose much."""
         expected = [*self._expected.values()] or [_USUAL_MICRO_PER_MWH]
-        highest = self._solve_at(ends[1])
-        width_w = max(highest.export_w - self._lowest(ends[0]).export_w, self._problem.rules.tolerance_w)
+        lowest, highest = (self._end(side, price) for side, price in zip((-1, 1), ends, strict=True))
+        width_w = max(highest.export_w - lowest.export_w, self._problem.rules.tolerance_w)
         least_gain = _LEAST_GAIN_SHARE * width_w * _USUAL_MICRO_PER_MWH
         for _ in range(_MOST_SOLVES_WITH_AC):
             probes = (_probe(chord, expected) for chord in self._chords(_convex([*self._solved.values()], ends)))
@@ -229,29 +230,46 @@ class PointsFeeder:
             self._solve_at(price)
         return _convex([*self._solved.values()], ends)
 
-    def _lowest(self, floor: int) -> Point:
-        """Return the point with the least export.
+    def _end(self, side: int, extreme: int) -> Point:
+        """Return the point with the least export for the `side` -1, or with the most for 1.
 
-        At a negative price, losses earn money, and a search for the most losses takes many passes. So the head gets a
-        positive price, and all offers are raised above it. The floor matters only if other steps use a limit better.
+        At an `extreme` price, a feeder would move its stores far from their plans to squeeze a few more watts through
+        a full limit, and the parent would take that point at a usual price. So a milder price comes first.
         """
+        outermost = max(self._expected.values(), key=lambda price: side * price, default=None)
+        if outermost is not None and self._is_near_limits(outermost):
+            price = outermost + side * max(abs(outermost) // 2, _USUAL_MICRO_PER_MWH // 2)
+            point = self._with_costly_losses(self._problem.rules.capped(price))
+            if _is_limited(point) and not self._could_go_further(point, side, extreme):
+                return point
+        if side > 0:
+            return self._solve_at(extreme)
+        prices = self._problem.steps.price_micro_per_mwh
+        least = int(prices[self._problem.rules.are_offers(prices)].min(initial=_USUAL_MICRO_PER_MWH))
+        point = self._with_costly_losses(max(round(least - _HOLDING_SHARE * max(abs(least), MICRO)), extreme))
+        return self._solve_at(extreme) if _is_limited(point) and self._could_go_further(point, side, extreme) else point
+
+    def _could_go_further(self, point: Point, side: int, price_micro_per_mwh: int) -> bool:
+        """Return whether other steps could use a full limit much better, as far as the point's own rows can tell."""
+        own = point.solution
+        problem = replace(self._trading(price_micro_per_mwh), losses=own.losses, given=own.others)
+        export_w = self._reach_w - solve_central(problem, outages=own.outages).accepted_w.item(-1)
+        return bool(side * (export_w - point.export_w) > _NOTABLE_EXPORT_SHARE * abs(point.export_w))
+
+    def _with_costly_losses(self, price_micro_per_mwh: int) -> Point:
+        """Return a point at a price, but with losses that cost money.
+
+        At a negative price, a search for the most losses takes many passes. So the head then gets a positive price,
+        and all offers are raised by as much.
+        """
+        raised = _LEAST_CONVEX_MICRO_PER_MWH - price_micro_per_mwh
+        if raised <= 0 or self._problem.network.resistance is None or price_micro_per_mwh in self._solved:
+            return self._solve_at(price_micro_per_mwh)
         rules = self._problem.rules
         prices = self._problem.steps.price_micro_per_mwh
-        is_offer = rules.are_offers(prices)
-        least = int(prices[is_offer].min(initial=_USUAL_MICRO_PER_MWH))
-        price = max(round(least - _HOLDING_SHARE * max(abs(least), MICRO)), floor)
-        raised = max(_LEAST_CONVEX_MICRO_PER_MWH - price, 0) * (self._problem.network.resistance is not None)
-        added = is_offer * np.minimum(raised, rules.price_cap_micro_per_mwh - prices)
-        point = self._solved.setdefault(price, self._point(price + raised, added))
-        own = point.solution
-        if _is_limited(point):
-            at_floor = solve_central(
-                replace(self._trading(floor), losses=own.losses, given=own.others), outages=own.outages
-            )
-            more_w = point.export_w - (self._reach_w - at_floor.accepted_w.item(-1))
-            if more_w > _NOTABLE_IMPORT_SHARE * abs(point.export_w):
-                return self._solve_at(floor)
-        return point
+        added = rules.are_offers(prices) * np.minimum(raised, rules.price_cap_micro_per_mwh - prices)
+        self._solved[price_micro_per_mwh] = self._point(_LEAST_CONVEX_MICRO_PER_MWH, added)
+        return self._solved[price_micro_per_mwh]
 
     def _chords(self, points: list[Point]) -> Iterator[Chord]:
         """Yield the chords of the points. Each lies between the prices that have led to its two exports."""
@@ -280,9 +298,9 @@ class PointsFeeder:
         """Return the price at the head that meets the middle anchor, among those that no limit parts from the head."""
         steps = self._problem.steps
         for price, at_head in self._expected.items():
-            point = self._solved.get(at_head) or self._point(at_head)
-            if self._is_guided and self._is_far_from_limits(point):
+            if self._is_guided and not self._is_near_limits(at_head):
                 return at_head
+            point = self._solved.get(at_head) or self._point(at_head)
             sites = steps.bus[(steps.width_w == 0) & (steps.price_micro_per_mwh == price)]
             below, above = (
                 price_at_sites(self._problem.network, self._priced(point, (at_head + change) << PRICE_BITS).price)[
@@ -297,12 +315,15 @@ class PointsFeeder:
                 return round(at_head * price / lmp) if self._problem.network.resistance is not None and lmp else at_head
         return None
 
-    def _is_far_from_limits(self, point: Point) -> bool:
-        network = self._problem.network
-        solution = self._with_nearby_rows(point)
-        room_w = np.minimum(network.flow_max_w - solution.flow_w, solution.flow_w - network.flow_min_w)
-        has_rows = any(map(len, (solution.outages, *solution.others))) or network.conversions.ids
-        return not has_rows and bool((room_w > self._problem.rules.tolerance_w).all())
+    def _is_near_limits(self, price_micro_per_mwh: int) -> bool:
+        """Return whether a limit or a converter may part a price in the feeder from this price of a solved point."""
+        if price_micro_per_mwh not in self._near_limits:
+            network = self._problem.network
+            solution = self._with_nearby_rows(self._solved[price_micro_per_mwh])
+            room_w = np.minimum(network.flow_max_w - solution.flow_w, solution.flow_w - network.flow_min_w)
+            has_rows = any(map(len, (solution.outages, *solution.others, network.conversions.ids)))
+            self._near_limits[price_micro_per_mwh] = has_rows or bool((room_w <= self._problem.rules.tolerance_w).any())
+        return self._near_limits[price_micro_per_mwh]
 
     def _with_nearby_rows(self, point: Point) -> CentralSolution:
         solution = point.solution

@@ -195,7 +195,7 @@ class Losses(Limits):
     def terms(self) -> Terms:
         return Terms(self.zone_of_end, self.ends.line, self.slope)
 
-    @property
+    @cached_property
     def withdrawal(self) -> Withdrawal:
         return Withdrawal(self.shares(), self.range_w)
 

@@ -142,7 +142,9 @@ class FeederDispatch:
         demand_w = loads.withdrawal_w.copy()
         np.subtract.at(demand_w, steps.bus, scaled(accepted_w, self._load_share))
         self.injection_w = injection_w
-        self._by_bus = injection_w, demand_w, self._next_load_share()
+        self._powers: dict[tuple[Feeder, bytes], BusPower] = {}
+        buses = len(injection_w)
+        self._by_bus = np.vstack([injection_w, demand_w[:buses], self._next_load_share()[:, :buses]])
 
     def _next_load_share(self) -> IntArray:
         """Return the share of loads in the steps that would move next at each site: down in row 0, and up in row 1."""
@@ -163,7 +165,15 @@ class FeederDispatch:
 
     def power(self, feeder: Feeder, buses: IntArray) -> BusPower:
         """Return the power in a feeder, with each range at its default."""
-        injection_w, demand_w, load_share = (np.insert(values[..., buses], 0, 0, axis=-1) for values in self._by_bus)
+        if (key := (feeder, buses.tobytes())) not in self._powers:
+            self._powers[key] = self._power(feeder, buses)
+        return self._powers[key]
+
+    def _power(self, feeder: Feeder, buses: IntArray) -> BusPower:
+        rows = np.zeros((len(self._by_bus), 1 + len(buses)), dtype=np.int64)
+        rows[:, 1:] = self._by_bus[:, buses]
+        injection_w, demand_w = rows[:2]
+        load_share = rows[2:]
         inverter_w = self._inverter_w(feeder, injection_w + demand_w) if feeder.inverters else ()
         pairs = zip(feeder.inverters, inverter_w, strict=True)
         default_var = tuple(inverter.range_var(power_w)[1] for inverter, power_w in pairs)
