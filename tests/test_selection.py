@@ -65,7 +65,7 @@ BEYOND_CI = {
         gridaccord/runs/runner/test_committees gridaccord/runs/runner/test_two_stages gridaccord/simulation/test_on_ray
         gridaccord/studies/adequacy/test_sampling gridaccord/studies/benefit/test_by_hand
         gridaccord/studies/parts/test_jobs gridaccord/studies/sweep/test_sweeping
-        gridaccord/studies/sizing/test_workers
+        gridaccord/studies/sizing/test_workers gridaccord/markets/feeders/test_many
     """,
 }
 """The files with tests of real processes that CI leaves out, by what these tests start."""

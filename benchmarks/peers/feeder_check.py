@@ -71,6 +71,9 @@ def optimal_flow(quarter: int) -> list[tuple[int, float, float, float]]:
 binding = np.flatnonzero(((curtailed_mw > 1e-4) | set_mvar.any(axis=1)) & (not has_controllers))
 binding = binding[np.argsort(-curtailed_mw[binding], kind="stable")]
 sample = {part[0] for part in np.array_split(binding, OPTIMAL_FLOWS if set_mvar.any() else 1) if part.size}
+if not np.isnan(bid_mw).all():
+    # Batteries can avoid all curtailment, but the time of an optimal power flow is still wanted.
+    sample |= {len(dispatch) // 2, len(dispatch) // 4}
 checks = []
 optima = []
 quarters = range(len(dispatch))

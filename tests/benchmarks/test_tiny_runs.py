@@ -84,6 +84,11 @@ FORKED_RUNS = (
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
     Run("bidding_feeders --feeders 3 --hours 1", "PASS  the cost equals that of one region", "CPU is within"),
+    Run(
+        "real_feeders many {feeders}/tiny/grid.json --feeders 5,5 --workers 1 --hours 1",
+        "PASS  workers change no result",
+        "grows by|times as fast",
+    ),
     Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
     Run("invoices --houses 20", "PASS  20 houses are right", "times as long"),
     Run("pypsa_benefit {pypsa_towns} --link coast town 10 --battery coast 5 --part-days 1", "undivided: 12,000 "),

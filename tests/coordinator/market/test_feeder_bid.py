@@ -198,3 +198,44 @@ def test_a_radial_feeder_gets_the_curve_shares_and_prices_of_the_solver(seed):
         assert allows(curve, export_w, price) or price == fixed(10_000)
         assert division.clearing.accepted_w == pytest.approx(solved.accepted_w, abs=4)
         assert division.clearing.price == pytest.approx(solved.price, abs=1 << PRICE_BITS)
+
+
+def lossy_cable():
+    """Return a feeder whose cable loses 1 % of 100 kW."""
+    buses = (Bus("head", area="town"), Bus("a", area="lane"))
+    return network_of(Grid("lane", 1.0, buses, (Branch("tie", "head", "a", 0.1, 0.1),), (), losses=True))
+
+
+@pytest.mark.parametrize("is_guided", [True, False])
+def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor(is_guided):
+    network = lossy_cable()
+    steps = steps_of(network, [unit("chp", "a", (200 * KW, 50))], {})
+    curve = FeederMarket(network, 0, steps, RULES, is_guided=is_guided).curve()
+    # A flow f takes f + r f**2 / 2 from the plant, and delivers f - r f**2 / 2. The plant's 200 kW make f 198.04 kW.
+    assert sum(step.width_w for step in curve.steps) == pytest.approx(196_078, abs=40)
+    begin_w = 0
+    for width_w, price in curve.steps:
+        lost = 1e-7 * (begin_w + width_w / 2)
+        assert price / MICRO == pytest.approx(50 * (1 + lost) / (1 - lost), abs=0.03)
+        begin_w += width_w
+    assert len(curve.steps) == (20 if is_guided else 1)
+
+
+def test_a_guided_curve_has_a_corner_at_the_plan_of_a_store_after_few_solves(monkeypatch):
+    network = lossy_cable()
+    battery = unit("battery", "a", (90 * KW, 30), (10 * KW, 97), (0, 98), (10 * KW, 99), (90 * KW, 160))
+    solved = []
+    optimum = PointsFeeder._optimum
+    monkeypatch.setattr(PointsFeeder, "_optimum", lambda *given: solved.append(given) or optimum(*given))
+    table = tabulate(build_book([battery], {}, {"head": 0, "a": 1}, RULES), RULES)
+    market = FeederMarket(network, 0, table.steps, RULES)
+    curve = market.curve()
+    assert len(solved) <= 5
+    # At the planned 100 kW, the flow is 99.505 kW. The head then gets 99.01 kW, at 98 * 1.00995 / 0.99005.
+    place = [width_w for width_w, _ in curve.steps].index(0)
+    assert curve.steps[place].price_micro_per_mwh / MICRO == pytest.approx(99.97, abs=0.005)
+    export_w = sum(width_w for width_w, _ in curve.steps[:place])
+    assert export_w == pytest.approx(99_010, abs=20)
+    division = market.divided(export_w, curve.steps[place].price_micro_per_mwh << PRICE_BITS)
+    assert division.clearing.accepted_w.sum() == 100 * KW
+    assert division.clearing.price[1] == pytest.approx(fixed(98), abs=fixed(0.005))
