@@ -21,6 +21,7 @@ BOXES_W = tuple(4.0 * 8**power for power in range(9))
 """The half-widths of the boxes to try, from the smallest. A larger box holds the optimum if the guide is poorer."""
 LEAST_SIZE_W = 1000
 _TOLERANCE = 1e-11
+_CAUTIOUS_STEP_SHARE = 0.9
 _LEAST_GAIN_PER_MWH = 2e-4
 _RELATIVE_ERROR = 2.0**-21
 
@@ -58,11 +59,16 @@ def quadratic_optimum(
     settings.direct_solve_method = "qdldl"
     settings.tol_gap_abs = settings.tol_gap_rel = settings.tol_feas = _TOLERANCE
     limits = np.concatenate([upper, upper, -lower])[is_kept]
-    solution = clarabel.DefaultSolver(hessian * size, arrays.cost, matrix, limits, cones, settings).solve()
-    optimum = np.array(solution.x) * size
-    # An almost solved program is within 1e-4 of its optimum, which is enough for a guide.
-    has_converged = solution.status in (clarabel.SolverStatus.Solved, clarabel.SolverStatus.AlmostSolved)
-    if not (has_converged and np.isfinite(optimum).all()):
+    # Its longest steps can make the solver circle near the bounds. Shorter ones then converge.
+    for step_share in (settings.max_step_fraction, _CAUTIOUS_STEP_SHARE):
+        settings.max_step_fraction = step_share
+        solution = clarabel.DefaultSolver(hessian * size, arrays.cost, matrix, limits, cones, settings).solve()
+        optimum = np.array(solution.x) * size
+        # An almost solved program is within 1e-4 of its optimum, which is enough for a guide.
+        has_converged = solution.status in (clarabel.SolverStatus.Solved, clarabel.SolverStatus.AlmostSolved)
+        if has_converged and np.isfinite(optimum).all():
+            break
+    else:
         problem = f"Clarabel has found no optimum with losses or quadratic costs (status {solution.status})"
         raise SolverError(f"{problem}; check the resistances of the lines and the costs of the units")
     duals = np.zeros(len(is_kept))

@@ -85,7 +85,7 @@ FORKED_RUNS = (
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
     Run("bidding_feeders --feeders 3 --hours 1", "PASS  the cost equals that of one region", "CPU is within"),
     Run(
-        "real_feeders many {feeders}/tiny/grid.json --feeders 5,5 --workers 1 --hours 1",
+        "real_feeders many examples/village/grid --feeders 5,5 --workers 1 --hours 1",
         "PASS  workers change no result",
         "grows by|times as fast",
     ),

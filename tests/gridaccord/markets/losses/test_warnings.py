@@ -151,3 +151,19 @@ def test_a_solver_that_has_not_converged_gives_no_result_and_names_its_status(mo
     monkeypatch.setattr(clarabel, "DefaultSettings", lambda: settings)
     with pytest.raises(SolverError, match=r"Clarabel has found no optimum .* \(status MaxIterations\)"):
         with_losses(52.5, 10).with_keys(**keys).study().simulate()
+
+
+def test_a_solver_that_fails_with_its_longest_steps_tries_shorter_ones(monkeypatch):
+    expected = with_losses(52.5, 10).study().simulate().prices
+    solver = clarabel.DefaultSolver
+    shares = []
+
+    def failing_at_first(*arguments):
+        settings = arguments[-1]
+        shares.append(settings.max_step_fraction)
+        settings.max_iter = 1 if settings.max_step_fraction > 0.9 else 200
+        return solver(*arguments)
+
+    monkeypatch.setattr(clarabel, "DefaultSolver", failing_at_first)
+    assert with_losses(52.5, 10).study().simulate().prices.to_numpy() == pytest.approx(expected.to_numpy(), abs=0.005)
+    assert shares[:2] == [0.99, 0.9]
