@@ -140,7 +140,7 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
     if source == "pickup":
         return "give fewer units a `pickup_share`"
     if source in ("feeders", "losses"):
-        return "leave out `bid_in_parent`"
+        return "give the `feeders` `bids: false`" if settings.get("feeders") else "leave out `bid_in_parent`"
     if source == "samples":
         return "give more weather years"
     if source == "rounding":
@@ -151,6 +151,8 @@ def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
         if settings.get("look_ahead_h") == WEEK_H:
             return f"leave out `commitment`{of_seams}"
         return f"raise `look_ahead_h` (up to {WEEK_H}), or leave out `commitment`{of_seams}"
+    if source == "stores" and settings.get("feeders"):
+        return "study fewer intervals, or give the `feeders` `bids: false`, so that one program plans all stores"
     if settings.get("part_days") and (source == "seams" or settings.get("commitment")):
         return "raise `part_days`, or leave it out"
     if settings.get("commitment"):
