@@ -31,7 +31,7 @@ import gridaccord as ga
 from benchmarks.bidding_feeders import CASE
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
 from gridaccord.simulation.result import StudyResult
-from topology.grid import UnitStore
+from topology.grid import StoreRow
 
 app = typer.Typer(help=__doc__)
 _CHECK = Path(__file__).parent / "peers" / "feeder_check.py"
@@ -81,7 +81,7 @@ def _one_bus(times: pd.DatetimeIndex) -> dict[str, pd.DataFrame]:
     }
 
 
-def _profit_and_regret(store: UnitStore, result: StudyResult, hours: float) -> tuple[float, float]:
+def _profit_and_regret(store: StoreRow, result: StudyResult, hours: float) -> tuple[float, float]:
     """Return what a battery has earned, and what it could have earned more with the same last energy."""
     name = _PREFIX + store.id
     prices = result.prices[_PREFIX + store.bus].to_numpy()
@@ -94,8 +94,9 @@ def _profit_and_regret(store: UnitStore, result: StudyResult, hours: float) -> t
     bounds = [(0, store.charge_mw)] * len(prices) + [(0, store.discharge_mw)] * len(prices)
     limits = np.append(store.max_mwh - left_mwh, left_mwh - least_mwh)
     best = linprog(hours * np.append(prices, -prices), np.vstack([level, -level]), limits, bounds=bounds)
+    assert best.fun is not None, best.message
     profit = hours * float(prices @ result.dispatch[name])
-    return profit, -float(best.fun) - profit
+    return profit, -best.fun - profit
 
 
 def _exactness(python: str, day: Path) -> Row:

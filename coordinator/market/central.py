@@ -269,7 +269,9 @@ def _angle_program(
     columns.add(sum((_cost_of_angles(network, kind) for kind in tolled), np.zeros(buses)), -angle_bound, angle_bound)
     laplacian = network.laplacian
     columns.enter(
-        laplacian.indices, np.repeat(np.arange(buses), np.diff(laplacian.indptr)), -laplacian.data / POWER_UNIT_W
+        laplacian.indices.astype(np.int64),
+        np.repeat(np.arange(buses), np.diff(laplacian.indptr)),
+        -laplacian.data / POWER_UNIT_W,
     )
     per_angle = weights.weight * (network.susceptance_w_per_rad / POWER_UNIT_W)[weights.line]
     columns.enter(buses + weights.row, network.from_bus[weights.line], per_angle)
@@ -294,7 +296,8 @@ def _angle_program(
     for shares, range_w in withdrawals:
         zones = np.arange(len(range_w))
         columns.add(np.zeros(len(zones)), -range_w / POWER_UNIT_W, range_w / POWER_UNIT_W)
-        columns.enter(*shares.nonzero(), -shares[shares.nonzero()])
+        bus, zone = shares.nonzero()
+        columns.enter(bus, zone, -shares[bus, zone])
         columns.enter(first + zones, zones, -1.0)
         add_violations(first + zones, -1.0, 1.0)
         first += len(zones)

@@ -17,7 +17,8 @@ from typing import Protocol
 
 from coordinator.market.certificate import Certificate, verify
 from coordinator.market.clearing import Clearing, Problem
-from coordinator.market.feeder_points import PointsFeeder, exporting
+from coordinator.market.feeder_points import PointsFeeder
+from coordinator.market.feeder_program import exporting
 from coordinator.market.feeder_radial import RadialFeeder, uplinks
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, StepTable

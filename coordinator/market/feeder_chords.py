@@ -7,6 +7,8 @@ A step at a bus with the loss factor f delivers f times its power at the head, a
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -57,6 +59,19 @@ def loss_factors(network: DcNetwork, head: int, solution: CentralSolution) -> Fl
 
 def chord_price(low: Point, high: Point) -> float:
     return (high.cost - low.cost) / (high.export_w - low.export_w)
+
+
+def convex_hull(points: list[Point], prices: tuple[int, int]) -> list[Point]:
+    """Return the lower convex hull between two prices. Each point has other rows, so it can lie above that hull."""
+    hull: list[Point] = []
+    for point in sorted(points, key=lambda point: (round(point.export_w), point.cost)):
+        if hull and round(point.export_w) == round(hull[-1].export_w):
+            continue
+        while len(hull) > 1 and chord_price(hull[-2], hull[-1]) > chord_price(hull[-1], point):
+            hull.pop()
+        hull.append(point)
+    chords = [round(chord_price(*pair)) for pair in pairwise(hull)]
+    return hull[bisect_left(chords, prices[0]) : bisect_right(chords, prices[1]) + 1]
 
 
 class Chord:

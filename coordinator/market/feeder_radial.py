@@ -16,7 +16,8 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.market.clearing import Clearing
-from coordinator.market.feeder_points import PointsFeeder, Supply, anchor_prices
+from coordinator.market.feeder_guide import anchor_prices
+from coordinator.market.feeder_points import PointsFeeder, Supply
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, divide_half_even
 from coordinator.market.last_mw import NARROW_SHARE, PLAN_ROUNDING_W, grain_w
 from coordinator.market.offers import MICRO, MarketRules, Step, StepTable

@@ -12,6 +12,7 @@ from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.market.errors import CertificateError
 from coordinator.market.feeder_bid import FeederMarket, allows, verify_division
 from coordinator.market.feeder_points import PointsFeeder
+from coordinator.market.feeder_program import FeederProgram
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
 from tests.support.feeders import case33bw, sunny_lane
@@ -225,8 +226,8 @@ def test_a_guided_curve_has_a_corner_at_the_plan_of_a_store_after_few_solves(mon
     network = lossy_cable()
     battery = unit("battery", "a", (90 * KW, 30), (10 * KW, 97), (0, 98), (10 * KW, 99), (90 * KW, 160))
     solved = []
-    optimum = PointsFeeder._optimum
-    monkeypatch.setattr(PointsFeeder, "_optimum", lambda *given: solved.append(given) or optimum(*given))
+    optimum = FeederProgram._optimum
+    monkeypatch.setattr(FeederProgram, "_optimum", lambda *given: solved.append(given) or optimum(*given))
     table = tabulate(build_book([battery], {}, {"head": 0, "a": 1}, RULES), RULES)
     market = FeederMarket(network, 0, table.steps, RULES)
     curve = market.curve()
