@@ -4,7 +4,7 @@
     python -m benchmarks.real_feeders many FILE [--feeders 20,200] [--workers 2] [--hours 24]
 
 `exact` hangs each day in FOLDER on one bus with a daily shape of prices, with `voltage` and `losses`. The feeder bids,
-and is then part of one market. pandapower checks the schedule of the bids in each quarter-hour, and solves the optimal
+and is then part of one region. pandapower checks the schedule of the bids in each quarter-hour, and solves the optimal
 power flow of a few of these. A linear program finds the most that each battery could have earned at its LMPs. PYTHON
 needs pandapower. FOLDER is the folder `stores` of `peers/simbench_days.py`.
 
@@ -100,11 +100,12 @@ def _profit_and_regret(store: StoreRow, result: StudyResult, hours: float) -> tu
 
 
 def _exactness(python: str, day: Path) -> Row:
+    entry = {"case": day, "name": "lane", "buses": ["grid"]}
     with warnings.catch_warnings(action="ignore", category=ga.DiagnosticWarning):
         own = ga.Study(day).case
-    times = pd.DatetimeIndex([*own.table.times])
-    entry = {"case": day, "name": "lane", "buses": ["grid"]}
-    whole, whole_s = _simulated(_one_bus(times), feeders=[entry | {"bids": False}], voltage=True, losses=True)
+        times = pd.DatetimeIndex([*own.table.times])
+        joined = ga.Study(_one_bus(times), feeders=[entry]).case
+    whole, whole_s = _simulated(joined, regions="1", voltage=True, losses=True)
     result, bidding_s = _simulated(_one_bus(times), feeders=[entry], voltage=True, losses=True)
     schedule = result.dispatch.join(result.voltages.add_prefix("pu ")).assign(reported=False)
     schedule.rename(columns=lambda name: name.replace(_PREFIX, "")).to_csv(dispatch := day.with_suffix(".dispatch"))
