@@ -522,6 +522,12 @@ class Voltages(Limits):
             raise CertificateError("voltage", place, problem)
         return self.gap_of_rows(flow_w, self.bounds_w(), self._label, rules)
 
+    def overloaded_buses(self, flow_w: IntArray) -> list[int]:
+        """Return the buses of the feeders in which a row with a price is exceeded by more than its violation."""
+        slack_w = self.bounds_w()[1] - self.values(flow_w) + self.violation_w
+        rows = np.flatnonzero((slack_w < -2 * ROUNDING_W) & (self.shadow_price != 0)).tolist()
+        return [bus for row in rows for bus in self.rows[row][0].bus.tolist()]
+
     def faults(self, flow_w: IntArray) -> Iterator[Fault]:
         """Yield what is wrong with the stated voltages and rows, at these flows."""
         is_complete = len(self.rows) == len(self.shadow_price) == len(self.violation_w)

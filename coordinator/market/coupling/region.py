@@ -76,6 +76,7 @@ from coordinator.market.flowgate_program import ROOM_W
 from coordinator.market.limits import Operation
 from coordinator.market.offers import MarketRules, Objective, StepKind, StepTable
 from coordinator.market.sites import component_at_sites, converted_steps, injection_at_buses, values_at_sites
+from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray, sums_by
 from topology.kron import KronReduction
@@ -641,6 +642,10 @@ class RegionAgent(OfferingRegion):
             self._widen(state, price, misplaced)
         if result.balanced:
             self._add_constraints(vote, angles, boundary, price)
+        if vote.accept and result.balanced and (relieving := self._relieving_steps(state, angles, boundary)).any():
+            state.include(relieving)
+            vote.accept = False
+            vote.misplaced_steps = int(relieving.sum())
         if vote.accept and result.balanced:
             self.clearing = self._clearing(result, angles, price, boundary)
             self.certificate = self._certify(state.steps, result, boundary)
@@ -680,6 +685,18 @@ class RegionAgent(OfferingRegion):
         excess_w = np.maximum(flow_w - max_w, min_w - flow_w)
         is_overloaded = ((excess_w > self._rules.overload_w(2)) & (excess_w <= grain_w)).any()
         return np.asarray(is_sliver & is_overloaded)
+
+    def _relieving_steps(self, state: IntervalState, angles: FloatArray, boundary: BoundaryValues) -> BoolArray:
+        """Return the unpublished steps in each feeder that exceeds a row by more than its proof allows.
+
+        An overload within the grain has no penalty, so no price calls for the offers that would relieve it.
+        """
+        feeders = [kind.limits for kind in self._stated.kinds if isinstance(kind.limits, Voltages)]
+        if not feeders:
+            return np.zeros(state.steps.count, dtype=np.bool_)
+        own_w = np.rint(self._region.network.flow_w(angles)).astype(np.int64)
+        buses = feeders[0].overloaded_buses(np.append(own_w, self._public.tie_flow_w(boundary.angle)))
+        return np.asarray(np.isin(state.steps.bus, buses) & (state.steps.width_w > 0) & ~state.published)
 
     def _add_constraints(
         self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues, price: FloatArray
