@@ -31,6 +31,7 @@ EXCEPTIONS = (
     ("README", "form", "installs the project and starts these tests"),
     ("tutorial", "form", "installs the project"),
     ("guides/compare-variants", "form", "downloads a year, and runs it on several machines"),
+    *[("guides/many-feeders", "form", "needs SimBench and minutes; test_many_feeders.py runs a small version")] * 6,
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),
     ("guides/keys", "form", "asks for PINs; tests/gridaccord/backup/test_safe_keys.py makes such tokens"),
