@@ -25,7 +25,7 @@ GRIDS = (
     "MVLV-semiurb-3.202",
 )
 WITH_CONTROLS = ("LV-rural1-", "LV-rural2-", "MV-rural-", "MV-semiurb-")
-WITH_STORES = ("LV-rural1-", "LV-rural2-", "LV-semiurb4-")
+WITH_STORES = ("LV-rural1-", "LV-semiurb4-", "LV-semiurb5-")
 QUARTERS = 96
 MVAR_PER_MW = 0.33
 """That is a power factor of 0.95."""

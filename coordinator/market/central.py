@@ -438,6 +438,8 @@ class _AngleProgram:
         buses, links, limited = network.bus_count, len(network.link_ids), self._limited
         ceiling, power_w = self._problem.rules.line_violation_micro_per_mwh, solution.columns * POWER_UNIT_W
         mu, rows = np.clip(solution.duals[buses:] * MICRO, -ceiling, ceiling), self._limit_rows.stop - buses
+        # The solver's noise can point to a side without a limit, where a certificate allows no shadow price.
+        mu[np.isinf(np.where(mu > 0, self._arrays.row_lower[buses:], self._arrays.row_upper[buses:]))] = 0
         stretch_w, rest_w = np.split(power_w[buses + steps.count + links :], [2 * rows * self._elastic])
         excess_w = stretch_w.reshape(2, -1).sum(axis=0) if self._elastic else np.zeros(rows)
         excess_w *= is_penalty(mu[:rows], ceiling)

@@ -184,7 +184,10 @@ class _Template:
             if is_of_time or (quantity, name) not in self._feeder.table.columns:
                 unused.append(f"series {quantity} of {name}")
         if unused:
-            yield codes.FEEDER_DATA_REPLACED(f"the case takes the place of its {some_of(unused)}", unused)
+            yield codes.FEEDER_DATA_REPLACED(
+                f"its {some_of(unused)} {'is' if len(unused) == 1 else 'are'} not used, because the case decides that",
+                unused,
+            )
         if lost := left_out_of_copies(file):
             yield codes.FEEDER_DATA_LEFT_OUT(f"the copies lack its {', '.join(lost)}", lost)
 

@@ -14,6 +14,7 @@ from coordinator.market.feeder_bid import FeederMarket, allows, verify_division
 from coordinator.market.feeder_points import PointsFeeder
 from coordinator.market.feeder_program import FeederProgram
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.linear_program import LinearProgram
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, build_book, tabulate
 from tests.support.feeders import case33bw, sunny_lane
 from topology.ac.feeders import market_network
@@ -240,3 +241,17 @@ def test_a_guided_curve_has_a_corner_at_the_plan_of_a_store_after_few_solves(mon
     division = market.divided(export_w, curve.steps[place].price_micro_per_mwh << PRICE_BITS)
     assert division.clearing.accepted_w.sum() == 100 * KW
     assert division.clearing.price[1] == pytest.approx(fixed(98), abs=fixed(0.005))
+
+
+def test_the_noise_of_a_solver_gives_no_price_to_the_open_side_of_a_row(monkeypatch):
+    grid = sunny_lane()
+    network = network_of(grid)
+    offers = [unit(roof.id, roof.bus, (watts(roof.max_mw), 10)) for roof in grid.resources[1:]]
+    market = FeederMarket(network, 0, steps_of(network, offers, {}), RULES)
+    curve = market.curve()
+    chosen = LinearProgram.chosen_duals
+    monkeypatch.setattr(LinearProgram, "chosen_duals", lambda *given, **named: chosen(*given, **named) + 1e-11)
+    # At the roofs' own price, the full voltage limit has no shadow price.
+    division = market.divided(Curve.of(curve).highest_w, fixed(10))
+    assert not division.clearing.voltages.shadow_price.any()
+    assert division.clearing.price == pytest.approx(fixed(10), abs=1 << PRICE_BITS)

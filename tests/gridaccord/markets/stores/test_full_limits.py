@@ -79,3 +79,25 @@ def test_both_hours_have_the_price_of_the_hour_without_a_limit(grid_prices, init
 def test_a_target_without_a_tolerance_has_the_text_from_which_earlier_runs_took_their_digest():
     assert repr(Target(1, 2, 3, 4, 5, 6, 7, 8)).endswith("highest_micro_per_mwh=7, lowest_micro_per_mwh=8)")
     assert "tolerance_w=9, until_bound=-1" in repr(Target(1, 2, 3, 4, 5, 6, 7, 8, 9, -1))
+
+
+@pytest.mark.parametrize("excess_w", [25, 40])
+def test_an_unpublished_offer_relieves_a_current_that_is_exceeded_within_the_grain(excess_w):
+    """The wind's price lies far below the window of published offers. Only the engine at 99 is near the grid's 100."""
+    units = {
+        "plant": ("grid", "gas", 0, 2000, 0, 100),
+        "wind": ("lane", "wind", 0, 0.2, 0, -500),
+        "engine": ("lane", "oil", 0, 0.2, 0, 99),
+    }
+    given = lane([100, 100], 0)
+
+    def exported_mw(wind_mw):
+        series = {"demand:grid": 1000, "available:wind": [0.05, 0.05, wind_mw]}
+        market = market_of({"grid": "north", "lane": "village"}, units, series, {"cable": ("grid", "lane", 0.001, 0.1)})
+        tables = {name: given.tables[name] for name in ("system", "branches", "ac/buses", "ac/units")}
+        result = market.with_tables(**tables).with_keys(voltage=True).study().simulate(coupled=True)
+        return result.dispatch[["wind", "engine"]].iloc[-1].sum()
+
+    most_mw = exported_mw(0.05)
+    assert most_mw == pytest.approx(0.1, abs=2e-5)
+    assert exported_mw(most_mw + excess_w / 1e6) == pytest.approx(most_mw, abs=8e-6)
