@@ -21,7 +21,7 @@ from topology.arrays import IntArray, to_whole
 _MOST_FURTHER_POINTS = 16
 _MOST_ANCHORS = 3
 _USUAL_MICRO_PER_MWH = 100 * MICRO
-"""A guided curve is most exact within this distance of an expected price, or else of this price."""
+"""A feeder without stores expects this price."""
 _LEAST_GAIN_SHARE = 3e-4
 """A further point must gain this share of the worth of the curve's power at the usual price."""
 _LEAST_CONVEX_MICRO_PER_MWH = MICRO // 2
@@ -108,7 +108,7 @@ class GuidedCurve:
         """
         outermost = max(self.expected.values(), key=lambda price: side * price, default=None)
         if outermost is not None and self.is_near_limits(outermost):
-            price = outermost + side * max(abs(outermost) // 2, _USUAL_MICRO_PER_MWH // 2)
+            price = outermost + side * _likely_error(outermost)
             point = self._with_costly_losses(self._problem.rules.capped(price))
             if _is_limited(point) and not self._could_go_further(point, side, extreme):
                 return point
@@ -158,6 +158,11 @@ class GuidedCurve:
         return self._near_limits[price_micro_per_mwh]
 
 
+def _likely_error(expected_micro_per_mwh: int) -> int:
+    """Return how far the parent's price may well lie from an expected one. The curve is most exact in this range."""
+    return max(abs(expected_micro_per_mwh), _USUAL_MICRO_PER_MWH) // 2
+
+
 def _is_limited(point: Point) -> bool:
     solution = point.solution
     return bool(solution.shadow_price.any()) or any(
@@ -169,7 +174,7 @@ def _probe(chord: Chord, expected: Sequence[int]) -> tuple[float, int]:
     """Return the price at which a further point of a chord matters most, after what it could gain there."""
     price = min(max(chord_price(chord.low, chord.high), chord.least), chord.most)
     nearest = min(expected, key=lambda known: abs(known - price))
-    scale = max(abs(nearest), _USUAL_MICRO_PER_MWH)
+    scale = _likely_error(nearest)
     if chord.least < (likely := min(max(price, nearest - scale), nearest + scale)) < chord.most:
         price = likely
     # The parent's price is the less likely, the farther it lies from the expected one.
