@@ -41,6 +41,14 @@ class Point(NamedTuple):
     loss_factor: FloatArray
 
 
+class Corner(NamedTuple):
+    """The prices on the two sides of a corner of a chord, and roughly the error of its export."""
+
+    below_micro_per_mwh: float
+    above_micro_per_mwh: float
+    error_w: float
+
+
 def loss_factors(network: DcNetwork, head: int, solution: CentralSolution) -> FloatArray:
     """Return the ratio of each bus's LMP to the head's, if no limit binds."""
     factor = np.ones(network.bus_count)
@@ -108,6 +116,24 @@ class Chord:
         """Return the most that a point at this price could gain."""
         margin = min(price_micro_per_mwh - self.least, self.most - price_micro_per_mwh)
         return min(self.doubt, margin * (self.high.export_w - self.low.export_w))
+
+    def corner(self) -> Corner | None:
+        """Return the corner of the merit order with the largest rise of the price, at which a parent often clears.
+
+        The chord spreads each change of a loss factor evenly. That is true only for the part that all buses share,
+        so the rest shifts a corner, by up to an eighth of that change times the power.
+        """
+        if not self._has_merit_order or len(self._rising) < 2:
+            return None
+        bus = self._offers.bus[self._rising]
+        change = np.abs(self.high.loss_factor - self.low.loss_factor)
+        # The factor of the head never changes, so the second smallest change is the shared one.
+        shared = np.partition(change, 1)[1]
+        error_w = float(self._moved_w[self._rising] @ np.maximum(change[bus] - shared, 0)) / 8
+        factor = (self.low.loss_factor[bus] + self.high.loss_factor[bus]) / 2
+        prices = np.sort(np.clip(self._offers.price_micro_per_mwh[self._rising] / factor, self.least, self.most))
+        place = int(np.diff(prices).argmax())
+        return Corner(prices.item(place), prices.item(place + 1), error_w)
 
     def steps(self) -> list[Step]:
         """Return the steps at the head, by rising price."""

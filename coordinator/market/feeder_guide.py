@@ -93,7 +93,8 @@ class GuidedCurve:
         width_w = max(highest.export_w - lowest.export_w, self._problem.rules.tolerance_w)
         least_gain = _LEAST_GAIN_SHARE * width_w * _USUAL_MICRO_PER_MWH
         for _ in range(_MOST_FURTHER_POINTS):
-            probes = (_probe(chord, expected) for chord in self.chords(convex_hull([*self._solved.values()], ends)))
+            chords = self.chords(convex_hull([*self._solved.values()], ends))
+            probes = (probe for chord in chords for probe in _probes(chord, expected))
             gain, price = max((probe for probe in probes if probe[1] not in self._solved), default=(0, 0))
             if gain <= least_gain:
                 break
@@ -170,12 +171,26 @@ def _is_limited(point: Point) -> bool:
     )
 
 
-def _probe(chord: Chord, expected: Sequence[int]) -> tuple[float, int]:
-    """Return the price at which a further point of a chord matters most, after what it could gain there."""
+def _probes(chord: Chord, expected: Sequence[int]) -> Iterator[tuple[float, int]]:
+    """Yield the prices at which a further point of a chord matters most, each after what it could gain there."""
     price = min(max(chord_price(chord.low, chord.high), chord.least), chord.most)
-    nearest = min(expected, key=lambda known: abs(known - price))
+    nearest = _nearest(expected, price)
     scale = _likely_error(nearest)
     if chord.least < (likely := min(max(price, nearest - scale), nearest + scale)) < chord.most:
         price = likely
-    # The parent's price is the less likely, the farther it lies from the expected one.
-    return chord.most_gain_at(price) / max(abs(price - nearest) / scale, 1) ** 2, round(price)
+    yield chord.most_gain_at(price) * _likelihood(price, nearest), round(price)
+    if corner := chord.corner():
+        # If the parent clears at a shifted corner, a step of the wrong side must give the difference.
+        below, above, error_w = corner
+        middle = (below + above) / 2
+        nearest = _nearest(expected, middle)
+        yield error_w * (above - below) * _likelihood(min(max(nearest, below), above), nearest), round(middle)
+
+
+def _nearest(expected: Sequence[int], price_micro_per_mwh: float) -> int:
+    return min(expected, key=lambda known: abs(known - price_micro_per_mwh))
+
+
+def _likelihood(price_micro_per_mwh: float, expected_micro_per_mwh: int) -> float:
+    """Return a weight of at most 1, which falls with the distance of a price from the expected price."""
+    return 1 / max(abs(price_micro_per_mwh - expected_micro_per_mwh) / _likely_error(expected_micro_per_mwh), 1) ** 2
