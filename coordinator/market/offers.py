@@ -65,6 +65,7 @@ class MarketRules:
     `has_anchors` is False without `Rule.ANCHORS`. Stores then set their prices with steps of a few watts.
     `has_curved_losses` is False without `Rule.CURVED_LOSSES`. Passes then average their slopes, and miss the optimum.
     `allows_leftovers` is False without `Rule.LEFTOVERS`. A link's minimum flow may then be refused for a few watts.
+    `renews_factors` is False without `Rule.RENEWED_FACTORS`. Two rows for losses that look alike then share factors.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -83,6 +84,7 @@ class MarketRules:
     has_anchors: bool = True
     has_curved_losses: bool = True
     allows_leftovers: bool = True
+    renews_factors: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh

@@ -65,6 +65,7 @@ _MARKET_RULES = {
     Rule.ANCHORS: b"anchors",
     Rule.CURVED_LOSSES: b"curved_losses",
     Rule.LEFTOVERS: b"leftovers",
+    Rule.RENEWED_FACTORS: b"renewed_factors",
 }
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -236,6 +237,7 @@ class HubIntervals:
             has_anchors=applies[Rule.ANCHORS],
             has_curved_losses=applies[Rule.CURVED_LOSSES],
             allows_leftovers=applies[Rule.LEFTOVERS],
+            renews_factors=applies[Rule.RENEWED_FACTORS],
         )
 
     @property

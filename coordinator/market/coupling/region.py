@@ -474,7 +474,9 @@ class RegionAgent(OfferingRegion):
             self._stated.adopt(opening.stated_rows, rows)
             if self._losses is not None:
                 self._losses.place(rows)
-        self._factors.use(rows)
+        is_renewed = with_losses and self._rules.renews_factors
+        own_zones = self._losses.gates.tolist() if self._losses is not None and is_renewed else []
+        self._factors.use(rows, {row.zone for row in opening.loss_rows}.intersection(own_zones))
         self._openings = (*self._openings, lasting_opening(message) if self._rules.curves_losses else message)
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:

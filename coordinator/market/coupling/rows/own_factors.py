@@ -6,7 +6,7 @@ weighted sums of them directly. `KronReduction.private_rows` gives this direct p
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -55,8 +55,11 @@ class OwnFactors:
         if sums is not None:
             self.values[sums.gates] += values_at_sites(network, sums.private_rows())
 
-    def use(self, rows: ActiveRows) -> None:
-        """Switch to a table with more flowgates, or with other rows for losses or stated rows."""
+    def use(self, rows: ActiveRows, renewed: Container[int] = ()) -> None:
+        """Switch to a table with more flowgates, or with other rows for losses or stated rows.
+
+        The `renewed` flowgates have new slopes on the region's own lines, even if their public part is the same.
+        """
         if rows is self.rows:
             return
         network, before = self._region.network, self.rows.gates[: self.rows.lasting]
@@ -74,7 +77,9 @@ class OwnFactors:
             self.values, self._line = np.vstack([self.values, factors]), np.append(self._line, lines)
             self._sent = np.vstack([self._sent, np.zeros(factors.shape, dtype=np.bool_)])
         self.rows, sums = rows, np.flatnonzero([gate.is_own_sum for gate in rows.gates[: rows.lasting]])
-        is_changed = np.array([place >= len(before) or rows.gates[place] is not before[place] for place in sums])
+        is_changed = np.array(
+            [place >= len(before) or place in renewed or rows.gates[place] is not before[place] for place in sums]
+        )
         if is_changed.any():
             factors, changed = self._through_boundary([rows.gates[place] for place in sums]), sums[is_changed]
             for one in (one for one in self._replaced if len(one.gates)):
