@@ -297,7 +297,9 @@ def _reactive(
     data = with_netted_loads(buses, data)
     idle_mvar, busy_mvar = (np.array([demand_mvar(bus, data, mw) for bus in buses]) for mw in (0.0, 1.0))
     varying = {inverter.id: UnitData.fixed(0.0) for inverter in inverters}
-    joined = controls(grid, replace(data, units=data.units | varying))
+    own = {bus.id for bus in buses}
+    stores = {name: store for name, store in data.stores.items() if store.bus in own}
+    joined = controls(grid, replace(data, units=data.units | varying, stores=stores))
     units_mvar = np.array([0.0, *(joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses[1:])])
     # The schedule of a load includes the conductance of its bus, which takes no reactive power.
     per_mw, shunt_mw = busy_mvar - idle_mvar, np.array([bus.shunt_mw for bus in buses])
