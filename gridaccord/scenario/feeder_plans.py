@@ -69,6 +69,7 @@ def _planned_alone(
             sites_in[feeder.name],
             market.parameters.rules,
             ends,
+            market.planning.is_committed,
         )
         for place, feeder in enumerate(market.bidding_feeders)
         if feeder.name in sites_in

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from actors.fleet.plan import Target
+from actors.fleet.plan import MILLION, PlannedStore, Target
+from actors.fleet.storage import UNITS_PER_WH
 from coordinator.commitment.programs.periods import Period
 from coordinator.market.feeder_bid import without_idle_outages
 from coordinator.market.offers import MarketRules, Offer, Step, build_book, tabulate
@@ -33,14 +34,37 @@ class FeederHorizon(NamedTuple):
     sites: Sequence[StoreSite]
     rules: MarketRules
     ends: Mapping[str, Any]
+    is_relied_on: bool
+    """True if a commitment takes the planned powers as given."""
 
     def targets(self) -> dict[str, list[Target]]:
         """Return the targets of each store. Raises SolverError."""
         outlook = Outlook(self.numbers, self.times[0][0], self._period, self.sites, self.rules, **self.ends)
-        return {
-            site.store.name: [outlook.target(column, number) for number in self.numbers]
-            for column, site in enumerate(self.sites)
-        }
+        plans = {}
+        for column, site in enumerate(self.sites):
+            targets = [outlook.target(column, number) for number in self.numbers]
+            is_held = self.is_relied_on and site.store.fuel_micro_per_mwh is None
+            plans[site.store.name] = self._held(site.store, targets) if is_held else targets
+        return plans
+
+    def _held(self, store: PlannedStore, targets: Sequence[Target]) -> list[Target]:
+        """Return targets at which a store gives up planned energy only for more than it will fetch at the head.
+
+        Behind a full limit, the water value is low. But a store that lacks energy no longer fills that limit, and the
+        committed units lack its power. So that energy is worth the price at the head times the efficiency.
+        """
+        held = []
+        later_micro_per_mwh = None
+        for number, target, head in reversed([*zip(self.numbers, targets, self.head_micro_per_mwh, strict=True)]):
+            if target.level <= target.lowest_level + UNITS_PER_WH:
+                later_micro_per_mwh = None
+            highest = target.highest_micro_per_mwh
+            highest = highest if later_micro_per_mwh is None else max(highest, later_micro_per_mwh)
+            held.append(target._replace(highest_micro_per_mwh=highest))
+            if target.power_w > 0:
+                sold_micro_per_mwh = head * store.physics_in(number).discharge_ppm // MILLION
+                later_micro_per_mwh = max(sold_micro_per_mwh, later_micro_per_mwh or sold_micro_per_mwh)
+        return held[::-1]
 
     def _period(self, number: int) -> Period:
         place = number - self.numbers.start

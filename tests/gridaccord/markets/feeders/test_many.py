@@ -76,6 +76,20 @@ def test_ten_feeders_plan_alone_and_store_their_curtailed_power_for_the_evening(
     assert result.cost_errors["stores"] < 0.01
 
 
+@pytest.mark.parametrize(("commitment", "kept_for"), [(True, 120 * 0.9), (False, 40 / 0.9)])
+def test_a_commitment_can_rely_on_a_store_behind_a_full_limit(lane, commitment, kept_for, monkeypatch):
+    """The voltage limits the sale at 120, so further energy is worth only its cost. Missing energy loses that sale."""
+    plans = []
+    targets = feeder_plans.FeederHorizon.targets
+    monkeypatch.setattr(feeder_plans.FeederHorizon, "targets", lambda own: plans.append(targets(own)) or plans[-1])
+    battery = BATTERY | {"power_mw": 0.08, "energy_mwh": 0.2, "efficiency": 0.81}
+    feeders = [{"case": lane, "buses": ["town"], "copies": 10}]
+    ga.Study(town(), feeders=feeders, batteries=[battery], voltage=True, commitment=commitment).simulate()
+    charging, _, selling = next(iter(plans[0].values()))
+    assert charging.power_w < 0 < selling.power_w < 60_000
+    assert charging.highest_micro_per_mwh / 1e6 == pytest.approx(kept_for, abs=0.5)
+
+
 def test_the_stated_error_covers_a_forecast_that_the_stores_themselves_make_wrong(lane, monkeypatch):
     # With idle stores, gas gives 0.16 MW in the last hour. Ten batteries with 0.3 MW more than replace it.
     case = town(demand_mw=(50, 50, 100.1))
