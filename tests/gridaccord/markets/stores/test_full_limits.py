@@ -81,13 +81,15 @@ def test_a_target_without_a_tolerance_has_the_text_from_which_earlier_runs_took_
     assert "tolerance_w=9, until_bound=-1" in repr(Target(1, 2, 3, 4, 5, 6, 7, 8, 9, -1))
 
 
-@pytest.mark.parametrize("excess_w", [25, 40])
+@pytest.mark.parametrize("excess_w", [15, 25, 40])
 def test_an_unpublished_offer_relieves_a_current_that_is_exceeded_within_the_grain(excess_w):
-    """The wind's price lies far below the window of published offers. Only the engine at 99 is near the grid's 100."""
+    """The wind's price lies far below the window of published offers. Many offers near 100 keep it narrow."""
     units = {
         "plant": ("grid", "gas", 0, 2000, 0, 100),
         "wind": ("lane", "wind", 0, 0.2, 0, -500),
         "engine": ("lane", "oil", 0, 0.2, 0, 99),
+        **{f"gas{number}": ("grid", "gas", 0, 1, 0, 95 + number / 4) for number in range(40)},
+        **{f"engine{number}": ("lane", "oil", 0, 0.01, 0, 98 + number / 40) for number in range(40)},
     }
     given = lane([100, 100], 0)
 
@@ -96,7 +98,7 @@ def test_an_unpublished_offer_relieves_a_current_that_is_exceeded_within_the_gra
         market = market_of({"grid": "north", "lane": "village"}, units, series, {"cable": ("grid", "lane", 0.001, 0.1)})
         tables = {name: given.tables[name] for name in ("system", "branches", "ac/buses", "ac/units")}
         result = market.with_tables(**tables).with_keys(voltage=True).study().simulate(coupled=True)
-        return result.dispatch[["wind", "engine"]].iloc[-1].sum()
+        return result.dispatch.filter(regex="wind|engine").iloc[-1].sum()
 
     most_mw = exported_mw(0.05)
     assert most_mw == pytest.approx(0.1, abs=2e-5)
