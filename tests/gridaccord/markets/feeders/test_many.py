@@ -6,6 +6,7 @@ import ray
 
 import gridaccord as ga
 from gridaccord.scenario import feeder_plans
+from gridaccord.simulation.setting import Setting
 from gridaccord.studies.tasks.holders import Holders
 from tests.support.diagnostics import codes_of
 
@@ -88,6 +89,13 @@ def test_a_commitment_can_rely_on_a_store_behind_a_full_limit(lane, commitment, 
     charging, _, selling = next(iter(plans[0].values()))
     assert charging.power_w < 0 < selling.power_w < 60_000
     assert charging.highest_micro_per_mwh / 1e6 == pytest.approx(kept_for, abs=0.5)
+
+
+def test_a_commitment_counts_on_all_purchases_of_a_lone_store_but_not_on_all_its_sales(lane):
+    given = study(lane, 10, commitment=True)
+    outlook = Setting(given.scenario, given.case).market.outlook()
+    name = outlook.sites[0].store.name
+    assert [outlook.expected_power_w(name, hour) for hour in (0, 2)] == pytest.approx([-30_000, 29_850], abs=2)
 
 
 def test_the_stated_error_covers_a_forecast_that_the_stores_themselves_make_wrong(lane, monkeypatch):
