@@ -101,7 +101,7 @@ def test_the_voltage_curtails_the_last_roof_and_the_battery_sells_its_sun_at_the
     sunny = result.dispatch.iloc[0]
     assert sunny["load-ash-004"] < 0.005 < 0.012 < sunny["load-ash-001"]
     assert result.prices["ash-4"].iloc[0] == pytest.approx(0, abs=0.01)
-    assert result.dispatch["battery-ash"].tolist() == pytest.approx([-0.01, 0, 0.88 * 0.01], abs=1e-4)
+    assert result.dispatch["battery-ash"].tolist() == pytest.approx([-0.01, 0, 0.9 * 0.01], abs=1e-5)
 
 
 @proves("rts_gmlc/feeders.yaml")
