@@ -49,7 +49,7 @@ class Solution:
     held_mvar: FloatArray
     is_held: BoolArray
     _factors: spl.SuperLU[np.float64]
-    _pattern: _Pattern | None = None
+    pattern: _Pattern | None = None
 
     @cached_property
     def current_mva(self) -> ComplexArray:
@@ -102,7 +102,7 @@ def solve(
     voltage_pu = start.voltage_pu if start else _first_guess(circuit, power_mva.real, shares, first)
     tolerance_mvar = _TOLERANCE * max(np.abs(power_mva).sum(), _TOLERANCE)
     is_held, fixed_mvar, returns = set_pu > 0, np.zeros(size), Counter[int]()
-    pattern = start._pattern if start else None
+    pattern = start.pattern if start else None
     while True:
         if pattern is None or not pattern.fits(circuit, is_held, shares):
             pattern = _Pattern(circuit, is_held, shares)
