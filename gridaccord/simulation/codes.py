@@ -193,7 +193,7 @@ PRICE_OF_UNPLANNED_CHARGING = Code(
 PRICE_SET_BY_ROUNDING = Code(
     "price-set-by-rounding",
     Kind.EVENT,
-    "an offer sets the price although it supplies only a few watts, which may come from rounding",
+    "an offer sets the price although it supplies only a few watts, which rounding or a store's drift can explain",
     "if the cheaper supply should just suffice, widen its limit by 1 kW",
     is_note=True,
 )

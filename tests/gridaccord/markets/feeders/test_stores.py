@@ -31,14 +31,27 @@ def test_a_price_that_stores_regret_is_marked_as_inexact():
     assert "store-price-in-feeder" not in codes_of(market.study().simulate().diagnostics)
 
 
+def with_losses(market):
+    at_full_load = 0.02 * 100 / market.tables["units"].max_mw["wind"]
+    branches = market.tables["branches"].assign(resistance_pu=at_full_load)
+    return market.with_tables(branches=branches).with_keys(losses=True)
+
+
+@pytest.mark.parametrize(("keys", "price"), [({"bid_in_parent": ["town"]}, 80), ({}, 50)])
+def test_a_price_that_jumps_because_a_store_is_empty_too_early_is_named(keys, price):
+    """The feeder's chord costs 40.13 instead of 40, so the store buys 1 kW less in three hours, at 80 % efficiency."""
+    result = with_losses(store_market(37)).with_keys(**keys).study().simulate()
+    assert result.prices["c"].iloc[-1] == pytest.approx(price, abs=0.01)
+    if keys:
+        assert raised("price-set-by-rounding", result.diagnostics).subjects == ("oil_c",)
+    else:
+        assert "price-set-by-rounding" not in codes_of(result.diagnostics)
+
+
 @pytest.mark.sample(1, keep=[37, FULL_LINE_AND_OPEN_PRICE])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_stores_save_what_they_save_in_one_program(seed):
-    market = store_market(seed)
-    if seed % 2:
-        branches = market.tables["branches"]
-        at_full_load = 0.02 * 100 / market.tables["units"].max_mw["wind"]
-        market = market.with_tables(branches=branches.assign(resistance_pu=at_full_load)).with_keys(losses=True)
+    market = with_losses(store_market(seed)) if seed % 2 else store_market(seed)
 
     def cost(**keys):
         return market.with_keys(**keys).study().simulate().totals["total_cost"]
