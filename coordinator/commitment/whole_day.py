@@ -101,7 +101,9 @@ def plan_day(
     requests = [
         rehearsal_at_prices(day, planned[day.region].plan, offered_w, prices, keeps_costs=keeps_costs) for day in days
     ]
-    grids = [KnownGrid(exact_w=request.planned_w) for request in requests]
+    by_interval = zip(*(request.planned_w for request in requests), strict=True)
+    market_w = [sum(abs(power_w) for at_sites in regions for power_w in at_sites.values()) for regions in by_interval]
+    grids = [KnownGrid(exact_w=request.planned_w, market_w=market_w) for request in requests]
     for known, intervals in zip(grids, rehearse(sessions, requests, points), strict=True):
         known.learn(intervals)
     return _offer([replace(anchored_day(day, prices), ahead=None, infeeds=()) for day in days], stage, grids)

@@ -22,18 +22,24 @@ _RowParts = dict[Bounds, tuple[FloatArray, float]]
 """A region's factors and its constant in each row."""
 _Gates = Sequence[tuple[ActiveFlowgate, float]]
 _MOST_MISSED_SHARE = 1e-4
-"""A rehearsal that leaves its plan by more than this share of all injections has found another dispatch."""
+"""A rehearsal that leaves its plan by more than this share of the market's injections has found another dispatch."""
 
 
 class KnownGrid:
     """All limits that a region has met in the rehearsals of a day, for each network, and the latest losses.
 
     An interval with rows of `feeders` has a network of its own. If a plan has known the true grid, `exact_w` has its
-    injection at each of the region's sites in each interval.
+    injection at each of the region's sites in each interval, and `market_w` the sizes of all regions' injections.
     """
 
-    def __init__(self, planned_sites: Container[str] = (), exact_w: Sequence[Mapping[str, int]] = ()) -> None:
+    def __init__(
+        self,
+        planned_sites: Container[str] = (),
+        exact_w: Sequence[Mapping[str, int]] = (),
+        market_w: Sequence[int] = (),
+    ) -> None:
         self._exact_w = exact_w
+        self._market_w = market_w
         self._first: dict[object, Rehearsed] = {}
         self._limits: dict[object, _RowParts] = {}
         self._states: list[GridState] = []
@@ -107,7 +113,7 @@ class KnownGrid:
             network = networks[states[number].network]
             site_w = rehearsed.site_w
             if self._exact_w and site_w is not None:
-                network, site_w = _through_plan(network, site_w, self._exact_w[number])
+                network, site_w = _through_plan(network, site_w, self._exact_w[number], self._market_w[number])
             networks.append(_with_loss_rows(network, [rehearsed], regions, 0))
             states[number] = GridState(len(networks) - 1, rehearsed.loss_w, site_w if with_dispatch else None)
         return networks, states
@@ -155,7 +161,9 @@ class KnownGrid:
         )
 
 
-def _through_plan(network: PrivateRows, site_w: IntArray, exact_w: Mapping[str, int]) -> tuple[PrivateRows, IntArray]:
+def _through_plan(
+    network: PrivateRows, site_w: IntArray, exact_w: Mapping[str, int], market_w: int
+) -> tuple[PrivateRows, IntArray]:
     """Return limits that an exact plan fills as its rehearsal does, and the injections of that plan.
 
     The market places the losses of a zone only roughly, so its flows miss the true ones by some hundred watts. An offer
@@ -163,11 +171,15 @@ def _through_plan(network: PrivateRows, site_w: IntArray, exact_w: Mapping[str, 
     """
     planned_w = site_w.copy()
     planned_w[[network.site_position[site] for site in exact_w]] = [*exact_w.values()]
-    if np.abs(site_w - planned_w).max(initial=0) > _MOST_MISSED_SHARE * np.abs(site_w).sum():
-        return network, site_w
+    # A limit needs the corrections of all regions, so a small region must allow as much as a large one.
+    allowed_w = _MOST_MISSED_SHARE * market_w
     missed_w = network.site_factors @ (site_w - planned_w)
+    if np.abs(missed_w).max(initial=0) > allowed_w:
+        return network, site_w
     missed_w[: network.balances] = 0
-    return replace(network, fixed_w=network.fixed_w + missed_w), planned_w
+    # Equal offers may have changed places without moving any limit.
+    is_same = np.abs(site_w - planned_w).max(initial=0) <= allowed_w
+    return replace(network, fixed_w=network.fixed_w + missed_w), planned_w if is_same else site_w
 
 
 def _with_loss_rows(

@@ -53,7 +53,7 @@ def without_own_lmp(figures):
 
 
 @pytest.mark.heavy(keep=["7-plain-False"])
-@pytest.mark.sample(1)
+@pytest.mark.sample(1, keep=[2])
 @pytest.mark.parametrize("losses", [False, True])
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", range(8))
