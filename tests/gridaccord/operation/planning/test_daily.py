@@ -1,6 +1,7 @@
 """Gateways plan by the clock, whatever stops and starts."""
 
 import asyncio
+from operator import mul
 
 import pytest
 
@@ -14,6 +15,7 @@ from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord_base.settings import read_settings
+from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.operation.planning.support import (
     REGIONS,
     RESERVE,
@@ -30,6 +32,16 @@ from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.slow
 CALM = series([1, 1.1, 1.2, 1.3] * 4)
+
+
+def earned_micro(priced):
+    """Return what each resource gets for energy, and for reserve."""
+    [(_, reserve)] = priced.reserve_prices
+    energy = dict(priced.prices)
+    return {
+        sold.name: (sum(map(mul, sold.power_w, energy[sold.site])), sum(map(mul, sold.up_w, reserve)))
+        for sold in priced.positions
+    }
 
 
 @pytest.mark.heavy
@@ -51,6 +63,17 @@ def test_three_days_have_the_plans_of_the_study(tmp_path, monkeypatch):
     studied = []
     plan_day = DayPlanner.planned_day
     monkeypatch.setattr(DayPlanner, "planned_day", lambda *given: studied.append(plan_day(*given)) or studied[-1])
+    ga.Study(tmp_path / "case", day_ahead=True).simulate()
+    # One program breaks ties in its own way: hours of equal price can swap 231 W, or the price of a store's reserve.
+    for day, on_chains, study in zip(days, plans, studied, strict=True):
+        for region, expected in plans_for_chains(study).items():
+            planned = on_chains[region]
+            assert (planned.day, planned.assets) == (day, expected.assets)
+            assert [unit.on for unit in planned.plan.units] == [unit.on for unit in expected.plan.units]
+            assert planned.priced.prices == expected.priced.prices
+            assert earned_micro(planned.priced) == earned_micro(expected.priced)
+    studied.clear()
+    plan_privately(monkeypatch)
     ga.Study(tmp_path / "case", day_ahead=True).simulate()
     for day, on_chains, study in zip(days, plans, studied, strict=True):
         for region, expected in plans_for_chains(study).items():
