@@ -121,7 +121,7 @@ REAL_RUNS = (
     Run("many_regions --regions 3", "PASS  both runs are verified"),
     Run(
         "many_regions --ray --regions 2 --committee 2 --actors 2 --intervals 2",
-        r"\| [1-9]\d?\.\d% \| \d+\.\d \|\n[\s\S]*PASS  the run is verified",
+        r" [1-9]\d?\.\d% . +\d+\.\d .\n[\s\S]*PASS  the run is verified",
         "times the mean",
     ),
     Run("tree_run --case 30_ieee --regions 3 --group-size 2 --intervals 1", "PASS  the tree is verified"),
