@@ -16,6 +16,8 @@ from topology.units import W_PER_MW
 
 RUNNING_W = 100
 """A unit runs from this power on, and may be this far below its minimum."""
+HELD_W = 1_000
+"""A unit without a minimum makes this power if the market keeps it running."""
 
 
 def sharing_units(grid: Grid) -> dict[Resource, float]:

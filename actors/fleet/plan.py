@@ -283,6 +283,7 @@ class Target(NamedTuple):
     The store `meets_feeder_rows` if a voltage or a current limits it in some interval of its plan.
 
     If the plan knows that a strategy will add `mark_up_micro_per_mwh`, the price lacks that amount.
+    Other resources may miss the plan by `unplanned_w`: those at a feeder's limit, and units that run only to pick up.
     """
 
     power_w: int
@@ -297,6 +298,7 @@ class Target(NamedTuple):
     until_bound: int = 0
     meets_feeder_rows: bool = False
     mark_up_micro_per_mwh: int = 0
+    unplanned_w: int = 0
 
     def __repr__(self) -> str:
         """Leave out the later fields if all are 0, so that the fleets of earlier runs keep their digests."""

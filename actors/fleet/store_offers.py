@@ -38,6 +38,8 @@ _POWER_PER_SLACK = 1000
 _SLACK_MICRO_PER_MWH = 4000
 """A market meets a plan only within the target's tolerance, which is beyond the grain. So a marginal store offers twice
 that tolerance, or this fraction of its power if more, on both sides of the plan and this near to the planned price."""
+_POWER_PER_UNPLANNED = 100
+"""A store gives way to unplanned power with at most this fraction of its own, so that it stays near its plan."""
 _LADDER = (64, 8)
 """The value of energy changes at distances from the planned level that are these fractions of the `daily_energy`."""
 _HOURS_PER_DAY = 24
@@ -218,9 +220,10 @@ def _bids(
         sliver_from_w = min(planned_w, uncorrected_w) - _SLIVER_W
         sliver_to_w = max(planned_w, uncorrected_w) + _SLIVER_W
     margin = _SLIVER_MICRO_PER_MWH
-    if (target.tolerance_w or has_losses) and is_marginal:
+    if (target.tolerance_w or target.unplanned_w or has_losses) and is_marginal:
         # A store that runs empty must not be left with more than it has to allow for.
         slack_w = max(2 * target.tolerance_w, 0 if target.tolerance_w and aimed_w <= least_w + clear_w else slack_w)
+        slack_w = max(slack_w, min(target.unplanned_w, limits.discharge_w // _POWER_PER_UNPLANNED))
         # Beyond idling, the other efficiency gives another price.
         sliver_from_w = max(planned_w - slack_w, 0) if way > 0 else planned_w - slack_w
         sliver_to_w = min(planned_w + slack_w, 0) if way < 0 else planned_w + slack_w

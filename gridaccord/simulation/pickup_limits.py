@@ -19,15 +19,13 @@ from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
 from topology.arrays import BoolArray, FloatArray
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum
 from topology.lost_infeed import Linear, LostInfeed, OutageSum, Response, terminal_lines
-from topology.pickup import RUNNING_W, Responders
+from topology.pickup import HELD_W, RUNNING_W, Responders
 
 PICKUP = "pick-up"
 """The kind of the limits for room and for held units."""
 ROOM_FOR = "room for the outage of "
 """Begins the name of a limit for room."""
 TOLERANCE_W = 500
-HELD_W = 1_000
-"""A unit without a minimum makes this power if the market keeps it running."""
 _WORST_OUTAGES = 3
 _LEAST_WEIGHT = 1e-10
 Pair = tuple[str, str]

@@ -69,7 +69,7 @@ class Plan(NamedTuple):
     `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties. The `objective`
     is the minimized money of all periods, less the value of the last energy. A market finds losses and voltages only
     to a tolerance, so it may miss the power of each store by `tolerance_w`. A store `meets_feeder_rows` if a
-    limit of its feeder has a row.
+    limit of its feeder has a row. Such feeders may exchange `unplanned_w` more or less with the rest of the grid.
     """
 
     power_w: FloatArray
@@ -83,6 +83,7 @@ class Plan(NamedTuple):
     objective: float
     tolerance_w: IntArray
     meets_feeder_rows: BoolArray
+    unplanned_w: int
 
 
 class SoftRows(NamedTuple):
@@ -314,6 +315,7 @@ class LookAhead:
         money = values * np.concatenate([self._program.variables.cost, *self._later_costs])
         paid = np.bincount(np.concatenate([period, *self._later_periods]) + 1, money, len(self._periods) + 1)[1:]
         fixed = (self._limits.fixed_per_h * self._weight).sum(axis=1)
+        feeder_tolerance_w = self._feeder_tolerance_w()
         return Plan(
             np.sum([values_w[columns] * sign for columns, sign in stores.power_terms], axis=0),
             values_w[stores.level] + self._initial_wh,
@@ -325,7 +327,8 @@ class LookAhead:
             values_w[stores.spill],
             float(money.sum()) * self._mean_weight_h,
             self._tolerance_w(values_w),
-            self._feeder_tolerance_w()[self._store_bus] > 0,
+            feeder_tolerance_w[self._store_bus] > 0,
+            round(min(feeder_tolerance_w.sum(), self._most_tolerance_w.max(initial=0))),
         )
 
     def _feeder_tolerance_w(self) -> FloatArray:

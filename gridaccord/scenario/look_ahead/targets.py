@@ -33,6 +33,7 @@ class Trajectory(NamedTuple):
     tolerance_w: int = 0
     meets_feeder_rows: bool = False
     mark_up_micro_per_mwh: int = 0
+    unplanned_w: int = 0
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -45,7 +46,10 @@ class Trajectory(NamedTuple):
 
     def with_tolerance_of(self, plan: Plan, column: int) -> Trajectory:
         tolerance_w = plan.tolerance_w.item(column)
-        return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=plan.meets_feeder_rows.item(column))
+        meets_feeder_rows = plan.meets_feeder_rows.item(column)
+        # In such a feeder, the store's own tolerance covers that power.
+        unplanned_w = 0 if meets_feeder_rows else plan.unplanned_w
+        return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=meets_feeder_rows, unplanned_w=unplanned_w)
 
     def as_committed(self, store: PlannedStore) -> Trajectory:
         """A day's plan keeps cars inside their feeder's limits. With a tolerance, they would buy too much."""
@@ -121,6 +125,7 @@ def targets_of(
                 until_bound=0 if side else until_bound,
                 meets_feeder_rows=trajectory.meets_feeder_rows,
                 mark_up_micro_per_mwh=trajectory.mark_up_micro_per_mwh,
+                unplanned_w=trajectory.unplanned_w,
             )
         )
         is_marginal = power_w and -limits.discharge_w < charging_w(store, number, power_w) < limits.charge_w

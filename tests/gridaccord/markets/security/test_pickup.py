@@ -4,7 +4,9 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.simulation import pickup_bound
+from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.markets.support.secured_cases import LINES, written
+from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS, store_market
 from tests.gridaccord.markets.support.unit_outages import CITY, LIMIT, RIGID, STAGES, cleared
 from tests.support.diagnostics import raised
 
@@ -179,6 +181,31 @@ def test_a_plan_that_misjudges_a_full_line_says_so(studied):
     result = studied(SPUR, ["n-1", "units"], commitment=True)
     assert result.totals["production_cost"] == pytest.approx(16_220)
     assert raised("plan-with-fixed-pickup", result.diagnostics).subjects == ("spur",)
+
+
+@pytest.mark.parametrize("losses", [False, True])
+def test_a_store_that_runs_empty_gives_way_to_a_unit_that_is_kept_running(losses):
+    """The store's 15 MWh replace gas at 100. Oil runs at 1 kW to replace coal, and the store sells that much less."""
+    units = {
+        "coal": ("a", "coal", 0, 50, 0, 20),
+        "gas": ("a", "gas", 0, 5, 0, 100),
+        "oil": ("a", "oil", 0, 100, 0, 200),
+    }
+    market = market_of({"a": "north", "b": "north"}, units, {"demand:b": [61, 56]}, {"line": ("a", "b", 0.1, 500)})
+    tables = {
+        "stores": rows(STORE_COLUMNS, lake=("a", 15, 15, 10, 10, 1, 1)),
+        "branches": market.tables["branches"].assign(resistance_pu=0.001),
+    }
+    result = market.with_tables(**tables).with_keys(security="unit-coal", losses=losses, **RIGID).study().simulate()
+    assert result.dispatch["oil"].tolist() == pytest.approx([0.001] * 2, abs=1e-5)
+    assert result.prices["a"].tolist() == pytest.approx([100] * 2, abs=0.01)
+
+
+def test_a_line_that_held_units_relieve_is_named():
+    """Two units run at 1 kW behind a line that the stores' plan fills, so the price there falls from 33.77 to 20."""
+    result = store_market(4).with_keys(security="unit-coal").study().simulate()
+    assert result.prices["b"].iloc[1] == pytest.approx(20)
+    assert raised("plan-with-fixed-pickup", result.diagnostics).subjects == ("a_b",)
 
 
 def with_idle_gas(folder, tables):

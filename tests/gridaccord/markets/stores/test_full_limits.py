@@ -3,7 +3,9 @@
 import pandas as pd
 import pytest
 
+import gridaccord as ga
 from actors.fleet.plan import Target
+from benchmarks.values.markets import write_markets
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS
 from tests.support.diagnostics import codes_of
@@ -142,3 +144,12 @@ def test_the_stated_error_covers_the_watts_that_a_battery_holds_back(keys):
     result = cut_off_lane(**keys).study().simulate()
     excess = (0.02 - result.dispatch["storage-shed"].iloc[2]) * 8 * 100
     assert excess <= sum(result.cost_errors.values()) < excess + CENT
+
+
+def test_a_battery_outside_a_feeder_keeps_its_price_beside_a_voltage_limit(tmp_path):
+    """The feeder's engine makes 28 W more than planned. If flexible demand took them, the price would be 33.30."""
+    [scenario] = write_markets(tmp_path / "markets", 0, only="own/feeder+flexible_demand-commitment")
+    result = ga.Study(scenario).simulate()
+    bought_per_mwh = result.prices["c"].iloc[2]
+    assert bought_per_mwh == pytest.approx(27.81)
+    assert result.prices["c"].iloc[3] == pytest.approx(bought_per_mwh / 0.9**2, abs=CENT)
