@@ -283,7 +283,7 @@ class Target(NamedTuple):
     The store `meets_feeder_rows` if a voltage or a current limits it in some interval of its plan.
 
     If the plan knows that a strategy will add `mark_up_micro_per_mwh`, the price lacks that amount.
-    Other resources may miss the plan by `unplanned_w`: those at a feeder's limit, and units that run only to pick up.
+    Units that run only to pick up lost power can add up to `unplanned_w`, which the plan does not know.
     """
 
     power_w: int

@@ -409,5 +409,4 @@ class Bidders:
 
 def _with_unplanned_power(target_of: Callable[[str, int], Target], power_w: int, store: str, number: int) -> Target:
     """Let a marginal store give way to the units that the market keeps running. Else a low bid would set the price."""
-    target = target_of(store, number)
-    return target._replace(unplanned_w=target.unplanned_w + power_w)
+    return target_of(store, number)._replace(unplanned_w=power_w)

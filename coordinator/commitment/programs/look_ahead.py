@@ -69,7 +69,7 @@ class Plan(NamedTuple):
     `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties. The `objective`
     is the minimized money of all periods, less the value of the last energy. A market finds losses and voltages only
     to a tolerance, so it may miss the power of each store by `tolerance_w`. A store `meets_feeder_rows` if a
-    limit of its feeder has a row. Such feeders may exchange `unplanned_w` more or less with the rest of the grid.
+    limit of its feeder has a row.
     """
 
     power_w: FloatArray
@@ -83,7 +83,6 @@ class Plan(NamedTuple):
     objective: float
     tolerance_w: IntArray
     meets_feeder_rows: BoolArray
-    unplanned_w: int
 
 
 class SoftRows(NamedTuple):
@@ -315,7 +314,6 @@ class LookAhead:
         money = values * np.concatenate([self._program.variables.cost, *self._later_costs])
         paid = np.bincount(np.concatenate([period, *self._later_periods]) + 1, money, len(self._periods) + 1)[1:]
         fixed = (self._limits.fixed_per_h * self._weight).sum(axis=1)
-        feeder_tolerance_w = self._feeder_tolerance_w()
         return Plan(
             np.sum([values_w[columns] * sign for columns, sign in stores.power_terms], axis=0),
             values_w[stores.level] + self._initial_wh,
@@ -327,8 +325,7 @@ class LookAhead:
             values_w[stores.spill],
             float(money.sum()) * self._mean_weight_h,
             self._tolerance_w(values_w),
-            feeder_tolerance_w[self._store_bus] > 0,
-            round(min(feeder_tolerance_w.sum(), self._most_tolerance_w.max(initial=0))),
+            self._feeder_tolerance_w()[self._store_bus] > 0,
         )
 
     def _feeder_tolerance_w(self) -> FloatArray:
@@ -337,6 +334,11 @@ class LookAhead:
 
     def _tolerance_w(self, values_w: FloatArray) -> IntArray:
         at_bus_w = self._feeder_tolerance_w()
+        # A store elsewhere makes up for what the feeders miss, each at the bus that moves its limit most.
+        network = self._periods[0].network
+        position = {bus: place for place, bus in enumerate(network.bus_ids)}
+        by_feeder_w = (at_bus_w[[position[bus] for bus in feeder.bus_ids[1:]]] for feeder in network.feeders)
+        at_bus_w[at_bus_w == 0] = sum(own_w[own_w > 0].min() for own_w in by_feeder_w if own_w.any())
         at_bus_w += LOSS_TOLERANCE * np.abs(self._loss_w(values_w)).sum(axis=1).max()
         at_bus_w[at_bus_w > 0] += self._rules.tolerance_w // 2
         return to_whole(np.minimum(at_bus_w[self._store_bus], self._most_tolerance_w.max(axis=0)))

@@ -33,7 +33,6 @@ class Trajectory(NamedTuple):
     tolerance_w: int = 0
     meets_feeder_rows: bool = False
     mark_up_micro_per_mwh: int = 0
-    unplanned_w: int = 0
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -46,10 +45,7 @@ class Trajectory(NamedTuple):
 
     def with_tolerance_of(self, plan: Plan, column: int) -> Trajectory:
         tolerance_w = plan.tolerance_w.item(column)
-        meets_feeder_rows = plan.meets_feeder_rows.item(column)
-        # In such a feeder, the store's own tolerance covers that power.
-        unplanned_w = 0 if meets_feeder_rows else plan.unplanned_w
-        return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=meets_feeder_rows, unplanned_w=unplanned_w)
+        return self._replace(tolerance_w=tolerance_w, meets_feeder_rows=plan.meets_feeder_rows.item(column))
 
     def as_committed(self, store: PlannedStore) -> Trajectory:
         """A day's plan keeps cars inside their feeder's limits. With a tolerance, they would buy too much."""
@@ -125,13 +121,14 @@ def targets_of(
                 until_bound=0 if side else until_bound,
                 meets_feeder_rows=trajectory.meets_feeder_rows,
                 mark_up_micro_per_mwh=trajectory.mark_up_micro_per_mwh,
-                unplanned_w=trajectory.unplanned_w,
             )
         )
         is_marginal = power_w and -limits.discharge_w < charging_w(store, number, power_w) < limits.charge_w
         until_bound += sign(until_bound)
         if side:
-            until_bound = side if is_marginal and trajectory.tolerance_w else 0
+            # With spare energy, a store that charges up to its lowest level would leave a full line.
+            needs_spare = trajectory.meets_feeder_rows or side * charging_w(store, number, power_w) < 0
+            until_bound = side if is_marginal and trajectory.tolerance_w and needs_spare else 0
         kept = physics.kept_ppm / MILLION
         before = store.limits_in(number - 1).costs
         holding = (before.holding + before.shadow) * duration_s / SECONDS_PER_HOUR

@@ -146,10 +146,15 @@ def test_the_stated_error_covers_the_watts_that_a_battery_holds_back(keys):
     assert excess <= sum(result.cost_errors.values()) < excess + CENT
 
 
-def test_a_battery_outside_a_feeder_keeps_its_price_beside_a_voltage_limit(tmp_path):
-    """The feeder's engine makes 28 W more than planned. If flexible demand took them, the price would be 33.30."""
-    [scenario] = write_markets(tmp_path / "markets", 0, only="own/feeder+flexible_demand-commitment")
-    result = ga.Study(scenario).simulate()
-    bought_per_mwh = result.prices["c"].iloc[2]
-    assert bought_per_mwh == pytest.approx(27.81)
-    assert result.prices["c"].iloc[3] == pytest.approx(bought_per_mwh / 0.9**2, abs=CENT)
+@pytest.mark.parametrize(
+    ("seed", "features", "hour", "price"),
+    [
+        pytest.param(0, "feeder+flexible_demand-commitment", 3, 27.81 / 0.9**2, id="the feeder takes 28 W less"),
+        pytest.param(1, "feeder+losses-plain", 1, 41.226, id="the feeder takes 375 W more"),
+        pytest.param(1, "cyclic_store+feeder-commitment", 3, 48.32, id="a line limits the last charge"),
+    ],
+)
+def test_a_battery_outside_a_feeder_keeps_its_price_beside_a_voltage_limit(seed, features, hour, price, tmp_path):
+    """The battery is below full power, so the price is that of its other trades, with its efficiency."""
+    [scenario] = write_markets(tmp_path / "markets", seed, only=f"own/{features}")
+    assert ga.Study(scenario).simulate().prices["c"].iloc[hour] == pytest.approx(price, abs=CENT)
