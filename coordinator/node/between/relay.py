@@ -11,6 +11,7 @@ two nodes submit the same item, the second submission changes nothing.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.finalized import hub_books, member_module, region_books
@@ -34,6 +35,9 @@ _ROUND_S, _REST = 0.02, 4
 
 The pause lasts at least `_ROUND_S` seconds.
 """
+_PAUSE_BLOCKS = 64
+"""A pause also ends after so many blocks of the hub. On a simulated network without delay, blocks take no time, so open
+payments would pile up, and each new one is checked against all of them."""
 _UNPROVABLE_S = 0.25
 """If the relay cannot yet prove an item to the target chain, it tries again after this many seconds."""
 _PATIENCE_DELAYS, _PATIENCE_HEARTBEATS = 10, 3
@@ -86,7 +90,13 @@ class Relay:
                 took_s = runtime().monotonic_s() - started_s
                 at_s = self._turns.next_s(self._now())
                 await first_of(blocks, None if at_s is None else max(0.0, at_s - runtime().monotonic_s()))
-                await asyncio.sleep(max(_ROUND_S, _REST * took_s))
+                await self._pause(max(_ROUND_S, _REST * took_s))
+
+    async def _pause(self, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                for _ in range(_PAUSE_BLOCKS):
+                    await first_of([self._hub.host.new_block], None)
 
     def _submit_due(self) -> None:
         """Start to submit each missing item if it is this node's turn."""
