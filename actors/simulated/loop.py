@@ -17,16 +17,47 @@ from actors.simulated.clock import Clock
 from actors.simulated.processes import PROCESS
 
 
+class _Finished(Future[Any]):
+    """The result of work that has been done at once. It needs no lock, which would take longer than most such work."""
+
+    def __init__(self, result: object) -> None:
+        self._value = result
+
+    def __repr__(self) -> str:
+        return f"<finished with {self._value!r}>"
+
+    def done(self) -> bool:
+        return True
+
+    def running(self) -> bool:
+        return False
+
+    def cancel(self) -> bool:
+        return False
+
+    def cancelled(self) -> bool:
+        return False
+
+    def exception(self, timeout: float | None = None) -> None:
+        return None
+
+    def result(self, timeout: float | None = None) -> Any:
+        return self._value
+
+    def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
+        fn(self)
+
+
 class InlineExecutor(Executor):
     """Stands for a thread, but does each piece of work at once. Real threads would finish in any order."""
 
     def submit(self, work: Callable[..., Any], /, *arguments: Any, **options: Any) -> Future[Any]:
-        future: Future[Any] = Future()
         try:
-            future.set_result(work(*arguments, **options))
+            return _Finished(work(*arguments, **options))
         except Exception as error:
-            future.set_exception(error)
-        return future
+            failed: Future[Any] = Future()
+            failed.set_exception(error)
+            return failed
 
 
 class _ClockSelector(selectors.SelectSelector):

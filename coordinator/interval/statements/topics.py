@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import struct
 from dataclasses import dataclass
 from enum import IntEnum
 
@@ -13,6 +14,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 
 DAY_AHEAD, INTRADAY, REAL_TIME = 1, 2, 3
 _RUNS = (DAY_AHEAD, INTRADAY, REAL_TIME)
+_INTERVAL = struct.Struct(">QII")
 
 
 class Step(IntEnum):
@@ -79,6 +81,13 @@ class Interval(Record):
     def end_s(self) -> int:
         """UTC time in seconds at which the interval ends and the next one may start."""
         return self.start_s + self.duration_s
+
+    def encode(self) -> bytes:
+        """Return the encoding of a `Record` in one step, because most keys of the state begin with it."""
+        try:
+            return _INTERVAL.pack(self.start_s, self.duration_s, self.run)
+        except struct.error:
+            return Record.encode(self)  # Its error names the field.
 
     def check(self) -> None:
         """Raise DecodeError if the interval has no length, ends beyond int64 or has an unknown market run."""

@@ -29,7 +29,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import pairwise
+from itertools import filterfalse, pairwise
 from typing import Annotated
 
 from coordinator.consensus.errors import DecodeError
@@ -51,6 +51,7 @@ _PAGE_MIN, _PAGE_MAX = 16, 128
 _PACKED_MIN, _PACKED_MAX = 4, 32
 """The number of entries in a packed subtree. A lookup decodes all of them."""
 _LOOKUPS_KEPT = 512
+_UNUSED_KEPT = 48
 _LOOKUPS_INHERITED = 128
 """Copying more lookups at each write would cost more than it saves."""
 
@@ -158,7 +159,7 @@ class StateTree:
     All salts are derived from `secret`.
     """
 
-    __slots__ = ("_parts", "_root", "_values", "secret")
+    __slots__ = ("_parts", "_root", "_unused", "_values", "secret")
 
     def __init__(self, root: _Node | None = None, secret: bytes = b"") -> None:
         self._root = root
@@ -166,6 +167,8 @@ class StateTree:
         self._values: dict[bytes, bytes | None] = {}
         self._parts: dict[bytes, _Node] = {}
         """The results of recent lookups. Each region of a node reads the same few entries after every block."""
+        self._unused: tuple[bytes, ...] = ()
+        """Some prefixes that no key has. At the end of each block, most modules look for work and find none."""
 
     def get(self, key: bytes) -> bytes | None:
         values = self._values
@@ -233,6 +236,8 @@ class StateTree:
         if len(self._values) < _LOOKUPS_INHERITED:
             tree._values = self._values.copy()
         tree._values[key] = value
+        unused = self._unused
+        tree._unused = tuple(filterfalse(key.startswith, unused)) if key.startswith(unused) else unused
         return tree
 
     def extended(self, entries: Iterable[Entry], known: KnownPage | None = None) -> StateTree:
@@ -302,7 +307,7 @@ class StateTree:
 
         If `after` is given, yield only the keys that sort after it. `after` must itself start with `prefix`.
         """
-        if self._root is None:
+        if self._root is None or prefix in self._unused:
             return
         stack = [self._under(self._root, prefix)] if after is None else _behind(self._root, after)
         while stack:
@@ -318,6 +323,9 @@ class StateTree:
             elif node.key.startswith(prefix):
                 yield node.key, node.value
             else:
+                # All keys below the node of a prefix begin alike, so this leaf is the first.
+                if after is None:
+                    self._unused = (*self._unused[-_UNUSED_KEPT:], prefix)
                 return
 
     def shares(self, other: StateTree, prefix: bytes) -> bool:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
+from functools import lru_cache
 from pathlib import Path
 
 from cryptography import x509
@@ -36,6 +37,7 @@ def is_shared(home: Path, holder: str) -> bool:
     return holder == GATEWAY_KEY.stem and (home / GATEWAY_KEY.parent).is_dir()
 
 
+@lru_cache(4096)
 def files_of(key_file: Path) -> tuple[Path, ...]:
     """Return the files of a key, of its certificate, and of the trusted authorities."""
     return key_file, key_file.with_suffix(".pem"), key_file.with_name("authority.pem")

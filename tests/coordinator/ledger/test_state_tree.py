@@ -86,6 +86,17 @@ def test_a_changed_proof_shows_nothing(entries: dict[bytes, bytes], data: st.Dat
         verify_state(tree.root, key, entries.get(key), proof)
 
 
+@given(st.lists(st.tuples(st.text("ab", max_size=3).map(str.encode), st.booleans()), max_size=30))
+def test_a_prefix_without_keys_is_found_again_after_a_write(steps: list[tuple[bytes, bool]]) -> None:
+    tree = StateTree()
+    entries: dict[bytes, bytes] = {}
+    for key, is_written in steps:
+        tree = tree.set(key, b"value") if is_written else tree.delete(key)
+        entries = {**entries, key: b"value"} if is_written else {k: v for k, v in entries.items() if k != key}
+        for prefix, _ in steps:
+            assert list(tree.items(prefix)) == sorted(entry for entry in entries.items() if entry[0].startswith(prefix))
+
+
 def test_another_leaf_s_path_does_not_prove_absence() -> None:
     tree = tree_of([(bytes([n]), b"v") for n in range(32)])
     stranger = tree.prove(bytes([9]))
