@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from coordinator.market.offers import Offer, build_book
-from gridaccord.scenario.feeder_workers import for_each_feeder
+from gridaccord.scenario.feeder_workers import expect_feeders, for_each_feeder
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import networks_of
 from gridaccord.scenario.look_ahead.alone import FeederHorizon
@@ -53,12 +53,13 @@ def _planned_alone(
     market: ScenarioMarket, numbers: range, sites: Sequence[StoreSite], ends: Mapping[str, Any]
 ) -> Excerpt:
     """Return the plan of these stores in some intervals. It states no cost. Raises SolverError, CommitmentError."""
+    sites_in = grouped((market.region_of_site[site.bus], site) for site in sites)
+    expect_feeders(len(sites_in))
     intervals = market.intervals[numbers.start : numbers.stop]
     networks = [*map(market.upper.feeder_networks, networks_of(market.case.grid, intervals, market.network_of))]
     offers = [_by_region(market, market.expected_offers(number)) for number in numbers]
     times = [(timed.duration_s, timed.hours) for timed in intervals]
     prices = _head_prices(market, numbers)
-    sites_in = grouped((market.region_of_site[site.bus], site) for site in sites)
     horizons = {
         feeder.name: FeederHorizon(
             numbers,

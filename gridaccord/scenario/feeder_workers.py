@@ -17,15 +17,21 @@ from topology.bidding_feeders import BiddingFeeder
 _Result = TypeVar("_Result")
 Calls = Mapping[str, tuple[Any, ...]]
 """The arguments of a function, by the name of the feeder. The first argument is the feeder's program."""
-Workers = Callable[[Callable[..., Any], Calls], dict[str, Any]]
-"""Makes the calls, and returns their results in the same order. A worker keeps each feeder's latest program."""
 
 
-def in_this_process(function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
-    return {name: function(*arguments) for name, arguments in calls.items()}
+class Workers:
+    """Makes the calls in this process. A subclass may have other processes, which keep each feeder's latest program."""
+
+    def expect(self, feeders: int) -> None:
+        """Prepare for a batch of this size, while the caller still works on its arguments."""
+
+    def work(self, function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
+        """Make the calls, and return their results in the same order."""
+        return {name: function(*arguments) for name, arguments in calls.items()}
 
 
-_workers = ContextVar[Workers]("feeder workers", default=in_this_process)
+_IN_THIS_PROCESS = Workers()
+_workers = ContextVar("feeder workers", default=_IN_THIS_PROCESS)
 
 
 @contextmanager
@@ -38,9 +44,14 @@ def using_workers(workers: Workers) -> Iterator[None]:
         _workers.reset(token)
 
 
+def expect_feeders(count: int) -> None:
+    """Announce a batch, so that workers can start meanwhile. Raises the errors of the workers."""
+    _workers.get().expect(count)
+
+
 def for_each_feeder(function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
     """Return the result of each call. Raises the errors of the function, and those of the workers."""
-    return _workers.get()(function, calls)
+    return _workers.get().work(function, calls)
 
 
 def for_each_market(method: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:

@@ -92,5 +92,7 @@ class _Actors(Holders):
         def called(place: int) -> Any:
             return self.handles[place].ask.remote(question, held[place], library_versions())
 
-        answers = self.answers(held, called, "if memory is short, resume with fewer years or more machines")
+        answers = self.answers(
+            held, lambda place: [called(place)], "if memory is short, resume with fewer years or more machines"
+        )
         return dict(sorted(pair for answer in answers for pair in answer.items()))

@@ -8,7 +8,7 @@ from typing import Any
 
 from actors.cluster.connection import connected
 from actors.cluster.sources import library_versions
-from gridaccord.scenario.feeder_workers import Calls, in_this_process, using_workers
+from gridaccord.scenario.feeder_workers import Calls, Workers, using_workers
 from gridaccord.studies.tasks.holders import Holders, holder_count
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import check_libraries
@@ -17,6 +17,8 @@ from gridaccord_base.text import count_of
 
 LEAST_FEEDERS = 10
 """A smaller batch gains less than Ray takes to start."""
+_FEEDERS_PER_CALL = 25
+"""Actors work on the first calls while this process packs the later ones, and unpacks the answers."""
 
 
 class FeederHolder:
@@ -37,11 +39,11 @@ class FeederHolder:
 @contextmanager
 def spread_feeders(tasks: TaskOptions) -> Iterator[None]:
     """Let actors take the large batches of feeders within a `with` block. Ray starts with the first such batch."""
-    with ExitStack() as connection, using_workers(_FeederActors(tasks, connection).work):
+    with ExitStack() as connection, using_workers(_FeederActors(tasks, connection)):
         yield
 
 
-class _FeederActors:
+class _FeederActors(Workers):
     def __init__(self, tasks: TaskOptions, connection: ExitStack) -> None:
         self._tasks = tasks
         self._connection = connection
@@ -50,27 +52,33 @@ class _FeederActors:
         self._sent: dict[str, tuple[object, object]] = {}
         """The latest program of each feeder, and the actor that has it."""
 
+    def expect(self, feeders: int) -> None:
+        if feeders >= LEAST_FEEDERS and not self._holders:
+            self._start(feeders)
+
     def work(self, function: Callable[..., Any], calls: Calls) -> dict[str, Any]:
-        """The `Workers` of a study. Raises the errors of the function, ConnectionError, ServiceError."""
+        """Raises the errors of the function, ConnectionError, ServiceError."""
         # A feeder that has an actor must stay there, where its curve is.
         if len(calls) < LEAST_FEEDERS and not calls.keys() & self._sent.keys():
-            return in_this_process(function, calls)
+            return super().work(function, calls)
         holders = self._holders or self._start(len(calls))
         for name in calls:
             self._place_of.setdefault(name, len(self._place_of) % len(holders.handles))
         names_at = grouped((self._place_of[name], name) for name in calls)
 
-        def call(place: int) -> Any:
+        def started(place: int) -> Iterator[Any]:
             handle = holders.handles[place]
-            programs = {}
-            for name in names_at[place]:
-                program, holder = self._sent.get(name, (None, None))
-                if program is not calls[name][0] or holder is not handle:
-                    programs[name] = calls[name][0]
-                    self._sent[name] = programs[name], handle
-            return handle.call.remote(function, programs, {name: calls[name][1:] for name in names_at[place]})
+            for first in range(0, len(names_at[place]), _FEEDERS_PER_CALL):
+                names = names_at[place][first : first + _FEEDERS_PER_CALL]
+                programs = {}
+                for name in names:
+                    program, holder = self._sent.get(name, (None, None))
+                    if program is not calls[name][0] or holder is not handle:
+                        programs[name] = calls[name][0]
+                        self._sent[name] = programs[name], handle
+                yield handle.call.remote(function, programs, {name: calls[name][1:] for name in names})
 
-        answers = holders.answers(names_at, call, "if memory is short, use more machines")
+        answers = holders.answers(names_at, started, "if memory is short, use more machines")
         results = {name: result for answer in answers for name, result in answer.items()}
         return {name: results[name] for name in calls}
 

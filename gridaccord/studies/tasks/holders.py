@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
+from itertools import chain, repeat, zip_longest
 from typing import Any
 
 from coordinator.node.setup.errors import ServiceError
@@ -31,15 +32,18 @@ class Holders:
         self._say = say
         self.handles = [self._started(place, cpus=1) for place in range(count)]
 
-    def answers(self, places: Iterable[int], call: Callable[[int], Any], remedy: str) -> list[Any]:
-        """Return the results of remote calls in any order. `call` starts the call of one of the `handles`.
+    def answers(self, places: Iterable[int], calls: Callable[[int], Iterable[Any]], remedy: str) -> list[Any]:
+        """Return the results of remote calls in any order. `calls` starts those of one of the `handles`, one by one.
 
+        If an actor is lost, all its calls are made again, so an answer can come twice.
         Raises the errors of the calls, and ServiceError with the `remedy` if an actor is lost again and again.
         """
         import ray
         from ray.exceptions import RayError, RayTaskError
 
-        running = {call(place): place for place in places}
+        # The actors take turns, so that none waits while this process packs all arguments of another.
+        turns = zip_longest(*(zip(calls(place), repeat(place)) for place in places))
+        running = dict(filter(None, chain.from_iterable(turns)))
         losses = [0] * len(self.handles)
         answers = []
         while running:
@@ -59,7 +63,8 @@ class Holders:
                 ray.kill(self.handles[place])
                 # Its machine may be gone, and the other actors never give back their cores. So it shares one.
                 self.handles[place] = self._started(place, cpus=0)
-                running[call(place)] = place
+                running = {other: at for other, at in running.items() if at != place}
+                running |= dict.fromkeys(calls(place), place)
         return answers
 
     def close(self) -> None:

@@ -132,6 +132,7 @@ def test_workers_change_no_result_even_if_one_is_lost_between_a_curve_and_its_di
         return answers(holders, *arguments)
 
     monkeypatch.setattr(Holders, "answers", with_a_kill)
+    monkeypatch.setattr("gridaccord.studies.tasks.feeders._FEEDERS_PER_CALL", 2)
     given = study(lane, 11, entry={"spread": 0.3}, losses=True)
     spread = given.simulate(address="local", workers=2)
     # The batches are the plans, and then the curves and the divisions of each hour.
