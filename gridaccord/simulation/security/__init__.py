@@ -5,6 +5,7 @@ Commands, studies, runs and pages all get their verdict from here. The check cha
 responders  the range within which each unit can pick up lost power
 bus_tree    the buses behind each bridge, and the flows that further injections cause
 outages     the outages of a network, the buses that each cuts off, and whether the market secures it
+small_cuts  rules out the outages that cut off too little to overload a line
 analysis    the flows after each outage, with the pick-up of lost power
 verdict     the rows of the check, the verdict on them, and its words
 check       turns the analysis of each interval into these rows

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -17,6 +18,7 @@ import scipy.sparse as sp
 from coordinator.market.outages import Joint, OutageFactors
 from gridaccord.simulation.security.bus_tree import BusTree
 from gridaccord.simulation.security.outages import Outage
+from gridaccord.simulation.security.small_cuts import SmallCuts
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.grid import ELECTRICITY
@@ -74,6 +76,7 @@ class ContingencyAnalysis:
         self._trusted = [outage for outage in plain if trusts_market and outage.is_secured]
         self._screened = {outage.opened[0]: outage for outage in plain if not (trusts_market and outage.is_secured)}
         self._others = [outage for outage in outages if not outage.is_plain]
+        self._small_cuts = SmallCuts(network, self._tree, self._others)
         self._watched = replace(self.security, can_fail=np.isin(np.arange(network.branch_count), [*self._screened]))
 
     @cached_property
@@ -97,11 +100,20 @@ class ContingencyAnalysis:
             columns = (column.tolist() for column in self._screen.overloaded(point.flow_w, TOLERANCE_W))
             for line, failing, after_w in zip(*columns, strict=True):
                 yield Finding(self._screened[failing], line, after_w)
-        outages = [outage for outage in self._others if self._is_tighter.any() or _has_effect(outage, point)]
+        units = point.responders, point.responder_w
+        others = compress(self._others, ~self._small_cuts.are_harmless(point.injection_w, *units, *self._room_w(point)))
+        is_any_tighter = self._is_tighter.any()
+        outages = [outage for outage in others if is_any_tighter or _has_effect(outage, point)]
         outages += (outage for outage in self._trusted if outage.elements.id in reported)
         size = 1 + _BLOCK_ENTRIES // self.network.bus_count
         for first in range(0, len(outages), size):
             yield from self._solved(outages[first : first + size], point)
+
+    def _room_w(self, point: OperatingPoint) -> tuple[FloatArray, FloatArray]:
+        """Return the highest and the lowest change of each flow that is no overload."""
+        rise_w = self._watched.flow_max_w + TOLERANCE_W - point.flow_w
+        fall_w = self._watched.flow_min_w - TOLERANCE_W - point.flow_w
+        return rise_w, fall_w
 
     def _moved_w(self, outages: Sequence[Outage], point: OperatingPoint, change_w: FloatArray) -> FloatArray:
         """Return the change of each flow, with a column for each outage. The lines that it opens have NaN."""
@@ -118,8 +130,7 @@ class ContingencyAnalysis:
         for row in np.flatnonzero(missing_w > TOLERANCE_W).tolist():
             yield Finding(outages[row], None, missing_w.item(row))
         moved_w = self._moved_w(outages, point, change_w)
-        rise_w = self._watched.flow_max_w + TOLERANCE_W - point.flow_w
-        fall_w = self._watched.flow_min_w - TOLERANCE_W - point.flow_w
+        rise_w, fall_w = self._room_w(point)
         for entry in np.flatnonzero((moved_w > rise_w[:, None]) | (moved_w < fall_w[:, None])).tolist():
             line, row = divmod(entry, len(outages))
             # An overload of the intact grid is not listed again for each outage that leaves it as it is.

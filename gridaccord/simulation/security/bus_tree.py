@@ -24,6 +24,7 @@ class BusTree:
         graph = sp.csr_matrix((np.ones(len(ends[0])), ends), shape=(root + 1, root + 1))
         order, parent = sp.csgraph.depth_first_order(graph, root, directed=False)
         self._order: IntArray = order[1:].astype(np.int64)
+        self._parent: list[int] = parent.tolist()
         self._rank = np.argsort(self._order)
         self.buses_below = np.ones(root + 1, dtype=np.int64)
         for bus in self._order[::-1].tolist():
@@ -39,6 +40,15 @@ class BusTree:
         so_far = np.zeros((len(values) + 1, *values.shape[1:]))
         np.cumsum(values[self._order], axis=0, out=so_far[1:])
         return np.asarray(so_far[self._rank[buses] + self.buses_below[buses]] - so_far[self._rank[buses]])
+
+    def least_above(self, buses: IntArray, values: FloatArray) -> FloatArray:
+        """Return for each bus the least of the `values` of those `buses` that lie on its way to the root."""
+        least = np.full(len(self._parent), np.inf)
+        least[buses] = values
+        so_far = least.tolist()
+        for bus in self._order.tolist():
+            so_far[bus] = min(so_far[bus], so_far[self._parent[bus]])
+        return np.array(so_far[:-1])
 
     def flows(self, injection_w: FloatArray) -> FloatArray:
         """Return the flows that each column of balanced bus injections adds; shape (branches, columns).
