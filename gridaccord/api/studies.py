@@ -6,7 +6,7 @@ import os
 import shutil
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from functools import cached_property, partial
 from math import gcd, isclose
@@ -146,28 +146,23 @@ class Study:
 
         With the key `part_days`, parts run side by side: on this machine, or on the Ray cluster at `address`, and at
         most `workers` at a time. The folder `output` keeps each finished part, and `resume` continues there.
-        With any of these, the result has no `strategies`, and an error has no `result`.
+        With any of these, the result may have no `strategies`, and an error no `result`.
         """
         given = named_strategies(strategies or {})
         if resume and output is None:
             raise ConfigurationError("resume needs `output`, the folder of the study to continue")
         for line in diagnostic_lines(self.scenario.devices.notes_on_defaults):
             _say_in_terminal(line)
-        if self.scenario.part_days or (output, address, workers) != (None, None, None):
+        tasks = TaskOptions(_say_in_terminal, address, workers, resume)
+        has_workers = (address, workers) != (None, None)
+        if self.scenario.part_days or output is not None or (has_workers and not self.scenario.spreads_feeders):
             scenario = validated(Scenario, self._document_with(given)).holding(self.scenario)
             rule = None if pricing is None else self._rule(pricing)
             inputs = Inputs(SentScenario(scenario), rule, groups, coupled=coupled, ac=ac)
-            result = self._as_tasks(scenario, inputs, output, TaskOptions(_say_in_terminal, address, workers, resume))
+            result = self._as_tasks(scenario, inputs, output, tasks)
         else:
-            units = units_of(given)
-            setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
-            setting.check_strictly()
-            try:
-                simulation = Simulation(setting, given, coupled=coupled, say=setting.say)
-                result = with_cost_errors(finished(simulation, ac=ac, say=_say_in_terminal), simulation)
-            except GridAccordError as error:
-                self._warn(error.result.diagnostics if error.result else ())
-                raise
+            with _spreading(tasks) if has_workers else nullcontext():
+                result = self._in_memory(given, pricing, groups, coupled=coupled, ac=ac)
         result = replace(result, _input=StudyInput(self.scenario, self.case))
         self._warn(result.diagnostics)
         self.scenario.strictness.check(result.diagnostics, result)
@@ -348,6 +343,25 @@ class Study:
         ]
         return document | {"strategies": [*(entry for entry in document["strategies"] if entry["units"]), *added]}
 
+    def _in_memory(
+        self,
+        strategies: Mapping[Owner, object],
+        pricing: str | PricingRule | None,
+        groups: int | Tree | None,
+        *,
+        coupled: bool,
+        ac: bool,
+    ) -> StudyResult:
+        units = units_of(strategies)
+        setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
+        setting.check_strictly()
+        try:
+            simulation = Simulation(setting, strategies, coupled=coupled, say=setting.say)
+            return with_cost_errors(finished(simulation, ac=ac, say=_say_in_terminal), simulation)
+        except GridAccordError as error:
+            self._warn(error.result.diagnostics if error.result else ())
+            raise
+
     def _as_tasks(self, scenario: Scenario, inputs: Inputs, output: AnyPath | None, tasks: TaskOptions) -> StudyResult:
         from gridaccord.studies.parts.jobs import run_study  # Ray takes a second to import.
 
@@ -376,6 +390,12 @@ class Study:
 
     def _warn(self, diagnostics: Sequence[Diagnostic]) -> None:
         StudyWarning.issue(self.scenario.name, diagnostics, stacklevel=3)
+
+
+def _spreading(tasks: TaskOptions) -> AbstractContextManager[None]:
+    from gridaccord.studies.tasks.feeders import spread_feeders  # Ray takes a second to import.
+
+    return spread_feeders(tasks)
 
 
 def example(name: str, **arguments: Any) -> Study:

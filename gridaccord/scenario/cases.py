@@ -20,11 +20,12 @@ from topology.errors import GridError
 from topology.grid import Case, CostRow, Grid, Resource
 from topology.series import DISCOUNT, DURATION, STORE_HOURS, WEIGHT, Series
 from topology.units import watts
-from topology.varying import Values, is_off, varied
+from topology.varying import FEEDER_MW, FEEDER_SERIES, Values, is_off, varied
 
 SECONDS_PER_HOUR = 3600
 UNDATED = datetime(2000, 1, 1, tzinfo=UTC)
 """The first hour of a case without series."""
+_OF_FEEDERS = frozenset({*FEEDER_SERIES, FEEDER_MW})
 OFFERS_KEPT = 8192
 """Most units repeat their offers, and plans and stores ask for those of an interval several times."""
 _POWERS = ("demand", "available", "must_take")
@@ -233,7 +234,8 @@ def interval_offers(
 
     Raises OfferError, which names the unit.
     """
-    case = varied(case, interval.changes)
+    # No offer depends on the reactive power in feeders, and hundreds of them take long to vary.
+    case = varied(case, {key: value for key, value in interval.changes.items() if key[0] not in _OF_FEEDERS})
     cost_of = {cost.resource: _hashable(cost) for cost in case.costs}
     offers = []
     for unit in case.grid.resources:

@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
-from actors.cluster.connection import OWN_CLUSTER, is_own_cluster
+from actors.cluster.connection import OWN_CLUSTER
 from coordinator.commitment.stage import Say, quiet
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
@@ -195,8 +195,7 @@ def run_study(
     job = Job(scenario.name, inputs, sent_case(scenario, case), folder, made_from, tasks.resume)
     pool = TaskPool(tasks.address, tasks.workers if scenario.part_days else 1, tasks.say)
     feeders: AbstractContextManager[None] = nullcontext()
-    has_workers = tasks.workers != 1 or not is_own_cluster(tasks.address)
-    if scenario.bidders and (scenario.voltage or scenario.losses) and has_workers and not scenario.part_days:
+    if scenario.spreads_feeders:
         # The only part runs in this process, and hands the work of its feeders to the workers.
         pool = TaskPool(OWN_CLUSTER, 1, tasks.say)
         feeders = spread_feeders(tasks)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from actors.cluster.connection import connected
+from actors.cluster.connection import connected, is_own_cluster
 from actors.cluster.sources import library_versions
 from gridaccord.scenario.feeder_workers import Calls, Workers, using_workers
 from gridaccord.studies.tasks.holders import Holders, holder_count
@@ -17,6 +18,7 @@ from gridaccord_base.text import count_of
 
 LEAST_FEEDERS = 10
 """A smaller batch gains less than Ray takes to start."""
+_YOUNG_OBJECTS = 50_000
 _FEEDERS_PER_CALL = 25
 """Actors work on the first calls while this process packs the later ones, and unpacks the answers."""
 
@@ -27,6 +29,9 @@ class FeederHolder:
     def __init__(self, libraries: Mapping[str, str]) -> None:
         self._libraries = libraries
         self._programs: dict[str, object] = {}
+        # The actor has its own process. By default, the collector would scan its modules and programs again and again.
+        gc.freeze()
+        gc.set_threshold(_YOUNG_OBJECTS)
 
     def call(self, function: Callable[..., Any], programs: Mapping[str, object], calls: Calls) -> dict[str, Any]:
         """Take new `programs`, and call the function with each feeder's program and its further arguments."""
@@ -39,7 +44,8 @@ class FeederHolder:
 @contextmanager
 def spread_feeders(tasks: TaskOptions) -> Iterator[None]:
     """Let actors take the large batches of feeders within a `with` block. Ray starts with the first such batch."""
-    with ExitStack() as connection, using_workers(_FeederActors(tasks, connection)):
+    is_alone = tasks.workers == 1 and is_own_cluster(tasks.address)
+    with ExitStack() as connection, using_workers(Workers() if is_alone else _FeederActors(tasks, connection)):
         yield
 
 
