@@ -20,6 +20,7 @@ from actors.simulated.network import Network
 from actors.simulated.processes import PROCESS, Process
 from benchmarks.week.founding import home
 from benchmarks.week.global_clock import simulated_time
+from coordinator.escrow.ledger.registration import is_hub
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized
@@ -144,6 +145,11 @@ class SimulatedConsortium:
     def states(self) -> list[LedgerState]:
         """Return the state of each chain at each of its running validators."""
         return [host.durable_state for node in self._nodes.values() for host in node.hosts.values()]
+
+    def has_waiting_hub(self) -> bool:
+        """Return whether a running validator of the hub has a transaction that is not final."""
+        hosts = (host for node in self._nodes.values() for host in node.hosts.values())
+        return any(len(host.mempool) for host in hosts if is_hub(host.genesis))
 
     def _note_blocks(self, blocks: Sequence[Finalized]) -> None:
         if any(len(block.applied.receipts) > 1 for block in blocks):

@@ -141,7 +141,11 @@ async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Ob
                 await _wait_for_blocks(consortium, mishap.after_blocks)
             if time_s in (mishap.from_s, mishap.until_s):
                 await _switch(consortium, week, mishap, begins=time_s == mishap.from_s)
-        await consortium.work(min(next_s - 1, time_s + _LONGEST_WORK_S))
+        until_s = min(next_s - 1, time_s + _LONGEST_WORK_S)
+        await consortium.work(until_s)
+        # A skip ends all timers at once, so the hub can lose a view. It is then quiet for seconds, but not idle.
+        while consortium.has_waiting_hub() and clock.now_s() < until_s:
+            await consortium.work(until_s)
         observed.alerts += [(time_s, *shown) for shown in consortium.alerts()]
     observed.last_alerts += consortium.alerts()
     return observed
