@@ -29,7 +29,8 @@ from benchmarks.watching import watched
 _ROOT = Path(__file__).resolve().parent.parent
 _AIMS = {"time": 2 / 3, "CPU of an interval": 0.7, "CPU of an interval, with one validator": 0.3}
 """The aims, as shares of the earlier commit's figures with its four validators."""
-_PLAIN_AIMS = {"time": 0.6}
+_PLAIN_AIMS = {"time": 1.2}
+"""The limit against release 0.9.0, whose default scenario has no real feeder."""
 _SAME_SCENARIO = "SCENARIO=examples/rts_gmlc/secure_day.yaml"
 _PHASES = {
     "install": "/gridaccord run ",
