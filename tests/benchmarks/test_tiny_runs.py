@@ -137,6 +137,11 @@ REAL_RUNS = (
         r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r",
         "the aim is",
     ),
+    Run(
+        "first_report --repository {repository} --against HEAD --plain",
+        r"of the time .* the aim is 1\.20",
+        "the aim is",
+    ),
 )
 """These start real nodes or Ray."""
 RUNS = (*FORKED_RUNS, *REAL_RUNS)
