@@ -20,7 +20,7 @@ from coordinator.market.outages import OutageFactors
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
-from gridaccord.simulation.incidents.facts import SAME_PRICE_PER_MWH
+from gridaccord.simulation.incidents.facts import NOTABLE_PRICE_SHARE, SAME_PRICE_PER_MWH
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.market import RegionalMarket
 from gridaccord.simulation.pickup_bound import PickupBound
@@ -36,7 +36,6 @@ from topology.units import W_PER_MW
 
 _NOTABLE_SHARE = 1e-3
 """A dispatch within this share of its bound counts as optimal."""
-_NOTABLE_PRICE_SHARE = 0.05
 
 
 class PickupClearing:
@@ -180,7 +179,9 @@ class PickupClearing:
         sites = self._tables.site[book.owner[book.anchors]]
         is_at_bus = sites < len(cleared.lmp)
         planned_per_mwh = book.price_micro_per_mwh[book.anchors[is_at_bus]] / MICRO
-        if np.allclose(cleared.lmp[sites[is_at_bus]], planned_per_mwh, rtol=_NOTABLE_PRICE_SHARE, atol=0.01):
+        if np.allclose(
+            cleared.lmp[sites[is_at_bus]], planned_per_mwh, rtol=NOTABLE_PRICE_SHARE, atol=SAME_PRICE_PER_MWH
+        ):
             return {}
         network = self._network
         held_w = HELD_W * np.count_nonzero(np.abs(cleared.power_w[self._ranges.places] - HELD_W) < RUNNING_W)

@@ -11,7 +11,13 @@ from coordinator.market.fixed_point import from_fixed
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import FeederRows, Voltages
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.simulation.incidents.facts import ROUNDING_W, SAME_PRICE_PER_MWH, ClearedInterval, Roster
+from gridaccord.simulation.incidents.facts import (
+    NOTABLE_PRICE_SHARE,
+    ROUNDING_W,
+    SAME_PRICE_PER_MWH,
+    ClearedInterval,
+    Roster,
+)
 from gridaccord.simulation.incidents.log import Kind
 from gridaccord.simulation.incidents.monitor import Monitor
 from topology.ac.feeder_flow import ONE_PU, FeederFlow, as_complex
@@ -24,8 +30,6 @@ _LOSS_TOLERANCE = 0.2
 """The market may miss this share of a feeder's losses."""
 _NEAR_LIMIT = 0.01
 """Stores fill a limit if they use all but this share of it. Plans keep cars 0.4 % inside their feeder's limits."""
-_NOTABLE_PRICE_SHARE = 0.05
-"""Marginal losses and the slack of an offer explain a smaller distance of a price from a store's anchor."""
 
 
 class _HeldStore(NamedTuple):
@@ -116,7 +120,7 @@ def _note_drifted_stores(monitor: Monitor, cleared: ClearedInterval) -> None:
     sizes = {}
     for store in _held_stores(monitor.roster, cleared, None):
         lmp = cleared.lmp[cleared.site[store.place]]
-        steps = marginal[np.abs(price[marginal] - lmp) <= _NOTABLE_PRICE_SHARE * abs(lmp)]
+        steps = marginal[np.abs(price[marginal] - lmp) <= NOTABLE_PRICE_SHARE * abs(lmp)]
         # An empty store leaves a sliver of a dearer offer in use. A full one leaves a sliver of a cheaper offer unused.
         slivers_w = accepted_w[steps] if cleared.power_w[store.place] > 0 else book.width_w[steps] - accepted_w[steps]
         if slivers_w.sum() <= _NEAR_LIMIT * store.full_w:
@@ -160,7 +164,7 @@ def _held_stores(roster: Roster, cleared: ClearedInterval, day_ahead_prices: Flo
     gain_per_mwh = (lmp - book.price_micro_per_mwh[anchors] / MICRO) * direction
     if day_ahead_prices is not None:
         gain_per_mwh = np.fmax(gain_per_mwh, (lmp - day_ahead_prices[cleared.site[owner]]) * direction)
-    for entry in np.flatnonzero(gain_per_mwh > _NOTABLE_PRICE_SHARE * np.abs(lmp) + SAME_PRICE_PER_MWH).tolist():
+    for entry in np.flatnonzero(gain_per_mwh > NOTABLE_PRICE_SHARE * np.abs(lmp) + SAME_PRICE_PER_MWH).tolist():
         place = owner.item(entry)
         if store := roster.stores.get(place):
             limits = store.limits_in(cleared.number)

@@ -89,10 +89,8 @@ class _Actors(Holders):
 
         held = grouped((number % len(self.handles), number) for number in numbers)
 
-        def called(place: int) -> Any:
-            return self.handles[place].ask.remote(question, held[place], library_versions())
+        def called(place: int) -> list[Any]:
+            return [self.handles[place].ask.remote(question, held[place], library_versions())]
 
-        answers = self.answers(
-            held, lambda place: [called(place)], "if memory is short, resume with fewer years or more machines"
-        )
+        answers = self.answers(held, called, "if memory is short, resume with fewer years or more machines")
         return dict(sorted(pair for answer in answers for pair in answer.items()))
