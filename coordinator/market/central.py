@@ -95,7 +95,7 @@ def solve_central(
     prices_last_mw: bool = False,
     step_curvature: FloatArray | None = None,
     start: Start | None = None,
-    presolve: bool = True,
+    marginal_step: int | None = None,
     refines_prices: bool = True,
 ) -> CentralSolution:
     """Solve the B-theta linear program.
@@ -109,12 +109,13 @@ def solve_central(
     With `step_curvature`, the price of each step rises by so many micro-units per MWh with each accepted W.
     With a `start`, the passes begin at its losses and voltages, and each pass refines both.
     Without `refines_prices`, they end as soon as a certificate would accept the losses.
+    `marginal_step` is a guess of the step that sets the price. If few limits bind, it saves most of the solver's work.
     """
     started, needed = time.perf_counter(), NeededRows(problem, outages, start, refines_prices=refines_prices)
     for number in range(1, MAXIMUM_ROUNDS + 1):
-        program, optimum = _solve_angles(problem, needed.limits, algorithm, presolve=presolve)
+        program, optimum = _solve_angles(problem, needed.limits, algorithm, marginal_step=marginal_step)
         if needed.is_jumping(optimum.columns) or step_curvature is not None:
-            optimum = program.curved_optimum(needed.series, step_curvature)
+            optimum = program.curved_optimum(needed.series, step_curvature, is_hasty=start is not None)
         if prices_last_mw:
             optimum = program.with_chosen_prices(optimum)
         solution = program.result(optimum)
@@ -231,10 +232,12 @@ def _solve_angles(
     algorithm: Algorithm,
     leftover_w: FloatArray | float = 0.0,
     *,
-    presolve: bool = True,
+    marginal_step: int | None = None,
 ) -> tuple[_AngleProgram, Solution]:
     """Return the program with these limits, and its optimum."""
-    hard = _AngleProgram(problem, limits, elastic=False, algorithm=algorithm, leftover_w=leftover_w, presolve=presolve)
+    hard = _AngleProgram(problem, limits, elastic=False, algorithm=algorithm, leftover_w=leftover_w)
+    if marginal_step is not None:
+        hard.start_at(marginal_step)
     try:
         solution = hard.program.solve()
         if hard.largest_shadow_price(solution) <= problem.rules.line_violation_micro_per_mwh:
@@ -384,7 +387,6 @@ class _AngleProgram:
         elastic: bool,
         algorithm: Algorithm,
         leftover_w: FloatArray | float = 0.0,
-        presolve: bool = True,
     ) -> None:
         self._problem, self._limits, self._elastic = problem, limits, elastic
         self._limited = np.flatnonzero(_is_limited(problem.network))
@@ -392,9 +394,25 @@ class _AngleProgram:
         self._limit_rows = slice(buses, buses + len(self._limited) + rows)
         self._leftover_w = leftover_w
         self._arrays = _angle_program(problem, limits, elastic, leftover_w)
-        self.program = LinearProgram(*self._arrays, algorithm=algorithm, presolve=presolve)
+        self.program = LinearProgram(*self._arrays, algorithm=algorithm)
 
-    def curved_optimum(self, series: CurvedLosses | None, step_curvature: FloatArray | None) -> Solution:
+    def start_at(self, marginal_step: int) -> None:
+        """Begin with the basis of an optimum in which no limit binds, and in which this step sets the price."""
+        network = self._problem.network
+        columns = len(self._arrays.cost)
+        is_basic = np.zeros(columns + len(self._arrays.row_lower), dtype=np.bool_)
+        is_basic[: network.bus_count] = True
+        is_basic[network.references] = False
+        is_basic[network.bus_count + marginal_step] = True
+        is_basic[columns:][self._limit_rows] = True
+        first = network.bus_count + self._problem.steps.count + len(network.link_ids)
+        for zones in (len(kind) for kind in self._limits if kind.withdrawal is not None):
+            # The power of each zone is followed by two columns for its violation.
+            is_basic[first : first + zones] = True
+            first += 3 * zones
+        self.program.start_with(is_basic)
+
+    def curved_optimum(self, series: CurvedLosses | None, step_curvature: FloatArray | None, *, is_hasty: bool = False) -> Solution:
         """Return the optimum with the curvature of losses and steps. The program keeps the marginal costs there."""
         network = self._problem.network
         arrays = self._arrays
@@ -410,7 +428,8 @@ class _AngleProgram:
             np.abs(centre_w).max(initial=0), self._problem.steps.withdrawal_w.max(initial=0) / 16, LEAST_SIZE_W
         )
         of_moves = of_lines[lines] * POWER_UNIT_W / PER_MWH
-        guide, _ = quadratic_optimum(curved, sp.csc_matrix(sp.diags(np.append(curvature, of_moves))), size_w)
+        hessian = sp.csc_matrix(sp.diags(np.append(curvature, of_moves)))
+        guide, _ = quadratic_optimum(curved, hessian, size_w, is_hasty=is_hasty)
         guide, moves = np.split(guide, [len(arrays.cost)])
         cost = arrays.cost + curvature * guide
         if series is not None:

@@ -34,8 +34,6 @@ from topology.dc import DcNetwork
 _MOST_SOLVES = 1024
 _MOST_SOLVES_WITH_AC = 16
 """Each point with losses or voltages takes several passes. The feeder's gap states what further points would gain."""
-_MOST_BUSES_WITHOUT_PRESOLVE = 100
-"""Presolving a smaller program takes longer than solving it."""
 _NOISE_W = 0.01
 _ANCHOR_PROBE_MICRO = 2
 
@@ -61,9 +59,8 @@ class PointsFeeder:
         self._problem = Problem(network, steps, rules)
         self.has_ac_rows = network.resistance is not None or bool(network.feeders)
         is_guided &= self.has_ac_rows
-        # Older chains must find the points of their release, and presolving can change the choice among equal optima.
-        presolve = not is_guided or network.bus_count > _MOST_BUSES_WITHOUT_PRESOLVE
-        self._program = FeederProgram(self._problem, head, presolve=presolve)
+        # Older chains must find the points of their release, and a first basis changes the choice among equal optima.
+        self._program = FeederProgram(self._problem, head, guesses_basis=is_guided)
         self._guide = GuidedCurve(self._program) if is_guided else None
 
     def _doubt(self, low: Point, high: Point) -> float:

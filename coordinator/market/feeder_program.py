@@ -34,12 +34,15 @@ def exporting(problem: Problem, head: int, export_w: int) -> Problem:
 
 
 class FeederProgram:
-    """A feeder's `problem`, whose bus `head` trades with the parent. Its methods raise SolverError."""
+    """A feeder's `problem`, whose bus `head` trades with the parent. Its methods raise SolverError.
 
-    def __init__(self, problem: Problem, head: int, *, presolve: bool = True) -> None:
+    If it `guesses_basis`, the solver begins with the parent as the marginal party.
+    """
+
+    def __init__(self, problem: Problem, head: int, *, guesses_basis: bool = False) -> None:
         self.problem = problem
         self.head = head
-        self._solve = partial(solve_central, presolve=presolve)
+        self._solve_trading = partial(solve_central, marginal_step=problem.steps.count if guesses_basis else None)
         network = problem.network
         steps = problem.steps
         largest_ratio = np.abs(network.conversions.matrix(network.bus_count)).max(initial=1)
@@ -85,14 +88,15 @@ class FeederProgram:
         """Return the best export at a price, if the rows for losses and voltages stay those of a point."""
         own = point.solution
         problem = replace(self._trading(price_micro_per_mwh), losses=own.losses, given=own.others)
-        return self._reach_w - float(self._solve(problem, outages=own.outages).accepted_w[-1])
+        return self._reach_w - float(self._solve_trading(problem, outages=own.outages).accepted_w[-1])
 
     def _optimum(
         self, problem: Problem, near: Point | None, price_micro_per_mwh: int, *, refines_prices: bool = True
     ) -> Point:
         start = near and Start(near.solution, near.loss_factor * price_micro_per_mwh)
-        solution = self._solve(problem, choose=shared_in_network, start=start, refines_prices=refines_prices)
         steps = self.problem.steps
+        solve = self._solve_trading if problem.steps.count > steps.count else solve_central
+        solution = solve(problem, choose=shared_in_network, start=start, refines_prices=refines_prices)
         assert problem.delivered_w is not None, "the problem is `exporting`"
         export_w = problem.delivered_w.item(self.head) - float(solution.accepted_w[steps.count :].sum())
         solution = replace(solution, accepted_w=solution.accepted_w[: steps.count])
@@ -120,7 +124,7 @@ class FeederProgram:
     ) -> CentralSolution:
         """Return the optimum at a price in fixed point, under these rows for losses and voltages."""
         problem = replace(self._trading(divide_half_even(price, 1 << PRICE_BITS)), losses=losses, given=others)
-        return self._solve(problem, outages=outages, prices_last_mw=problem.rules.prices_last_mw)
+        return self._solve_trading(problem, outages=outages, prices_last_mw=problem.rules.prices_last_mw)
 
     def priced(self, point: Point, price: int) -> Clearing:
         """Return a point's dispatch with the shadow prices of the optimum at this price, for the point's own rows."""

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.last_mw import Moves, Room, SolvedMarket, choose_prices
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 
 Algorithm = Literal["simplex", "ipm"]
 _Entry = TypeVar("_Entry", bound=np.generic)
@@ -35,6 +35,7 @@ _FEW_COLUMNS = 1000
 _FEW_IN_GROUP = 3
 _STEEPEST_EDGE, _CHOOSE_SIMPLEX = 2, 0
 _DEVEX = 1
+_BASIS_STATES = np.array([highspy.HighsBasisStatus.kNonbasic, highspy.HighsBasisStatus.kBasic], dtype=object)
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
 
@@ -263,11 +264,14 @@ class LinearProgram:
                 is_basic[len(cost) + rows] = False
                 is_basic[columns[basic[basic >= 0]]] = True
                 is_basic[len(cost) + rows[-1 - basic[basic < 0]]] = True
-        kinds = np.array([highspy.HighsBasisStatus.kNonbasic, highspy.HighsBasisStatus.kBasic], dtype=object)
-        states = kinds[is_basic.astype(np.int64)]
+        self.start_with(is_basic)
+
+    def start_with(self, is_basic: BoolArray) -> None:
+        """Begin with a basis that has the marked columns, and then rows. The solver mends one that is singular."""
+        states = _BASIS_STATES[is_basic.astype(np.int64)]
         basis = highspy.HighsBasis()
-        basis.col_status = states[: len(cost)].tolist()
-        basis.row_status = states[len(cost) :].tolist()
+        basis.col_status = states[: self.column_count].tolist()
+        basis.row_status = states[self.column_count :].tolist()
         self._highs.setBasis(basis)
 
     def _without_sums(self, by_row: NDArray[_Entry]) -> NDArray[_Entry]:

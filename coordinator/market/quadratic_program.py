@@ -7,6 +7,7 @@ solves a linear program in a small box around it, which gives the exact dispatch
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
@@ -24,15 +25,25 @@ _TOLERANCE = 1e-11
 _CAUTIOUS_STEP_SHARE = 0.9
 _LEAST_GAIN_PER_MWH = 2e-4
 _RELATIVE_ERROR = 2.0**-21
+_MOST_HASTY_STEPS = 50
+
+
+class _Attempt(NamedTuple):
+    step_share: float
+    most_steps: int
+    refines_steps: bool
 
 
 def quadratic_optimum(
-    arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: float, unit_w: float = POWER_UNIT_W
+    arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: float, unit_w: float = POWER_UNIT_W, *, is_hasty: bool = False
 ) -> tuple[FloatArray, FloatArray]:
     """Return the columns that minimize cost @ x + x @ hessian @ x / 2, and the duals of the rows. Raises SolverError.
 
     `hessian` has only the upper triangle. Columns are in `unit_w`. The solver works in the unit `size_w`, which
     is a typical power. So a feeder is as accurate as a continent.
+
+    If it `is_hasty`, the solver first tries without refining each step, which takes half the time. It must reach the
+    same tolerance. The last digits differ, so the hub and older chains do without.
     """
     import clarabel  # It loads LAPACK, which only markets with losses need.
 
@@ -59,14 +70,16 @@ def quadratic_optimum(
     settings.direct_solve_method = "qdldl"
     settings.tol_gap_abs = settings.tol_gap_rel = settings.tol_feas = _TOLERANCE
     limits = np.concatenate([upper, upper, -lower])[is_kept]
+    usual = _Attempt(settings.max_step_fraction, settings.max_iter, refines_steps=True)
+    hasty = usual._replace(most_steps=_MOST_HASTY_STEPS, refines_steps=False)
     # Its longest steps can make the solver circle near the bounds. Shorter ones then converge.
-    for step_share in (settings.max_step_fraction, _CAUTIOUS_STEP_SHARE):
-        settings.max_step_fraction = step_share
+    for attempt in (*[hasty] * is_hasty, usual, usual._replace(step_share=_CAUTIOUS_STEP_SHARE)):
+        settings.max_step_fraction, settings.max_iter, settings.iterative_refinement_enable = attempt
         solution = clarabel.DefaultSolver(hessian * size, arrays.cost, matrix, limits, cones, settings).solve()
         optimum = np.array(solution.x) * size
         # An almost solved program is within 1e-4 of its optimum, which is enough for a guide.
-        has_converged = solution.status in (clarabel.SolverStatus.Solved, clarabel.SolverStatus.AlmostSolved)
-        if has_converged and np.isfinite(optimum).all():
+        is_near = solution.status == clarabel.SolverStatus.AlmostSolved and attempt.refines_steps
+        if (is_near or solution.status == clarabel.SolverStatus.Solved) and np.isfinite(optimum).all():
             break
     else:
         problem = f"Clarabel has found no optimum with losses or quadratic costs (status {solution.status})"

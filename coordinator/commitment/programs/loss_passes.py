@@ -134,7 +134,7 @@ class LossPasses:
         of_angles = all_flows.T @ sp.diags(curvature * unit_w) @ all_flows
         hessian = sp.csc_matrix(sp.triu(sp.block_diag([sp.csr_matrix((width, width)), of_angles])))
         size_w = max(np.abs(by_period).max(), unit_w)
-        columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w)
+        columns, _ = quadratic_optimum(curved, hessian, size_w, unit_w, is_hasty=True)
         angles = np.split(columns[width:], np.cumsum([*map(len, sides)])[:-1])
         for period, by_angle, angle in zip(periods, flows, angles, strict=True):
             series = self._series[period]
