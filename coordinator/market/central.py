@@ -412,7 +412,9 @@ class _AngleProgram:
             first += 3 * zones
         self.program.start_with(is_basic)
 
-    def curved_optimum(self, series: CurvedLosses | None, step_curvature: FloatArray | None, *, is_hasty: bool = False) -> Solution:
+    def curved_optimum(
+        self, series: CurvedLosses | None, step_curvature: FloatArray | None, *, is_hasty: bool = False
+    ) -> Solution:
         """Return the optimum with the curvature of losses and steps. The program keeps the marginal costs there."""
         network = self._problem.network
         arrays = self._arrays

@@ -105,7 +105,9 @@ class CurvedLosses:
     @staticmethod
     def at(losses: Losses, flow_w: IntArray, price: FloatArray) -> CurvedLosses:
         """Return the series at the flow of each line and the price of each line end. `losses` are the last rows."""
-        zones = (losses.passes > 0) | (losses.gross_w(flow_w) > 0)
+        zones = losses.passes > 0
+        if not zones.all():
+            zones |= losses.gross_w(flow_w) > 0
         tangents, centre_w = losses.tangents(flow_w, zones, _FLOW_BITS)
         is_lossy = losses.ends.resistance != 0
         price = coarse(to_whole(price * (np.abs(price) > _NO_PRICE)), is_lossy, _PRICE_BITS).astype(np.float64)
@@ -118,7 +120,7 @@ class CurvedLosses:
         least = _LEAST_DAMPING * (tangents.passes >= _DAMPED_PASSES)[losses.zone_of_end]
         resistance = _resistance_per_w(losses)
         curvature = np.maximum(price * resistance, least * np.abs(resistance))
-        return CurvedLosses(replace(tangents, toll=toll), centre_w, price, curvature)
+        return CurvedLosses(tangents.with_toll(toll), centre_w, price, curvature)
 
     def of_lines(self, line_count: int) -> FloatArray:
         """Return the curvature of each line in the first row, and its last flow in the second."""
@@ -134,7 +136,7 @@ class CurvedLosses:
     def after_move(self, move_w: FloatArray) -> Losses:
         """Return the rows with the tolls that the curvature adds if each line moves so far."""
         more = to_whole(self.curvature * move_w[self.losses.ends.line])
-        return replace(self.losses, toll=(0 if self.losses.toll is None else self.losses.toll) - more)
+        return self.losses.with_toll((0 if self.losses.toll is None else self.losses.toll) - more)
 
     def without_tolls(self, flow_w: IntArray) -> Losses:
         """Return rows for a market that takes neither tolls nor curvature. Their slopes have the ratios of prices."""
@@ -166,7 +168,8 @@ class CurvedLosses:
         true_w, gross_w = solved.true_and_gross_w(flow_w)
         if (np.abs(solved.loss_w - true_w) > LOSS_TOLERANCE * gross_w + rules.tolerance_w).any():
             return False
-        misplaced_w = np.abs(replace(better.losses, loss_w=true_w).bus_w - solved.bus_w)
+        placed = better.losses.solved(solved.shadow_price, solved.violation_w, true_w)
+        misplaced_w = np.abs(placed.bus_w - solved.bus_w)
         # Each bus has whole watts.
         misplaced_w = sums_by(solved.zone, np.maximum(misplaced_w - 1, 0), len(true_w))
         if (misplaced_w > _PLACE_TOLERANCE * gross_w + rules.tolerance_w).any():

@@ -27,6 +27,7 @@ _LEAST_GAIN_SHARE = 3e-4
 _LEAST_CONVEX_MICRO_PER_MWH = MICRO // 2
 _SAME_PRICE_SHARE = 5e-3
 _NOTABLE_EXPORT_SHARE = 0.02
+_NOISE_W = 0.01
 _HOLDING_SHARE = 0.25
 """No loss factor bridges a difference of this share of a price."""
 
@@ -54,8 +55,28 @@ class GuidedCurve:
 
     def solve_at(self, price_micro_per_mwh: int) -> Point:
         if price_micro_per_mwh not in self._solved:
-            self._solved[price_micro_per_mwh] = self._point(price_micro_per_mwh)
+            known = (point for point in self._solved.values() if self._is_optimal_at(point, price_micro_per_mwh))
+            self._solved[price_micro_per_mwh] = next(known, None) or self._point(price_micro_per_mwh)
         return self._solved[price_micro_per_mwh]
+
+    def _is_optimal_at(self, point: Point, price_micro_per_mwh: int) -> bool:
+        """Return whether no step of a point would gain by moving at another price. False can also mean a doubt.
+
+        If no limit has a price, each LMP is the price at the head times the loss factor. At a positive price, the cost
+        of losses is convex, so a point is optimal if it has all steps below their LMPs, and none above.
+        """
+        network = self._problem.network
+        if price_micro_per_mwh < _LEAST_CONVEX_MICRO_PER_MWH or network.conversions.ids or network.link_ids:
+            return False
+        if point.violation_w or _is_limited(point) or any(feeder.has_controls for feeder in network.feeders):
+            return False
+        steps = self._problem.steps
+        accepted_w = point.solution.accepted_w
+        lmp = price_micro_per_mwh * point.loss_factor[steps.bus]
+        gain_share = 1 - steps.price_micro_per_mwh / lmp
+        could_rise = (accepted_w < steps.width_w - _NOISE_W) & (gain_share > -_SAME_PRICE_SHARE)
+        could_fall = (accepted_w > _NOISE_W) & (gain_share < _SAME_PRICE_SHARE)
+        return not (could_rise | could_fall).any()
 
     @cached_property
     def expected(self) -> dict[int, int]:

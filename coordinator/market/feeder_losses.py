@@ -17,6 +17,9 @@ from topology.arrays import IntArray
 from topology.dc import PU_BITS, SHUNT_BITS, UNLIMITED_W, Feeder
 from topology.units import RATIO_BITS
 
+_HEAD = -1
+"""Stands for the bus of an end that bears nothing, so that it equals no position."""
+
 
 class FeederLosses(NamedTuple):
     """The AC losses at one dispatch, with an entry for each line end.
@@ -32,18 +35,20 @@ class FeederLosses(NamedTuple):
     @staticmethod
     def of(voltages: Voltages, line: IntArray, bus: IntArray) -> FeederLosses | None:
         """Return the losses at the ends with these lines and buses, or None if no feeder has any."""
-        by_end = {}
+        parts = []
         for placed, settings, voltage_pu in voltages.states_for_losses():
             feeder = placed.feeder.fixed_at(settings)
-            loss_w, per_square = _of_branches(feeder, voltage_pu)
-            for branch, pair in enumerate(feeder.ends.T.tolist()):
-                below_head = [placed.bus.item(end - 1) for end in pair if end]
-                for place in below_head:
-                    by_end[placed.line.item(branch), place] = 2 // len(below_head), loss_w[branch], per_square[branch]
-        if not (by_end and line.size):
+            halves = 2 // np.count_nonzero(feeder.ends, axis=0)
+            below_head = np.append(_HEAD, placed.bus)[feeder.ends]
+            parts.append(np.array([placed.line, *below_head, halves, *_of_branches(feeder, voltage_pu)]))
+        if not (parts and line.size):
             return None
-        entries = [by_end.get(end, (0, 0, 0)) for end in zip(line.tolist(), bus.tolist(), strict=True)]
-        return FeederLosses(*np.array(entries, dtype=np.int64).T)
+        branches = np.hstack(parts)
+        branches = branches[:, branches[0] >= 0]
+        by_line = np.full((len(branches), max(line.max(), branches[0].max(initial=0)) + 1), _HEAD)
+        by_line[:, branches[0]] = branches
+        _, first_bus, second_bus, *of_line = by_line[:, line]
+        return FeederLosses(*(np.array(of_line) * ((bus == first_bus) | (bus == second_bus))))
 
     def added_w(self, dc_line_w: IntArray) -> IntArray:
         """Return twice the losses that each end bears beyond the DC model, given its line's losses in that model."""

@@ -127,6 +127,8 @@ def scaled(values: IntArray, ratio: IntArray) -> IntArray:
     """Return values * ratio / 2**RATIO_BITS, rounded half up."""
     if not np.count_nonzero(ratio & ((1 << RATIO_BITS) - 1)):
         return values * (ratio >> RATIO_BITS)
+    if magnitude(values) * magnitude(ratio) < _FACTOR_LIMIT:
+        return (values * ratio + (1 << (RATIO_BITS - 1))) >> RATIO_BITS
     product = multiply(values, ratio)
     return (product.high << (_LIMB_BITS - RATIO_BITS)) + ((product.low + (1 << (RATIO_BITS - 1))) >> RATIO_BITS)
 

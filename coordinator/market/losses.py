@@ -27,7 +27,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property
 from math import isqrt
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -67,6 +67,7 @@ MOST_TOLL_PER_PRICE = 64
 """A zone's row states tolls only up to this multiple of its shadow price."""
 NOISE_PRICE = 100 << PRICE_BITS
 """A hundredth of a cent per MWh counts as no price."""
+_CACHED_OF_ROWS = ("zone_of_end", "slope", "end_weight_w", "_weight_w", "_zone_weight_w", "withdrawal")
 
 
 class LineEnds(NamedTuple):
@@ -141,7 +142,7 @@ class Losses(Limits):
 
     def beside(self, others: Iterable[Limits | None]) -> Losses:
         for voltages in (kind for kind in others if isinstance(kind, Voltages)):
-            return replace(self, of_feeders=FeederLosses.of(voltages, self.ends.line, self.ends.bus))
+            return self._with_same_rows(of_feeders=FeederLosses.of(voltages, self.ends.line, self.ends.bus))
         return self if self.of_feeders is None else replace(self, of_feeders=None)
 
     def following(
@@ -163,6 +164,10 @@ class Losses(Limits):
     def are_unsettled(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
         """Return True for each zone that misses its losses, or still tries to buy those of its idle feeders."""
         return self.missed(flow_w, rules) | (self._lacks_supply(flow_w) & ~self.is_dark(flow_w))
+
+    def with_toll(self, toll: IntArray | None) -> Losses:
+        """Return the same rows with other tolls."""
+        return self._with_same_rows(toll=toll)
 
     def line_price(self, line_count: int) -> IntArray:
         return super().line_price(line_count) + self.line_toll(line_count)
@@ -204,7 +209,13 @@ class Losses(Limits):
 
     def solved(self, shadow_price: IntArray, violation_w: IntArray, withdrawn_w: IntArray | None = None) -> Losses:
         loss_w = self.loss_w if withdrawn_w is None else withdrawn_w
-        return replace(self, loss_w=loss_w, shadow_price=shadow_price, violation_w=violation_w)
+        return self._with_same_rows(loss_w=loss_w, shadow_price=shadow_price, violation_w=violation_w)
+
+    def _with_same_rows(self, **changes: Any) -> Losses:
+        """Return a copy with changes that leave the slopes and the weights as they are. It need not find them again."""
+        changed = replace(self, **changes)
+        vars(changed).update((name, vars(self)[name]) for name in _CACHED_OF_ROWS if name in vars(self))
+        return changed
 
     def name(self, row: int, _network: DcNetwork) -> tuple[str, str]:
         return "losses", f"loss zone {row}"

@@ -35,7 +35,12 @@ class _Attempt(NamedTuple):
 
 
 def quadratic_optimum(
-    arrays: ProgramArrays, hessian: sp.csc_matrix, size_w: float, unit_w: float = POWER_UNIT_W, *, is_hasty: bool = False
+    arrays: ProgramArrays,
+    hessian: sp.csc_matrix,
+    size_w: float,
+    unit_w: float = POWER_UNIT_W,
+    *,
+    is_hasty: bool = False,
 ) -> tuple[FloatArray, FloatArray]:
     """Return the columns that minimize cost @ x + x @ hessian @ x / 2, and the duals of the rows. Raises SolverError.
 

@@ -222,6 +222,8 @@ class Voltages(Limits):
     _trackers: dict[tuple[int, bool], Tracker] = field(default_factory=dict, repr=False, compare=False)
     _set_points: dict[str, tuple[object, tuple[int, ...]]] = field(default_factory=dict, repr=False, compare=False)
     """The last dispatch for which each feeder has chosen set points, and these."""
+    is_restarted: bool = False
+    """True in a market that begins near its optimum. New slopes in each pass would only make its dispatch swing."""
 
     @staticmethod
     def none_yet(feeders: Iterable[Feeder], bus_ids: Sequence[str], line_ids: Sequence[str]) -> Voltages:
@@ -334,7 +336,14 @@ class Voltages(Limits):
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             power = self._with_set_points(tracker, one)
             point = Point(tracker, power, one.net_w(flow_w), keeps_apart=keeps_apart)
-            following = next_rows(point, one.rows, one.passes, one.trend, averages_slopes=rules.averages_voltage_slopes)
+            following = next_rows(
+                point,
+                one.rows,
+                one.passes,
+                one.trend,
+                averages_slopes=rules.averages_voltage_slopes,
+                keeps_slopes=self.is_restarted,
+            )
             if following is None:
                 return self._without_costly_guess(one, point, flow_w, rules)
             rows, trend = following
@@ -368,7 +377,7 @@ class Voltages(Limits):
             for placed in self.feeders
         )
         nothing = np.zeros(sum(len(placed.rows) for placed in feeders), dtype=np.int64)
-        return replace(self, feeders=feeders, shadow_price=nothing, violation_w=nothing)
+        return replace(self, feeders=feeders, shadow_price=nothing, violation_w=nothing, is_restarted=True)
 
     def with_nearby_rows(self, flow_w: IntArray, rules: MarketRules) -> Voltages:
         """Return final rows that are all true at the dispatch, and cover each bound near it. Raises SolverError.

@@ -21,7 +21,7 @@ from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder, feeder_parts, upper_network
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Grid, feeder_resource
-from topology.varying import FEEDER_MVAR, FEEDER_MW, QUANTITIES
+from topology.varying import FEEDER_MVAR, FEEDER_MW, QUANTITIES, Values
 
 Instructions = Mapping[str, tuple[int, int]]
 """The power in W and the price in fixed point, by the name of the resource."""
@@ -72,10 +72,11 @@ class UpperMarket:
         """Return intervals without the series that change the network of a feeder."""
         if not self.feeders:
             return intervals
-        return [
-            replace(timed, changes={key: value for key, value in timed.changes.items() if not self._is_inside(*key)})
-            for timed in intervals
-        ]
+        return [replace(timed, changes=self.values(timed.changes)) for timed in intervals]
+
+    def values(self, values: Values) -> Values:
+        """Return the values of an interval's series, without those that change the network of a feeder."""
+        return {key: value for key, value in values.items() if not self._is_inside(*key)} if self.feeders else values
 
     def _is_inside(self, quantity: str, element: str) -> bool:
         owner = QUANTITIES[quantity].owner

@@ -171,8 +171,8 @@ class FeederClearing:
         if first := Voltages.first(self._network):
             stated = (upper.voltages, *(division.clearing.voltages for division in divisions))
             rows.append(first.with_rows_of(voltages for voltages in stated if voltages))
-        if upper.losses is not None:
-            parts = [(self.upper.part, upper.losses)]
+        if (no_losses := Losses.first(self.upper.part.network)) is not None:
+            parts = [(self.upper.part, no_losses if upper.losses is None else upper.losses)]
             for bidders, division in zip(self._feeders, divisions, strict=True):
                 assert division.clearing.losses is not None, "all parts of a network have losses, or none has"
                 losses = division.clearing.losses.beside(division.clearing.others)

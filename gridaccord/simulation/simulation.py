@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from copy import copy, deepcopy
+from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
@@ -160,7 +161,11 @@ class _Network:
             )
         upper = self.feeders.upper
         is_load = np.pad(self._is_load[upper.places], (0, len(upper.children)))
-        return DirectClearing(upper.part.network, upper.site, self.venue.rules, is_load, upper.names)
+        network = upper.part.network
+        if not network.branch_count:
+            # Only a coupling finds losses, but a parent without lines has none.
+            network = replace(network, resistance=None)
+        return DirectClearing(network, upper.site, self.venue.rules, is_load, upper.names)
 
     def couple_in(self, market: RegionalMarket) -> CoupledClearing:
         """Let this market couple the regions in which any feeders bid."""
@@ -309,6 +314,10 @@ class Simulation:
 
         return ChangingMarket(market.case.grid, market_on)
 
+    def _market_at(self, values: Values, tap_positions: Mapping[str, float]) -> RegionalMarket:
+        """Return the coupling for these values. As on chains, a change inside a bidding feeder does not restart it."""
+        return self.markets.at(self.setting.market.upper.values(values), tap_positions)
+
     def _regional_market(self, network: DcNetwork) -> RegionalMarket:
         scenario = self.setting.scenario
         market = self.setting.market
@@ -326,7 +335,7 @@ class Simulation:
 
     def _next_market(self, network: DcNetwork) -> RegionalMarket:
         """Return the coupling of the present network with the limits of one interval. It becomes the latest market."""
-        self.markets.at(self.setting.market.intervals[self.number].changes, self.tap_positions)
+        self._market_at(self.setting.market.intervals[self.number].changes, self.tap_positions)
         self.markets.latest = self._regional_market(network)
         return self.markets.latest
 
@@ -804,7 +813,7 @@ class Simulation:
                 return found
             if not self._is_coupled and (found := network.direct.clear(offers)):
                 return found
-            coupled = network.coupled or network.couple_in(self.markets.at(network.values, network.tap_positions))
+            coupled = network.coupled or network.couple_in(self._market_at(network.values, network.tap_positions))
             return coupled.clear(interval, offers)
 
         return network.feeders.clear(book, cleared, certifies=self._is_coupled) if network.feeders else cleared(book)

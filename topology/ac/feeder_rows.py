@@ -199,11 +199,18 @@ class Point:
 
 
 def next_rows(
-    point: Point, rows: Sequence[Row], passes: int, trend: Trend | None, *, averages_slopes: bool = True
+    point: Point,
+    rows: Sequence[Row],
+    passes: int,
+    trend: Trend | None,
+    *,
+    averages_slopes: bool = True,
+    keeps_slopes: bool = False,
 ) -> tuple[tuple[Row, ...], Trend | None] | None:
     """Return the rows and the trend of the next pass, or None if this dispatch is final.
 
     If the market violates rows, only the worst one of each kind stays. The other bounds may then be broken as far.
+    If the market `keeps_slopes`, a row keeps those within the tolerance from the first pass on.
     """
     bounds = _bounds(rows)
     is_late = passes >= _FREE_PASSES
@@ -236,7 +243,7 @@ def next_rows(
     trend = _next_trend(trend, reactive_var)
     found = list(rows)
     for place, row in zip(np.flatnonzero(moves).tolist(), point.rows(bounds[moves]), strict=True):
-        exact = point.moved(rows[place]) if is_late and has_slopes[place] else row
+        exact = point.moved(rows[place]) if (is_late or keeps_slopes) and has_slopes[place] else row
         if averages_slopes and passes >= _AVERAGED_PASSES and not has_slopes[place]:
             exact = point.moved(_halfway(rows[place], row))
         if overshoot and slack_w[place] >= -_VIOLATED_W:

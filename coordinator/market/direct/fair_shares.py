@@ -123,6 +123,15 @@ def _equal_steps(steps: Steps, room: Room) -> tuple[IntArray, IntArray]:
     return chosen[is_shared], np.unique(kind[is_shared], return_inverse=True)[1]
 
 
+def _splits_a_price(price: IntArray, width_w: IntArray, accepted_w: FloatArray) -> bool:
+    """Return whether several steps have one price, and are accepted in part. Otherwise no power can move."""
+    kind = np.unique(price, return_inverse=True)[1]
+    count, taken_w, left_w = (
+        np.bincount(kind, values) for values in (width_w > 0, accepted_w.clip(0), (width_w - accepted_w).clip(0))
+    )
+    return bool(((count > 1) & (taken_w > _TOLERANCE_W) & (left_w > _TOLERANCE_W)).any())
+
+
 def _mixture(rows: int) -> FloatArray:
     """Return weights for so many rows. Columns that differ have different weighted sums, except by chance."""
     return np.asarray(2 + np.sin(np.arange(rows) + 1.0))
@@ -243,7 +252,7 @@ def shared_in_network(
 ) -> tuple[CentralSolution, FloatArray]:
     """Apply the rule to an optimum of `solve_central`, and to the columns of its program."""
     network, steps, losses = problem.network, problem.steps, solution.losses
-    if len(np.unique(steps.price_micro_per_mwh)) == steps.count:
+    if not _splits_a_price(steps.price_micro_per_mwh, steps.width_w, solution.accepted_w):
         return solution, columns
     limits = [one for one in (solution.outages, *solution.others, losses) if one]
     transfer, buses = network.transfer, network.bus_count
