@@ -108,7 +108,7 @@ def solve_central(
     It begins with the limits in `outages`. Without `prices_last_mw`, the solver chooses among optimal prices.
     With `step_curvature`, the price of each step rises by so many micro-units per MWh with each accepted W.
     With a `start`, the passes begin at its losses and voltages, and each pass refines both.
-    Without `refines_prices`, they end as soon as a certificate would accept the losses.
+    Without `refines_prices`, each pass refines both too, and they end once a certificate would accept the losses.
     `marginal_step` is a guess of the step that sets the price. If few limits bind, it saves most of the solver's work.
     """
     started, needed = time.perf_counter(), NeededRows(problem, outages, start, refines_prices=refines_prices)
@@ -155,7 +155,7 @@ class NeededRows:
         """The last pass of Newton's method, if that method finds the losses."""
         self._moves = Moves()
         self._rounds = 0
-        self._refines_all = start is not None
+        self._refines_all = start is not None or not refines_prices
         self._refines_prices = refines_prices
         if start is not None:
             self._begin_at(start)

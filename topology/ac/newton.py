@@ -103,12 +103,14 @@ def solve(
     tolerance_mvar = _TOLERANCE * max(np.abs(power_mva).sum(), _TOLERANCE)
     is_held, fixed_mvar, returns = set_pu > 0, np.zeros(size), Counter[int]()
     pattern = start.pattern if start else None
+    factors = start._factors if start else None
     while True:
         if pattern is None or not pattern.fits(circuit, is_held, shares):
             pattern = _Pattern(circuit, is_held, shares)
+            factors = None
         voltage_pu = np.where(is_held, set_pu * voltage_pu / np.abs(voltage_pu), voltage_pu)
         voltage_pu, balance_mw, factors = _converged(
-            circuit, power_mva + 1j * fixed_mvar, pattern, shares, voltage_pu, dependent_mva
+            circuit, power_mva + 1j * fixed_mvar, pattern, shares, voltage_pu, dependent_mva, factors
         )
         extra_mva, _ = _extra_demand(dependent_mva, voltage_pu)
         held_mvar = np.where(is_held, (circuit.power_mva(voltage_pu) + extra_mva - power_mva).imag, fixed_mvar)
@@ -163,14 +165,21 @@ def _converged(
     shares: FloatArray,
     voltage_pu: ComplexArray,
     dependent_mva: ComplexArray | None,
+    factors: spl.SuperLU[np.float64] | None,
 ) -> tuple[ComplexArray, float, spl.SuperLU[np.float64]]:
-    """Return the voltages, the balancing power and the Jacobian's factors. Held voltages keep their size."""
+    """Return the voltages, the balancing power and the Jacobian's factors. Held voltages keep their size.
+
+    Any given `factors` are those of an earlier solution with these voltages. They serve for the first step.
+    """
     balance_mw = 0.0
-    for _ in range(_MOST_STEPS):
+    for number in range(_MOST_STEPS):
         needed_mva = circuit.power_mva(voltage_pu)
         extra_mva, load_slope_mva = _extra_demand(dependent_mva, voltage_pu)
         missing_mva = power_mva + shares * balance_mw - needed_mva - extra_mva
-        factors = _factored(_jacobian(circuit, pattern, voltage_pu, needed_mva, shares, load_slope_mva))
+        is_fresh = False
+        if number or factors is None:
+            is_fresh = True
+            factors = _factored(_jacobian(circuit, pattern, voltage_pu, needed_mva, shares, load_slope_mva))
         step = factors.solve(np.concatenate([missing_mva.real, missing_mva.imag * ~pattern.is_held, [0.0]]))
         longest = np.abs(step[:-1]).max()
         step *= _LONGEST_STEP / max(longest, _LONGEST_STEP)
@@ -179,7 +188,8 @@ def _converged(
         if not (size_pu > 0).all():
             break
         voltage_pu, balance_mw = size_pu * np.exp(1j * (np.angle(voltage_pu) + turn_rad)), balance_mw + float(step[-1])
-        if longest < _LAST_STEP:
+        # Slopes come from the last factors, which must belong to this solution.
+        if longest < _LAST_STEP and is_fresh:
             return voltage_pu, balance_mw, factors
     raise NoSolutionError(f"The voltage collapses near bus {circuit.bus_ids[int(np.abs(voltage_pu).argmin())]}")
 
