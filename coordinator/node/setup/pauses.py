@@ -57,6 +57,13 @@ def forget_recent() -> None:
     known_set.cache_clear()
 
 
+def return_free_pages() -> None:
+    """Give the heap's free pages back to the system, if the C library can."""
+    library = ctypes.CDLL(None)
+    if hasattr(library, "malloc_trim"):
+        library.malloc_trim(ctypes.c_size_t(0))
+
+
 async def return_free_memory() -> None:
     """Drop decoded records and reference cycles, and return the heap's free pages to the system, until cancelled.
 
@@ -78,4 +85,4 @@ async def return_free_memory() -> None:
             gc.collect()
             collected_s = time.process_time()
         if is_glibc:
-            await asyncio.to_thread(library.malloc_trim, ctypes.c_size_t(0))
+            await asyncio.to_thread(return_free_pages)

@@ -15,6 +15,7 @@ from actors.fleet.plan import Target
 from coordinator.commitment.stage import Say, quiet
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
+from coordinator.node.setup.pauses import return_free_pages
 from coordinator.runtime import runtime
 from gridaccord.runs.runner.day_ahead import check_sizes, store_plans, stored_plans
 from gridaccord.runs.runner.events import Events
@@ -77,6 +78,8 @@ class DailyPlans:
         self._say = say
         numbers = self._numbers[len(self.days)]
         day, _ = self._plans.place(self._market.intervals[numbers.start].start_s)
+        # The solver has freed hundreds of MB, which the process would keep while the day trades.
+        return_free_pages()
         check_sizes([day])
         outlook = self._planned.outlook()
         for name, targets in self._targets.items():
