@@ -16,7 +16,7 @@ On request, the model also has outages with emergency ratings, and resistances. 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from enum import IntEnum
 from functools import cached_property
@@ -471,6 +471,13 @@ class DcNetwork:
             for feeder in self.feeders
         )
         return replace(self, feeders=tuple(feeders))
+
+    def with_feeders(self, feeders: Iterable[Feeder]) -> DcNetwork:
+        """Return this network with other AC data for its feeders. Both share the matrices of their DC power flow."""
+        changed = replace(self, feeders=tuple(feeders))
+        shared = "incidence", "laplacian", "components", "references", "transfer", "shift_injection_w"
+        vars(changed).update((name, getattr(self, name)) for name in shared)
+        return changed
 
     def angle_scale(self, bus: int) -> float:
         """Return the factor that turns the susceptances at a bus into real ones (see `topology.susceptances`)."""

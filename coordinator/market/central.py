@@ -348,7 +348,7 @@ class _Columns:
 
     def program(self, row_lower: FloatArray, row_upper: FloatArray) -> ProgramArrays:
         row, column, value = map(np.concatenate, zip(*self._entries, strict=True))
-        matrix = sp.csc_matrix((value, (row, column)), (len(row_lower), self._count))
+        matrix = sp.coo_matrix((value, (row, column)), (len(row_lower), self._count)).tocsc()
         matrix.eliminate_zeros()
         cost, lower, upper = np.hstack(self._groups)
         return ProgramArrays(cost, matrix, row_lower, row_upper, lower, upper)

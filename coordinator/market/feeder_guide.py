@@ -24,6 +24,8 @@ _USUAL_MICRO_PER_MWH = 100 * MICRO
 """A feeder without stores expects this price."""
 _LEAST_GAIN_SHARE = 3e-4
 """A further point must gain this share of the worth of the curve's power at the usual price."""
+_LEAST_GAIN_SHARE_WITH_ANCHORS = 1e-3
+"""The parent mostly clears near an expected price, where the curve is exact. So further points matter less."""
 _LEAST_CONVEX_MICRO_PER_MWH = MICRO // 2
 _SAME_PRICE_SHARE = 5e-3
 _NOTABLE_EXPORT_SHARE = 0.02
@@ -113,7 +115,8 @@ class GuidedCurve:
         expected = [*self.expected.values()] or [_USUAL_MICRO_PER_MWH]
         lowest, highest = (self._end(side, price) for side, price in zip((-1, 1), ends, strict=True))
         width_w = max(highest.export_w - lowest.export_w, self._problem.rules.tolerance_w)
-        least_gain = _LEAST_GAIN_SHARE * width_w * _USUAL_MICRO_PER_MWH
+        gain_share = _LEAST_GAIN_SHARE_WITH_ANCHORS if self.expected else _LEAST_GAIN_SHARE
+        least_gain = gain_share * width_w * _USUAL_MICRO_PER_MWH
         for _ in range(_MOST_FURTHER_POINTS):
             chords = self.chords(convex_hull([*self._solved.values()], ends))
             probes = (probe for chord in chords for probe in _probes(chord, expected))

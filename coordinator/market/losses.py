@@ -291,7 +291,9 @@ class Losses(Limits):
         for zone in np.flatnonzero(self._zone_weight_w):
             buses = np.flatnonzero(self.zone == zone)
             so_far = np.cumsum(self._weight_w[buses]) / self._zone_weight_w[zone]
-            withdrawn_w[buses] = np.diff(np.rint(so_far * self.loss_w[zone]), prepend=0)
+            so_far_w = to_whole(so_far * self.loss_w[zone])
+            withdrawn_w[buses] = so_far_w
+            withdrawn_w[buses[1:]] -= so_far_w[:-1]
         return withdrawn_w
 
     def true_w(self, flow_w: IntArray) -> IntArray:

@@ -153,8 +153,8 @@ class FeederDispatch:
         for share, room_w, sign in zip(nearest, (accepted_w, steps.width_w - accepted_w), (-1, 1), strict=True):
             free = np.flatnonzero(room_w > 1)
             free = free[np.argsort(sign * steps.price_micro_per_mwh[free], kind="stable")]
-            sites, first = np.unique(steps.bus[free], return_index=True)
-            share[sites] = self._load_share[free[first]]
+            # Of several steps at a site, the last one assigned stays.
+            share[steps.bus[free[::-1]]] = self._load_share[free[::-1]]
         return np.asarray(np.where(nearest < 0, nearest[::-1], nearest).clip(0))
 
     @cached_property

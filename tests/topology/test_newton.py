@@ -51,3 +51,15 @@ def test_a_unit_leaves_its_set_point_only_at_the_limit_that_explains_it(name):
         above_pu = abs(flow.voltage_pu[bus]) - unit.voltage_pu
         assert unit.min_mvar - 0.1 <= flow.held_mvar[bus] <= unit.max_mvar + 0.1
         assert abs(above_pu) < 1e-9 or flow.held_mvar[bus] == (unit.min_mvar if above_pu > 0 else unit.max_mvar)
+
+
+def test_the_slopes_of_a_solution_never_come_from_its_start():
+    circuit, power_mva, holds, shares = problem("case14_ieee")
+    start = solve(circuit, power_mva, holds, shares)
+    near_mva = power_mva * (1 + 1e-7)
+    once = solve(circuit, near_mva, holds, shares, start)
+    twice = solve(circuit, near_mva, holds, shares, once)
+    thrice = solve(circuit, near_mva, holds, shares, twice)
+    buses = np.arange(len(power_mva))
+    assert np.abs(twice.voltage_slopes(buses) - start.voltage_slopes(buses)).max() > 1e-12
+    assert twice.voltage_slopes(buses) == pytest.approx(thrice.voltage_slopes(buses), abs=1e-14)

@@ -71,7 +71,7 @@ def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
         fixed_var, var_per_w = _reactive(own, own_data, inverters, own.buses)
         held_pu = round(joined[one.bus_ids[0]].voltage_pu * (1 << PU_BITS))
         feeders.append(replace(one, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w, inverters=inverters))
-    return replace(network, feeders=tuple(feeders))
+    return network.with_feeders(feeders)
 
 
 def check_has_feeders(grid: Grid, network: DcNetwork) -> None:

@@ -11,6 +11,7 @@ import pytest
 from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.market.errors import CertificateError
 from coordinator.market.feeder_bid import FeederMarket, allows, verify_division
+from coordinator.market.feeder_guide import GuidedCurve
 from coordinator.market.feeder_points import PointsFeeder
 from coordinator.market.feeder_program import FeederProgram
 from coordinator.market.fixed_point import PRICE_BITS
@@ -257,3 +258,19 @@ def test_the_noise_of_a_solver_gives_no_price_to_the_open_side_of_a_row(monkeypa
     division = market.divided(Curve.of(curve).highest_w, fixed(10))
     assert not division.clearing.voltages.shadow_price.any()
     assert division.clearing.price == pytest.approx(fixed(10), abs=1 << PRICE_BITS)
+
+
+def test_a_point_that_stays_optimal_spares_solves_and_changes_no_curve(monkeypatch):
+    network = lossy_cable()
+    offers = [unit("roof", "a", (60 * KW, 5)), unit("store", "a", (20 * KW, 40), (0, 60), fixed_w=-20 * KW)]
+    steps = steps_of(network, offers, {"a": 10 * KW})
+    at_price = FeederProgram.at_price
+    prices = []
+    monkeypatch.setattr(FeederProgram, "at_price", lambda *a, **k: prices.append(a[1]) or at_price(*a, **k))
+    curve = FeederMarket(network, 0, steps, RULES).curve()
+    assert max(prices) < RULES.price_cap_micro_per_mwh
+    monkeypatch.setattr(GuidedCurve, "_is_optimal_at", lambda *_: False)
+    solved = FeederMarket(network, 0, steps, RULES).curve()
+    assert max(prices) > RULES.price_cap_micro_per_mwh
+    assert curve.fixed_w == solved.fixed_w
+    assert np.array(curve.steps) == pytest.approx(np.array(solved.steps), rel=1e-4, abs=2)

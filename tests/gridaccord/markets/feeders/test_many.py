@@ -6,6 +6,7 @@ import ray
 
 import gridaccord as ga
 from gridaccord.scenario import feeder_plans
+from gridaccord.simulation.market import RegionalMarket
 from gridaccord.simulation.setting import Setting
 from gridaccord.studies.tasks.holders import Holders
 from tests.support.diagnostics import codes_of
@@ -64,6 +65,26 @@ def test_a_feeder_that_bids_has_the_cost_and_the_prices_of_one_market(lane, loss
     assert batteries(bidding.dispatch).iloc[:, 0].tolist() == pytest.approx([-0.03, 0, 0.03], abs=2e-4)
     assert bidding.voltages["lane-001-far"].iloc[0] == pytest.approx(1.04, abs=1e-4)
     assert "store-price-in-feeder" not in codes_of(bidding.diagnostics)
+
+
+def test_a_parent_without_lines_gives_the_result_of_its_coupling(lane):
+    direct, coupled = (study(lane, 2, losses=True).simulate(coupled=coupled) for coupled in (False, True))
+    pd.testing.assert_frame_equal(direct.dispatch, coupled.dispatch)
+    pd.testing.assert_frame_equal(direct.prices, coupled.prices)
+    pd.testing.assert_series_equal(direct.totals, coupled.totals)
+
+
+def test_the_reactive_demand_of_a_feeder_does_not_restart_the_coupling_of_its_parent(lane, monkeypatch):
+    header, *rows = LANE["series.csv"].splitlines()
+    lines = [f"{header},demand_mvar:far", *(f"{row},{number / 100}" for number, row in enumerate(rows, 1))]
+    (lane / "series.csv").write_text("\n".join(lines), encoding="utf-8")
+    markets = set()
+    couple = RegionalMarket.couple
+    monkeypatch.setattr(RegionalMarket, "couple", lambda market, *rest: markets.add(market) or couple(market, *rest))
+    coupled = study(lane, 1).simulate(coupled=True)
+    assert len(markets) == 1
+    whole = study(lane, 1, entry={"bids": False}).simulate()
+    assert coupled.voltages.to_numpy() == pytest.approx(whole.voltages.to_numpy(), abs=1e-4)
 
 
 @pytest.mark.parametrize("keys", [{}, {"commitment": True}], ids=["plain", "committed"])
