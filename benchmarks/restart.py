@@ -78,7 +78,9 @@ def main(against: str = "7014fc49", days: int = 45, resources: int = 102) -> Non
             json.loads(subprocess.check_output(command, cwd=tree, env={**os.environ, "PYTHONPATH": str(tree)}))
             for tree in (checked_out(against, folder / "before"), ROOT)
         )
-    if before[0] != now[0]:
+    earlier_bills, bills = json.loads(before[0]), json.loads(now[0])
+    # A later release may add keys.
+    if earlier_bills != [{key: bill[key] for key in earlier_bills[0]} for bill in bills]:
         raise SystemExit("the two trees show different bills")
     for work, before_s, now_s in zip(("open the ledger", "bills --last 1"), before[1:], now[1:], strict=True):
         print(f"{work}: {now_s:.2f} s, against {before_s:.2f} s; ratio {now_s / before_s:.2f}")

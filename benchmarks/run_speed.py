@@ -195,8 +195,8 @@ def main(
         if chains:
             conclude(_compare_chains(earlier, repeats, tiny))
             return
-        # Release 0.8.0 commits other units, because its plans have fixed losses.
-        has_same_plans = against != _RELEASE_0_8
+        # These releases commit other units, because their plans have fixed losses.
+        has_same_plans = not against.startswith((_RELEASE_0_8, _RELEASE_0_9))
         compared = (_compare(runs, name, earlier, repeats, tiny, has_same_plans=has_same_plans) for name in examples)
         criteria = [criterion for of_example in compared for criterion in of_example]
     print_table(f"This source tree against {against}", _COLUMNS, list(runs.rows.values()))
