@@ -223,7 +223,11 @@ def _bids(
     if (target.tolerance_w or target.unplanned_w or has_losses) and is_marginal:
         # A store that runs empty must not be left with more than it has to allow for.
         slack_w = max(2 * target.tolerance_w, 0 if target.tolerance_w and aimed_w <= least_w + clear_w else slack_w)
-        slack_w = max(slack_w, min(target.unplanned_w, limits.discharge_w // _POWER_PER_UNPLANNED))
+        given_way_w = min(target.unplanned_w, limits.discharge_w // _POWER_PER_UNPLANNED)
+        if not (target.tolerance_w or has_losses):
+            # The market is exact, so more slack would only let the store leave its plan.
+            slack_w = min(slack_w, target.unplanned_w + ROUNDING_W)
+        slack_w = max(slack_w, given_way_w)
         # Beyond idling, the other efficiency gives another price.
         sliver_from_w = max(planned_w - slack_w, 0) if way > 0 else planned_w - slack_w
         sliver_to_w = min(planned_w + slack_w, 0) if way < 0 else planned_w + slack_w

@@ -31,6 +31,13 @@ def test_reserved_energy_costs_the_cap_and_needed_energy_is_not_for_sale():
     assert [sold_mw(curve, price) for price in (40, 50, 500, 10_000)] == pytest.approx([0, 10, 40, 70], abs=1e-5)
 
 
+def test_a_marginal_store_gives_way_by_just_the_unplanned_power():
+    target = Target(10 * MILLION, 50 * MILLION, 90 * MWH, 0, 0, *[50 * MILLION] * 3)
+    target = target._replace(lowest_micro_per_mwh=20 * MILLION, highest_micro_per_mwh=80 * MILLION, unplanned_w=2000)
+    curve = offer_from_target(lake(), 0, target, 100 * MWH, 3600)
+    assert [sold_mw(curve, price) for price in (49.9, 50, 50.1)] == pytest.approx([9.998, 10, 10.002], abs=3e-5)
+
+
 def test_in_a_planned_shortage_a_store_sells_no_more_than_planned():
     target = Target(10 * MILLION, 10_000 * MILLION, 90 * MWH, 90 * MWH, 0, *[10_000 * MILLION] * 3)
     assert sold_mw(offer_from_target(lake(), 0, target, 100 * MWH, 3600), 10_000) == pytest.approx(10, abs=1e-5)
