@@ -37,6 +37,9 @@ class Profiles:
         """Return the mean of each series in each interval of the case. Demand comes later by `delay_s`."""
         if not delay_s:
             return self._usual
+        if not (self._whole_days_s or self._covers(self._offset_s - delay_s)):
+            problem = "the file's profiles are too short to be moved by `shift_h`"
+            raise ConfigurationError(f"{self._place}: {problem}; give at least a whole day, or leave out `shift_h`")
         delayed = self._means(self._offset_s - delay_s)
         return self._usual | {key: values for key, values in delayed.items() if QUANTITIES[key[0]].owner == "bus"}
 

@@ -168,6 +168,13 @@ def test_a_shift_moves_the_demand_in_time():
     assert 44.5 <= demands_kw[:, 0].min() < 45.5 < 51.5 < demands_kw[:, 0].max() <= 52.5
 
 
+def test_a_shift_of_profiles_that_only_just_cover_the_case_is_refused_by_name(tmp_path):
+    short = saved(lane(6, datetime.fromisoformat(hour(0))), tmp_path / "short")
+    assert demand_kw(ga.Study("town", feeders=[LANE | {"case": short}]), "short-001") == pytest.approx([0.5, 2.5, 4.5])
+    with pytest.raises(ga.GridAccordError, match="too short to be moved by `shift_h`"):
+        ga.Study("town", feeders=[LANE | {"case": short, "shift_h": 1}])
+
+
 def test_other_keys_name_the_elements_of_copies(tmp_path):
     (tmp_path / "sun.csv").write_text("time,sun_mw\n" + "".join(f"{hour(number)},0.03\n" for number in range(3)))
     keys = {
