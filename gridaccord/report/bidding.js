@@ -30,14 +30,17 @@ function feederTable(feeders) {
   return grid(columns.map(([heading]) => heading), feeders.map((one) => columns.map(([, , cell]) => cell(one))), columns.map(([, kind]) => kind));
 }
 
+const HOUSEHOLD_NOTE = "A negative amount means that the household pays. The sum leaves out the amounts that a feeder shares, "
+  + "such as uplift and day-ahead trade. The command gridaccord bills lists these too.";
+
 function householdTable(feeder) {
   const search = document.getElementById("bidding-search").value.trim();
   const found = householdsOf(feeder).filter(([owner]) => owner.includes(search));
   const rows = (found.length ? found : householdsOf(feeder)).map(([owner, fedMwh, takenMwh, credit, received, paid]) => [
     owner, kilo(fedMwh, 2), kilo(takenMwh, 2), exactMoney(credit, `household/${owner}`), exactMoney(received, `household_sales/${owner}`),
     exactMoney(-paid, `household_purchases/${owner}`), el("strong", {}, exactMoney(credit + received - paid, `household_total/${owner}`))]);
-  const headings = ["household", "fed in, kWh", "took, kWh", ...["bill at its LMP", "received by contracts", "paid by contracts", "total"].map((name) => `${name}, ${CURRENCY}`)];
-  return rows.length ? [el("h3", {}, "Households"), note("A negative amount means that the household pays."), el("div", { class: "list" }, grid(headings, rows, "snnnnnn"))] : [];
+  const headings = ["household", "fed in, kWh", "took, kWh", ...["bill at its LMP", "received by contracts", "paid by contracts", "sum"].map((name) => `${name}, ${CURRENCY}`)];
+  return rows.length ? [el("h3", {}, "Households"), note(HOUSEHOLD_NOTE), el("div", { class: "list" }, grid(headings, rows, "snnnnnn"))] : [];
 }
 
 function feederFacts(feeder) {
