@@ -186,6 +186,13 @@ STORE_STRATEGY_OUTSIDE_PLAN = Code(
     "give the store a constant mark-up, or allow for a higher cost",
     is_note=True,
 )
+FEEDER_STORES_SAVE_NO_START = Code(
+    "feeder-stores-save-no-start",
+    Kind.EVENT,
+    "many feeders plan their stores alone, so plans cannot use these stores to save a start",
+    "give the `feeders` `bids: false`, or allow for a higher cost",
+    is_note=True,
+)
 FEEDER_OUTSIDE_PLAN = Code(
     "feeder-outside-plan",
     Kind.INEXACT_RESULT,

@@ -12,13 +12,15 @@ from dataclasses import replace
 from typing import Any
 
 from coordinator.market.offers import Offer, build_book
+from gridaccord.scenario import codes
+from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.feeder_workers import expect_feeders, for_each_feeder
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import networks_of
 from gridaccord.scenario.look_ahead.alone import FeederHorizon
 from gridaccord.scenario.look_ahead.outlook import Excerpt
 from gridaccord.scenario.market_model import Expectation, ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord.scenario.market_stages import DayPlanner, has_choices
 from gridaccord.scenario.store_sites import StoreSite
 from gridaccord_base.grouping import grouped
 
@@ -26,11 +28,23 @@ _LEAST_FEEDERS = 10
 _MOST_SHARE_OF_DEMAND = 0.05
 _MOST_FEEDER_INTERVALS = 200_000
 """The networks and offers of all feeders in all intervals must fit into memory."""
+_FEW_UNITS = 25
+_FEW_FEEDERS = 50
+"""Among few committed units, one start is a large part of the cost. Up to this many feeders then plan together."""
 
 
 def with_lone_planners(market: ScenarioMarket) -> ScenarioMarket:
     """Return the market in which feeders plan alone, if they are many and small, and have all its stores."""
-    return market.expecting(opened_at=None, planned_alone=_planned_alone) if _can_plan_alone(market) else market
+    if not _can_plan_alone(market):
+        return market
+    if has_choices(market):
+        # A price cannot tell a store that its power would save a start.
+        if len(committed_units(market.case)) <= _FEW_UNITS and len(market.bidding_feeders) <= _FEW_FEEDERS:
+            return market
+        code = codes.FEEDER_STORES_SAVE_NO_START
+        problem = "each feeder plans its stores alone, so `cost_errors` omit the starts that these stores could save"
+        market = replace(market, notes=(*market.notes, code(problem, remedy=code.remedy)))
+    return market.expecting(opened_at=None, planned_alone=_planned_alone)
 
 
 def _can_plan_alone(market: ScenarioMarket) -> bool:

@@ -93,9 +93,11 @@ class DayPlanner:
         market = self.market
         horizon = range(numbers.start, self._look_ahead(numbers).stop)
         newer = self.updated(horizon, update, levels)
-        if begin_forecast and _has_choices(market) and (movable := market.outlook().movable_in_feeders):
+        trial = None
+        if begin_forecast and has_choices(market) and (movable := market.outlook().movable_in_feeders):
             opened = DayPlanner(_opened_at(market, movable.values()))
-            outputs = opened.planned_day(numbers, begin_forecast, update, levels).outputs
+            trial = opened.planned_day(numbers, begin_forecast, update, levels)
+            outputs = trial.outputs
             powers_w = {
                 (at, name): own.min_w for name in movable for at, own in zip(numbers, outputs[name], strict=True)
             }
@@ -106,7 +108,7 @@ class DayPlanner:
         if sites := market.upper.feeder_sites:
             offers = (market.offers_and_bids(number, newer) for number in horizon)
             day = replace(day, in_feeders=[[offer for offer in own if offer.bus in sites] for own in offers])
-        return self._with_given_stores(day)
+        return self._with_given_stores(replace(day, trial=trial))
 
     def _with_given_stores(self, day: PlannedDay) -> PlannedDay:
         outlook = self.market.outlook()
@@ -212,13 +214,18 @@ class DayPlanner:
 
 def with_feeder_forecasts(market: ScenarioMarket) -> ScenarioMarket:
     """Return the market in which the stores of bidding feeders foresee which units will run."""
-    return market.expecting(opened_at=_opened_outlook) if _has_choices(market) else market
+    return market.expecting(opened_at=_opened_outlook) if has_choices(market) else market
 
 
-def _has_choices(market: ScenarioMarket) -> bool:
+def has_choices(market: ScenarioMarket) -> bool:
     """Return whether the stores in bidding feeders could save a start by moving energy."""
     is_planned = market.planning.is_committed and len(market.intervals) > 1
     return bool(market.bidding_feeders and is_planned and committed_units(market.case))
+
+
+def trial_outlook(market: ScenarioMarket) -> StoreOutlook:
+    """Return the look-ahead of the market in which the `trial` of a planned day was made."""
+    return _opened_at(market, market.outlook().movable_in_feeders.values()).outlook()
 
 
 def _opened_outlook(market: ScenarioMarket, buses: Collection[str]) -> StoreOutlook:

@@ -2,6 +2,7 @@
 
 from unittest.mock import Mock
 
+import pandas as pd
 import pytest
 
 import gridaccord as ga
@@ -9,6 +10,7 @@ from coordinator.market.errors import SolverError
 from gridaccord.studies.parts import accuracy
 from gridaccord.studies.study_folder.cost_errors import distance_text
 from tests.gridaccord.markets.support.markets import market_of, rows
+from tests.gridaccord.markets.support.store_markets import STORE_COLUMNS
 from tests.support.diagnostics import raised
 
 pytestmark = pytest.mark.filterwarnings("ignore")
@@ -54,3 +56,20 @@ def test_a_result_survives_the_failure_of_its_bound(monkeypatch):
 def test_a_cent_is_no_notable_error_of_a_study_that_costs_nothing():
     assert distance_text({"stores": 0.012}, 0, {}) == ""
     assert "up to 12 less" in distance_text({"stores": 12}, 0, {})
+
+
+@pytest.mark.slow
+def test_the_error_of_parts_covers_the_stores_in_a_feeder(tmp_path):
+    """Gas must give 4 MW after midnight, so the battery should be empty by then. The seam does not foresee that."""
+    units = {"coal": ("a", "coal", 0, 20, 0, 20), "gas": ("a", "gas", 4, 10, 0, 50)}
+    hours = pd.date_range("2030-03-04 21:00", periods=6, freq="h", tz="UTC")
+    market = market_of({"a": "A", "f": "F"}, units, {"demand:a": [14]}, {"af": ("a", "f", 0.1, 5)}, {"gas": 100})
+    market = market.with_tables(
+        series=pd.DataFrame({"demand:a": [14, 14, 27, 21, 21, 14]}, index=hours),
+        stores=rows(STORE_COLUMNS, battery=("f", 0.5, 0, 0.5, 0.5, 0.9, 0.9)),
+    ).with_keys(day_ahead=True, bid_in_parent=["F"])
+    whole = market.study().simulate()
+    parts = market.with_keys(part_days=1).study().simulate(output=tmp_path, workers=1)
+    more = parts.totals["total_cost"] - whole.totals["total_cost"]
+    assert more > 1
+    assert parts.cost_errors["horizon"] >= more - 0.01

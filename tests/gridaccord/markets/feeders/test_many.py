@@ -130,6 +130,29 @@ def test_the_stated_error_covers_a_forecast_that_the_stores_themselves_make_wron
     assert 0 <= alone.totals["total_cost"] - together.totals["total_cost"] + 0.01 <= alone.cost_errors["stores"]
 
 
+def with_a_start(case):
+    """Let gas need a start that costs 500, and give at least 30 MW."""
+    return case | {
+        "units": case["units"].assign(min_mw=[0, 30]),
+        "commitment/units": pd.DataFrame({"on_before": False}, index=["gas"]),
+        "commitment/starts": pd.DataFrame({"cost": 500}, index=["gas"]),
+    }
+
+
+def test_ten_feeders_save_the_start_of_one_of_few_units(lane):
+    # Without the batteries' 0.3 MW, coal lacks 0.16 MW in the last hour.
+    result = study(lane, 10, with_a_start(town(demand_mw=(50, 50, 100.1))), commitment=True).simulate()
+    assert result.dispatch["gas"].tolist() == [0, 0, 0]
+    assert batteries(result.dispatch).iloc[-1].sum() >= 0.16 - 1e-4
+    assert "feeder-stores-save-no-start" not in codes_of(result.diagnostics)
+
+
+def test_feeders_that_plan_alone_say_that_they_save_no_start(lane, monkeypatch):
+    monkeypatch.setattr(feeder_plans, "_FEW_FEEDERS", 9)
+    result = study(lane, 10, with_a_start(town()), commitment=True).simulate()
+    assert "feeder-stores-save-no-start" in codes_of(result.diagnostics)
+
+
 def test_large_stores_are_planned_together(lane, monkeypatch):
     monkeypatch.setattr(feeder_plans.FeederHorizon, "targets", None)
     result = study(lane, 10, town(demand_mw=(1, 1, 100.1))).simulate()
