@@ -5,6 +5,7 @@ text        makes the text of others safe to print, and suggests names
 json_text   the one way to write JSON
 grouping    groups values by a key
 copies      the base class of objects that deep copies share
+garbage     lets the garbage collector run less often
 time_limit  calls what may hang, without hanging the caller
 quantities  reads numbers with units, such as `20 MW`
 diagnostics  the type of all warnings, with its codes and kinds

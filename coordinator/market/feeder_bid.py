@@ -86,11 +86,6 @@ class FeederMarket:
         else:
             self._solver = PointsFeeder(network, head, steps, rules, is_guided=is_guided)
 
-    @property
-    def has_ac_rows(self) -> bool:
-        """True if the feeder has losses or voltages."""
-        return isinstance(self._solver, PointsFeeder) and self._solver.has_ac_rows
-
     def curve(self) -> Offer:
         """Return the feeder's offer at its head."""
         network = self.problem.network

@@ -47,6 +47,11 @@ class Supply(NamedTuple):
     anchor_micro_per_mwh: int | None
 
 
+def has_ac_rows(network: DcNetwork) -> bool:
+    """Return whether a feeder has losses or voltages."""
+    return network.resistance is not None or bool(network.feeders)
+
+
 class PointsFeeder:
     """Clears a feeder with any kinds of limits. Its methods raise SolverError.
 
@@ -57,7 +62,7 @@ class PointsFeeder:
         self, network: DcNetwork, head: int, steps: StepTable, rules: MarketRules, *, is_guided: bool = True
     ) -> None:
         self._problem = Problem(network, steps, rules)
-        self.has_ac_rows = network.resistance is not None or bool(network.feeders)
+        self.has_ac_rows = has_ac_rows(network)
         is_guided &= self.has_ac_rows
         # Older chains must find the points of their release, and a first basis changes the choice among equal optima.
         self._program = FeederProgram(self._problem, head, guesses_basis=is_guided)

@@ -89,7 +89,7 @@ def _planned_alone(
         for place, feeder in enumerate(market.bidding_feeders)
         if feeder.name in sites_in
     }
-    plans = for_each_feeder(FeederHorizon.targets, {name: (horizon,) for name, horizon in horizons.items()})
+    plans = for_each_feeder(FeederHorizon.targets, [*horizons], lambda name: (horizons[name],))
     targets = {name: of_store for plan in plans.values() for name, of_store in plan.items()}
     return Excerpt([targets[site.store.name] for site in sites], [0.0] * len(numbers), 0.0)
 

@@ -5,18 +5,22 @@ Callers hand a batch to `for_each_feeder`. It runs in this process, unless a stu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
-from coordinator.market.feeder_bid import FeederMarket
+from coordinator.market.feeder_points import has_ac_rows
 from gridaccord_base.grouping import grouped
 from topology.bidding_feeders import BiddingFeeder
+from topology.dc import DcNetwork
 
 _Result = TypeVar("_Result")
-Calls = Mapping[str, tuple[Any, ...]]
-"""The arguments of a function, by the name of the feeder. The first argument is the feeder's program."""
+ArgumentsOf = Callable[[str], tuple[Any, ...]]
+"""Returns the arguments for the feeder with a name. The first is its program: the same object, if asked again.
+
+Workers ask as late as they can, so a caller can prepare one feeder while they work on another.
+"""
 
 
 class Workers:
@@ -25,9 +29,11 @@ class Workers:
     def expect(self, feeders: int) -> None:
         """Prepare for a batch of this size, while the caller still works on its arguments."""
 
-    def work(self, function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
-        """Make the calls, and return their results in the same order."""
-        return {name: function(*arguments) for name, arguments in calls.items()}
+    def work(
+        self, function: Callable[..., _Result], names: Sequence[str], arguments_of: ArgumentsOf
+    ) -> dict[str, _Result]:
+        """Make a call for each name, and return the results in the same order."""
+        return {name: function(*arguments_of(name)) for name in names}
 
 
 _IN_THIS_PROCESS = Workers()
@@ -49,16 +55,20 @@ def expect_feeders(count: int) -> None:
     _workers.get().expect(count)
 
 
-def for_each_feeder(function: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
+def for_each_feeder(
+    function: Callable[..., _Result], names: Sequence[str], arguments_of: ArgumentsOf
+) -> dict[str, _Result]:
     """Return the result of each call. Raises the errors of the function, and those of the workers."""
-    return _workers.get().work(function, calls)
+    return _workers.get().work(function, names, arguments_of)
 
 
-def for_each_market(method: Callable[..., _Result], calls: Calls) -> dict[str, _Result]:
+def for_each_market(
+    method: Callable[..., _Result], networks: Sequence[DcNetwork], arguments_of: ArgumentsOf
+) -> dict[str, _Result]:
     """Do the same for a method of `FeederMarket`. A market without a solver is quicker to clear than to send."""
-    markets: dict[str, FeederMarket] = {name: arguments[0] for name, arguments in calls.items()}
-    results = for_each_feeder(method, {name: calls[name] for name in calls if markets[name].has_ac_rows})
-    return {name: results[name] if name in results else method(*arguments) for name, arguments in calls.items()}
+    results = for_each_feeder(method, [network.name for network in networks if has_ac_rows(network)], arguments_of)
+    names = (network.name for network in networks)
+    return {name: results[name] if name in results else method(*arguments_of(name)) for name in names}
 
 
 def from_streets_up(feeders: Sequence[BiddingFeeder]) -> list[list[int]]:

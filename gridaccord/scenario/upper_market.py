@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property
 
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.party.dispatch import Offered, offered, scheduled
@@ -120,10 +120,14 @@ class UpperMarket:
         """Return the power of each offer in a feeder, if the `heads` get these instructions. Raises SolverError."""
         known = dict(instructions)
         bids = self._bids(whole, offers)
+
+        def instructed(name: str) -> tuple[FeederMarket, int, int]:
+            _, market, curve = bids[name]
+            return market, *known[curve.id]
+
         for batch in reversed(from_streets_up(self.feeders)):
-            names = (self.feeders[number].name for number in batch)
-            calls = {name: (bids[name][1], *known[bids[name][2].id]) for name in names}
-            for name, division in for_each_market(FeederMarket.divided, calls).items():
+            networks = [bids[self.feeders[number].name][0].network for number in batch]
+            for name, division in for_each_market(FeederMarket.divided, networks, instructed).items():
                 known |= {row.resource: (row.power_w, row.price) for row in scheduled(bids[name][0], division.clearing)}
         return {offer.id: known[offer.id][0] for offer in offers if offer.bus in self.feeder_sites}
 
@@ -131,19 +135,22 @@ class UpperMarket:
         """Return the offers, the market and the curve of each feeder. A street's curve is an offer in its parent."""
         by_region = grouped((self.region_of_any_site[offer.bus], offer) for offer in offers)
         networks = self.feeder_networks(whole)
+        network_of = {network.name: network for network in networks}
+
+        @cache
+        def prepared(name: str) -> tuple[Offered, FeederMarket]:
+            own = by_region.get(name, [])
+            network = network_of[name]
+            curves = {offer.id: Curve.of(offer) for offer in own}
+            table = offered(curves, {offer.id: Resource(offer.bus, "") for offer in own}, network, self.rules)
+            return table, FeederMarket(network, 0, table.table.steps, self.rules)
+
         bids = {}
         for batch in from_streets_up(self.feeders):
-            markets = {}
-            for number in batch:
-                network = networks[number]
-                own = by_region.get(network.name, [])
-                curves = {offer.id: Curve.of(offer) for offer in own}
-                table = offered(curves, {offer.id: Resource(offer.bus, "") for offer in own}, network, self.rules)
-                markets[network.name] = table, FeederMarket(network, 0, table.table.steps, self.rules)
-            found = for_each_market(FeederMarket.curve, {name: (market,) for name, (_, market) in markets.items()})
+            found = for_each_market(FeederMarket.curve, [networks[at] for at in batch], lambda name: prepared(name)[1:])
             for number, (name, curve) in zip(batch, found.items(), strict=True):
                 by_region.setdefault(self.feeders[number].parent, []).append(curve)
-                bids[name] = *markets[name], curve
+                bids[name] = *prepared(name), curve
         return {feeder.name: bids[feeder.name] for feeder in self.feeders}
 
     def feeder_networks(self, whole: DcNetwork) -> list[DcNetwork]:

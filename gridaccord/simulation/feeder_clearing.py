@@ -7,6 +7,7 @@ parts then join into one dispatch of the whole grid, so the rest of the simulati
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from typing import NamedTuple
 
 import numpy as np
@@ -96,17 +97,20 @@ class FeederClearing:
         Raises SolverError, CertificateError, and the errors of `clear_upper`.
         """
         *books, upper_book = book.split([bidders.places for bidders in (*self._feeders, self.upper)])
-        names = [bidders.part.network.name for bidders in self._feeders]
+        networks = [bidders.part.network for bidders in self._feeders]
+        number_of = {network.name: number for number, network in enumerate(networks)}
         curves: dict[int, Curve] = {}
         offered: dict[int, Offered] = {}
-        markets: dict[int, FeederMarket] = {}
+
+        @cache
+        def market_of(name: str) -> FeederMarket:
+            number = number_of[name]
+            bidders = self._feeders[number]
+            offered[number] = self._offered(bidders, _with_curves(books[number], bidders, curves))
+            return FeederMarket(networks[number], 0, offered[number].table.steps, self._rules, certifies=certifies)
+
         for batch in self._batches:
-            for number in batch:
-                bidders = self._feeders[number]
-                offered[number] = self._offered(bidders, _with_curves(books[number], bidders, curves))
-                steps = offered[number].table.steps
-                markets[number] = FeederMarket(bidders.part.network, 0, steps, self._rules, certifies=certifies)
-            found = for_each_market(FeederMarket.curve, {names[number]: (markets[number],) for number in batch})
+            found = for_each_market(FeederMarket.curve, [networks[at] for at in batch], lambda name: (market_of(name),))
             curves.update(zip(batch, map(Curve.of, found.values()), strict=True))
         upper = clear_upper(_with_curves(upper_book, self.upper, curves))
         power_w = np.zeros(len(book.fixed_w))
@@ -118,15 +122,18 @@ class FeederClearing:
             for place, child in enumerate(bidders.children, count):
                 instructions[child] = round(own_w.item(place)), price.item(bidders.site[place])
 
+        def instructed(name: str) -> tuple[FeederMarket, int, int]:
+            return market_of(name), *instructions[number_of[name]]
+
         instruct(self.upper, upper.power_w, np.rint(upper.lmp * _PER_MWH).astype(np.int64))
         divisions: dict[int, Division] = {}
         for batch in reversed(self._batches):
-            calls = {names[number]: (markets[number], *instructions[number]) for number in batch}
-            divisions.update(zip(batch, for_each_market(FeederMarket.divided, calls).values(), strict=True))
+            divided = for_each_market(FeederMarket.divided, [networks[number] for number in batch], instructed)
+            divisions.update(zip(batch, divided.values(), strict=True))
             for number in batch:
                 clearing = divisions[number].clearing
                 instruct(self._feeders[number], scheduled_power_w(offered[number], clearing.accepted_w), clearing.price)
-        return self._joined(power_w, upper, [divisions[number] for number in range(len(names))])
+        return self._joined(power_w, upper, [divisions[number] for number in range(len(networks))])
 
     def _offered(self, bidders: Bidders, book: Book) -> Offered:
         network = bidders.part.network

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from math import ceil
@@ -13,13 +12,12 @@ from actors.simulated.computer import SimulatedComputer
 from actors.simulated.network import Network
 from gridaccord.runs.runner.driver import Run
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.garbage import rare_collections
 
 _FOUNDED_S = 946_684_800
 """2000-01-01T00:00Z. Anybody can derive the keys from the seed, so their certificates must never be valid for real."""
 _PAUSE_S = 5
 """The time before the nodes start. It exceeds the last second of a killed node, which has no measurements."""
-_YOUNG_OBJECTS = 50_000
-"""New objects between two garbage collections. At Python's 700, the collector would take a seventh of the time."""
 
 
 def founding(scenario: Scenario) -> AbstractContextManager[None]:
@@ -34,13 +32,8 @@ def simulating(run: Run, earliest_s: float = _FOUNDED_S) -> Iterator[None]:
     """Simulate the nodes and the driver that a `with` block starts. Their clock begins soon after `earliest_s`."""
     meters = sum(len(part.meter_keys) for part in run.parts)
     computer = SimulatedComputer(Clock(_start_s(run, earliest_s)), run.scenario.seed, meters)
-    thresholds = gc.get_threshold()
-    gc.set_threshold(_YOUNG_OBJECTS)
-    try:
-        with computer.in_use(), Network().in_use():
-            yield
-    finally:
-        gc.set_threshold(*thresholds)
+    with rare_collections(), computer.in_use(), Network().in_use():
+        yield
 
 
 def _start_s(run: Run, earliest_s: float) -> int:

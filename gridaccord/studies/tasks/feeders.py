@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterator, Mapping
+import pickle
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+import cloudpickle
+
 from actors.cluster.connection import connected, is_own_cluster
 from actors.cluster.sources import library_versions
-from gridaccord.scenario.feeder_workers import Calls, Workers, using_workers
+from coordinator.market.feeder_bid import FeederMarket
+from gridaccord.scenario.feeder_workers import ArgumentsOf, Workers, using_workers
 from gridaccord.studies.tasks.holders import Holders, holder_count
 from gridaccord.studies.tasks.options import TaskOptions
 from gridaccord.studies.tasks.pool import check_libraries
+from gridaccord_base.garbage import YOUNG_OBJECTS, rare_collections
 from gridaccord_base.grouping import grouped
 from gridaccord_base.text import count_of
 
 LEAST_FEEDERS = 10
 """A smaller batch gains less than Ray takes to start."""
-_YOUNG_OBJECTS = 50_000
-_FEEDERS_PER_CALL = 25
-"""Actors work on the first calls while this process packs the later ones, and unpacks the answers."""
+_FEEDERS_PER_CALL = 20
+"""Actors work on the first calls while this process prepares the later ones, and unpacks the answers."""
 
 
 class FeederHolder:
@@ -31,22 +35,33 @@ class FeederHolder:
         self._programs: dict[str, object] = {}
         # The actor has its own process. By default, the collector would scan its modules and programs again and again.
         gc.freeze()
-        gc.set_threshold(_YOUNG_OBJECTS)
+        gc.set_threshold(YOUNG_OBJECTS)
 
-    def call(self, function: Callable[..., Any], programs: Mapping[str, object], calls: Calls) -> dict[str, Any]:
-        """Take new `programs`, and call the function with each feeder's program and its further arguments."""
+    def call(self, function: Callable[..., Any], programs: bytes, calls: Mapping[str, tuple[Any, ...]]) -> bytes:
+        """Take new `programs`, and call the function with each feeder's program and its further arguments.
+
+        Programs and results are pickled by the name of the feeder. Ray would treat each small array as a buffer.
+        """
         if not self._programs:
             check_libraries(self._libraries)
-        self._programs.update(programs)
-        return {name: function(self._programs[name], *arguments) for name, arguments in calls.items()}
+        self._programs.update(pickle.loads(programs))
+        return pickle.dumps({name: function(self._programs[name], *arguments) for name, arguments in calls.items()})
+
+
+def _pickled(programs: Mapping[str, object]) -> bytes:
+    """Use the quicker pickler for markets. Only a plan can have a user's own classes."""
+    are_markets = all(isinstance(program, FeederMarket) for program in programs.values())
+    return bytes((pickle if are_markets else cloudpickle).dumps(programs))
 
 
 @contextmanager
 def spread_feeders(tasks: TaskOptions) -> Iterator[None]:
     """Let actors take the large batches of feeders within a `with` block. Ray starts with the first such batch."""
     is_alone = tasks.workers == 1 and is_own_cluster(tasks.address)
-    with ExitStack() as connection, using_workers(Workers() if is_alone else _FeederActors(tasks, connection)):
-        yield
+    with ExitStack() as connection, rare_collections():
+        workers = Workers() if is_alone else _FeederActors(tasks, connection)
+        with using_workers(workers):
+            yield
 
 
 class _FeederActors(Workers):
@@ -62,31 +77,31 @@ class _FeederActors(Workers):
         if feeders >= LEAST_FEEDERS and not self._holders:
             self._start(feeders)
 
-    def work(self, function: Callable[..., Any], calls: Calls) -> dict[str, Any]:
+    def work(self, function: Callable[..., Any], names: Sequence[str], arguments_of: ArgumentsOf) -> dict[str, Any]:
         """Raises the errors of the function, ConnectionError, ServiceError."""
         # A feeder that has an actor must stay there, where its curve is.
-        if len(calls) < LEAST_FEEDERS and not calls.keys() & self._sent.keys():
-            return super().work(function, calls)
-        holders = self._holders or self._start(len(calls))
-        for name in calls:
+        if len(names) < LEAST_FEEDERS and self._sent.keys().isdisjoint(names):
+            return super().work(function, names, arguments_of)
+        holders = self._holders or self._start(len(names))
+        for name in names:
             self._place_of.setdefault(name, len(self._place_of) % len(holders.handles))
-        names_at = grouped((self._place_of[name], name) for name in calls)
+        names_at = grouped((self._place_of[name], name) for name in names)
 
         def started(place: int) -> Iterator[Any]:
             handle = holders.handles[place]
             for first in range(0, len(names_at[place]), _FEEDERS_PER_CALL):
-                names = names_at[place][first : first + _FEEDERS_PER_CALL]
+                calls = {name: arguments_of(name) for name in names_at[place][first : first + _FEEDERS_PER_CALL]}
                 programs = {}
-                for name in names:
+                for name in calls:
                     program, holder = self._sent.get(name, (None, None))
                     if program is not calls[name][0] or holder is not handle:
                         programs[name] = calls[name][0]
                         self._sent[name] = programs[name], handle
-                yield handle.call.remote(function, programs, {name: calls[name][1:] for name in names})
+                yield handle.call.remote(function, _pickled(programs), {name: calls[name][1:] for name in calls})
 
         answers = holders.answers(names_at, started, "if memory is short, use more machines")
-        results = {name: result for answer in answers for name, result in answer.items()}
-        return {name: results[name] for name in calls}
+        results = {name: result for answer in answers for name, result in pickle.loads(answer).items()}
+        return {name: results[name] for name in names}
 
     def _start(self, feeders: int) -> Holders:
         say, address, workers, _ = self._tasks
