@@ -6,7 +6,7 @@ An outage first takes away the power of its units, its links and the buses that 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import compress
@@ -18,7 +18,7 @@ import scipy.sparse as sp
 from coordinator.market.outages import Joint, OutageFactors
 from gridaccord.simulation.security.bus_tree import BusTree
 from gridaccord.simulation.security.outages import Outage
-from gridaccord.simulation.security.small_cuts import SmallCuts
+from gridaccord.simulation.security.small_cuts import Infeeds, SmallCuts
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.grid import ELECTRICITY
@@ -28,9 +28,6 @@ TOLERANCE_W = 1_000
 """A flow may exceed its limit by this much, and this much power may be missing. The market rounds to less."""
 _BLOCK_ENTRIES = 1 << 17
 """Outages are solved in blocks that fit into the processor's cache."""
-
-Infeeds = Mapping[tuple[str, str], Sequence[tuple[int, float]]]
-"""For the kind and the id of each unit and link: its buses, each with the W that it injects there."""
 
 
 class OperatingPoint(NamedTuple):
@@ -100,8 +97,8 @@ class ContingencyAnalysis:
             columns = (column.tolist() for column in self._screen.overloaded(point.flow_w, TOLERANCE_W))
             for line, failing, after_w in zip(*columns, strict=True):
                 yield Finding(self._screened[failing], line, after_w)
-        units = point.responders, point.responder_w
-        others = compress(self._others, ~self._small_cuts.are_harmless(point.injection_w, *units, *self._room_w(point)))
+        dispatch = point.injection_w, point.infeeds, point.responders, point.responder_w
+        others = compress(self._others, ~self._small_cuts.are_harmless(*dispatch, *self._room_w(point)))
         is_any_tighter = self._is_tighter.any()
         outages = [outage for outage in others if is_any_tighter or _has_effect(outage, point)]
         outages += (outage for outage in self._trusted if outage.elements.id in reported)

@@ -6,27 +6,30 @@ The outage of a bridge takes the power P of the buses below it away. Its effect 
     a line in a loop    changes by at most |P|
     any other bridge    carries what the units below it pick up
 
-If all lines have room for these bounds, the outage needs no power flow.
+The same bounds hold for the outage of a unit with the power P, such as a roof. If all lines have room for these bounds,
+the outage needs no power flow.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 
 from gridaccord.simulation.security.bus_tree import BusTree
 from gridaccord.simulation.security.outages import Outage
-from topology.arrays import BoolArray, FloatArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.pickup import Responders
 
 _MOST_SHARE_OF_ROOM = 1e-3
 """Only cuts up to this share of all units' room are judged. A larger cut would widen the bounds of all others."""
+Infeeds = Mapping[tuple[str, str], Sequence[tuple[int, float]]]
+"""For the kind and the id of each unit and link: its buses, each with the W that it injects there."""
 
 
 class SmallCuts:
-    """Judges those of the `outages` that cut off the buses below one bridge, in a network with one island."""
+    """Judges those of the `outages` that take one unit or the buses below one bridge, in a network with one island."""
 
     def __init__(self, network: DcNetwork, tree: BusTree, outages: Sequence[Outage]) -> None:
         self._network = network
@@ -43,9 +46,20 @@ class SmallCuts:
         }
         self._numbers = np.array([*cuts], dtype=np.int64)
         self._heads = np.array([*cuts.values()], dtype=np.int64)
+        self._units = {
+            number: outage.elements.units[0]
+            for number, outage in enumerate(outages if heads else ())
+            if len(outage.elements.units) == 1 and not (outage.elements.links or outage.opened or outage.cut_off.size)
+        }
 
     def are_harmless(
-        self, injection_w: FloatArray, units: Responders, power_w: FloatArray, rise_w: FloatArray, fall_w: FloatArray
+        self,
+        injection_w: FloatArray,
+        infeeds: Infeeds,
+        units: Responders,
+        power_w: FloatArray,
+        rise_w: FloatArray,
+        fall_w: FloatArray,
     ) -> BoolArray:
         """Return True for outages that surely overload no line, and whose power the `units` pick up.
 
@@ -60,19 +74,27 @@ class SmallCuts:
         up_w = np.where(leads_up, rise_w[tree.is_bridge], -fall_w[tree.is_bridge])
         down_w = np.where(leads_up, -fall_w[tree.is_bridge], rise_w[tree.is_bridge])
         in_loops_w = np.minimum(rise_w, -fall_w)[~tree.is_bridge].min(initial=np.inf)
-        cut_w = tree.sums_below(injection_w, self._heads)
+        numbers, heads, cut_w = self._cuts(injection_w, infeeds)
         for sign, for_pickup_w, for_cut_w in ((1, up_w, down_w), (-1, down_w, up_w)):
             lost_w = sign * cut_w
             room_w = units.room_w(sign, power_w) * units.is_running(power_w)
             # Units that are cut off pick up nothing. The others give no more than if all replaced that room too.
-            needed_w = lost_w + tree.sums_below(self._at_buses(units, room_w), self._heads)
+            needed_w = lost_w + tree.sums_below(self._at_buses(units, room_w), heads)
             is_small = (lost_w >= 0) & (needed_w <= _MOST_SHARE_OF_ROOM * room_w.sum())
             most_w = sign * needed_w[is_small].max(initial=0)
             picked_up_w = units.picked_up_w(most_w, power_w, np.ones(len(power_w), dtype=np.bool_))
             if (tree.sums_below(self._at_buses(units, sign * picked_up_w), lower) <= for_pickup_w).all():
-                above_w = tree.least_above(lower, for_cut_w)[self._heads]
-                is_harmless[self._numbers] |= is_small & (lost_w <= np.minimum(above_w, in_loops_w))
+                above_w = tree.least_above(lower, for_cut_w)[heads]
+                is_harmless[numbers] |= is_small & (lost_w <= np.minimum(above_w, in_loops_w))
         return is_harmless
+
+    def _cuts(self, injection_w: FloatArray, infeeds: Infeeds) -> tuple[IntArray, IntArray, FloatArray]:
+        """Return the number of each judged outage, the highest bus at which it takes power, and that power."""
+        of_units = ((number, infeeds.get(("unit", name), ())) for number, name in self._units.items())
+        lost = np.array([(number, *at[0]) for number, at in of_units if len(at) == 1]).reshape(-1, 3)
+        numbers = np.append(self._numbers, lost[:, 0].astype(np.int64))
+        heads = np.append(self._heads, lost[:, 1].astype(np.int64))
+        return numbers, heads, np.append(self._tree.sums_below(injection_w, self._heads), lost[:, 2])
 
     def _at_buses(self, units: Responders, power_w: FloatArray) -> FloatArray:
         return np.bincount(units.bus, power_w, self._network.bus_count).astype(np.float64)

@@ -6,6 +6,7 @@ import gc
 import pickle
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from itertools import pairwise
 from typing import Any
 
 import cloudpickle
@@ -23,7 +24,8 @@ from gridaccord_base.text import count_of
 
 LEAST_FEEDERS = 10
 """A smaller batch gains less than Ray takes to start."""
-_FEEDERS_PER_CALL = 20
+_FEEDERS_IN_FIRST_CALL = 4
+_FEEDERS_PER_CALL = 32
 """Actors work on the first calls while this process prepares the later ones, and unpacks the answers."""
 
 
@@ -89,8 +91,10 @@ class _FeederActors(Workers):
 
         def started(place: int) -> Iterator[Any]:
             handle = holders.handles[place]
-            for first in range(0, len(names_at[place]), _FEEDERS_PER_CALL):
-                calls = {name: arguments_of(name) for name in names_at[place][first : first + _FEEDERS_PER_CALL]}
+            # The first call is short, so that the actor begins at once.
+            count = len(names_at[place])
+            for first, stop in pairwise([0, *range(_FEEDERS_IN_FIRST_CALL, count, _FEEDERS_PER_CALL), count]):
+                calls = {name: arguments_of(name) for name in names_at[place][first:stop]}
                 programs = {}
                 for name in calls:
                     program, holder = self._sent.get(name, (None, None))
