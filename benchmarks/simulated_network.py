@@ -3,7 +3,7 @@
     python -m benchmarks.simulated_network [day] [timing] [validators] [regions] [--against COMMIT] [--tiny]
 
 day         `secure_day.yaml`, on Ray and simulated. With `--against`, that commit makes the run on Ray
-timing      five buses with 100 ms of delay: on Ray, simulated, and simulated beside two busy processes for each core
+timing      five buses at one pace with 100 ms of delay: on Ray, simulated, and simulated beside busy processes
 validators  an interval of five buses with 64 validators
 regions     an interval of PGLib's 1354_pegase in 100 regions and groups of ten, with four validators
 
@@ -44,6 +44,8 @@ _COLUMNS = (
     Column("to payment s", "payment_median_s", ",.2f"),
 )
 _FIVE_BUSES = {"case": str(ROOT / "examples/five_buses/grid"), "seed": 1, "devices": {"meters": 20}}
+_PACE = {"delay_ms": 200, "heartbeat_ms": 1_000}
+"""The default of the simulated network. The real one has a longer heartbeat by default, for which a bill may wait."""
 _MOST_SHARES = {"cpu_s": 0.55, "peak_mb": 1 / 3}
 _MOST_DEVIATION = 0.2
 _MOST_CPU_S = 600
@@ -104,6 +106,7 @@ def _day(runs: Measurements, against: str | None, tiny: bool) -> Iterator[Criter
 
 def _timing(runs: Measurements, tiny: bool) -> Iterator[Criterion]:
     keys = _FIVE_BUSES | {"intervals": 1 if tiny else 5, "cluster": {"delay_ms": 100}}
+    keys |= {"pace": _PACE, "hub_pace": _PACE}
     real = runs.run("100 ms, real", keys)
     idle = runs.run("100 ms, simulated", _simulated(keys))
     with _busy_processes(1 if tiny else 2 * (os.cpu_count() or 1)):
