@@ -76,7 +76,7 @@ def quadratic_optimum(
     settings.tol_gap_abs = settings.tol_gap_rel = settings.tol_feas = _TOLERANCE
     limits = np.concatenate([upper, upper, -lower])[is_kept]
     usual = _Attempt(settings.max_step_fraction, settings.max_iter, refines_steps=True)
-    hasty = usual._replace(most_steps=_MOST_HASTY_STEPS, refines_steps=False)
+    hasty = usual._replace(most_steps=min(usual.most_steps, _MOST_HASTY_STEPS), refines_steps=False)
     # Its longest steps can make the solver circle near the bounds. Shorter ones then converge.
     for attempt in (*[hasty] * is_hasty, usual, usual._replace(step_share=_CAUTIOUS_STEP_SHARE)):
         settings.max_step_fraction, settings.max_iter, settings.iterative_refinement_enable = attempt
