@@ -48,7 +48,7 @@ class Solution:
     balance_mw: float
     held_mvar: FloatArray
     is_held: BoolArray
-    _factors: spl.SuperLU[np.float64]
+    factors: spl.SuperLU[np.float64]
     pattern: _Pattern | None = None
 
     @cached_property
@@ -74,7 +74,7 @@ class Solution:
 
     def _slopes(self, gradients: FloatArray) -> ComplexArray:
         """Return the slopes of functions that have these gradients by the unknowns."""
-        solved = self._factors.solve(gradients.T, "T")  # type: ignore[call-overload]  # The stubs lack `trans`.
+        solved = self.factors.solve(gradients.T, "T")  # type: ignore[call-overload]  # The stubs lack `trans`.
         by_mw, by_mvar = np.split(solved[:-1], 2)
         return np.asarray(by_mw.T + 1j * by_mvar.T * ~self.is_held, dtype=complex)
 
@@ -103,7 +103,7 @@ def solve(
     tolerance_mvar = _TOLERANCE * max(np.abs(power_mva).sum(), _TOLERANCE)
     is_held, fixed_mvar, returns = set_pu > 0, np.zeros(size), Counter[int]()
     pattern = start.pattern if start else None
-    factors = start._factors if start else None
+    factors = start.factors if start else None
     while True:
         if pattern is None or not pattern.fits(circuit, is_held, shares):
             pattern = _Pattern(circuit, is_held, shares)
