@@ -9,7 +9,7 @@ from gridaccord.scenario import feeder_plans
 from gridaccord.simulation.market import RegionalMarket
 from gridaccord.simulation.setting import Setting
 from gridaccord.studies.tasks.holders import Holders
-from tests.support.diagnostics import codes_of
+from tests.support.diagnostics import codes_of, raised
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 BATTERY = {"name": "b", "bus": "lane-*-far", "power_mw": 0.03, "energy_mwh": 0.03, "initial": 0, "efficiency": 1}
@@ -150,7 +150,7 @@ def test_ten_feeders_save_the_start_of_one_of_few_units(lane):
 def test_feeders_that_plan_alone_say_that_they_save_no_start(lane, monkeypatch):
     monkeypatch.setattr(feeder_plans, "_FEW_FEEDERS", 9)
     result = study(lane, 10, with_a_start(town()), commitment=True).simulate()
-    assert "feeder-stores-save-no-start" in codes_of(result.diagnostics)
+    assert raised("feeder-stores-save-no-start", result.diagnostics).is_note
 
 
 def test_large_stores_are_planned_together(lane, monkeypatch):
