@@ -42,7 +42,7 @@ MOST_DIFFERENCE = 1e-7
 MOST_PRICE_DIFFERENCE = 1e-3
 MOST_GROWTH = 12
 MOST_OF_PYPSA = 0.7
-MOST_OF_UNDIVIDED = 1.85
+MOST_OF_UNDIVIDED = 1.4
 _PLANTS = {"nuclear": (0.22, 12), "combined cycle": (0.33, 65), "gas turbine": (0.3, 130), "diesel": (0.6, 280)}
 """The capacity of each kind of plant as a share of the mean demand of its bus, and its typical cost per MWh."""
 _BUSES_OF_COUNTRY = 3
