@@ -9,7 +9,3 @@ regions/     the actors of regions, between their devices and their chain
 validators/  the actors of validators, honest or Byzantine
 backends/    start and stop all actors, on Ray or in one process
 """
-
-from gridaccord_base import aliases
-
-aliases.install()

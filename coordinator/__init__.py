@@ -20,10 +20,6 @@ node/        the process that an organization runs, with its gRPC services
 
 import os
 
-from gridaccord_base import aliases
-
-aliases.install()
-
 # gRPC reads both variables when it is imported, so they are set before any module of this package imports it.
 # The first variable enforces TLS 1.3 indirectly. It restricts TLS 1.2 to a cipher suite that needs an RSA certificate.
 # The consortium's certificates use P-256, so every TLS 1.2 handshake fails. TLS 1.3 is not affected.

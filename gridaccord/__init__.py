@@ -20,7 +20,6 @@ backup/      backs up and restores the folder of a node
 web/         serves pages for the public, for customers and for operators
 api/         the functions that this package exports
 cli/         the command `gridaccord`
-retired      small helpers of earlier releases, which only programs still use
 __main__     `python -m gridaccord`
 """
 
@@ -28,7 +27,6 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from gridaccord_base import aliases
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.shadowing import check_packages
 
@@ -130,21 +128,12 @@ _HOMES = {
     "run": "gridaccord.api.running",
     "send": "gridaccord.api.sending",
     "sign_column": "coordinator.ledger.formats.column",
+    "sweep": "gridaccord.api.sweeping",
 }
 """The module of each exported name. It is imported at the first use, so that commands start without Ray and solvers."""
 
 
-class _SweepPackage(ModuleType):
-    """`gridaccord.sweep` is both a function and the old path of the package `gridaccord.studies.sweep`."""
-
-    @property
-    def __call__(self) -> Any:
-        return import_module("gridaccord.api.sweeping").sweep
-
-
 check_packages()
-aliases.install()
-import_module("gridaccord.sweep").__class__ = _SweepPackage
 
 if TYPE_CHECKING:
     from actors.cluster.connection import connected

@@ -16,8 +16,6 @@ settings    reads and checks YAML files of settings
 combinations  the table of options that do not work together
 release     the version and the hash of the source
 shadowing   notices a user's file with the name of one of the packages
-moved       the table of import paths that earlier releases had
-aliases     makes those paths work
 stamps      the format of each stored file
 identities  hashes of settings and plans that survive a new key
 """

@@ -40,7 +40,3 @@ case_files    the files of a case, and the user's choice of regions
 region_files  saves and reads the regions: one shared public file, and a private file for each region
 kron          Kron reduction: the equivalent of a region's network at its boundary
 """
-
-from gridaccord_base import aliases
-
-aliases.install()

@@ -255,17 +255,6 @@ def _leftover_w(problem: Problem) -> FloatArray:
     return least_leftover_w(problem.rules, balance, base_w, *column_bounds_w(problem))
 
 
-def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO_OUTAGE_LIMITS) -> ProgramArrays:
-    """Return the B-theta program of an interval: a balance row for each bus, then a row for each limited branch.
-
-    Columns are bus angles, offer steps and links. With `elastic`, each limited branch gets two more columns for its
-    overload, one per direction. Power is in `POWER_UNIT_W`. Limits after `outages`, and the first rows of other kinds,
-    count as further branches. A row with a withdrawal comes at the end, with three columns: its power, and its
-    violation in each direction.
-    """
-    return _angle_program(problem, _given_limits(problem, outages), elastic)
-
-
 def _angle_program(
     problem: Problem, limits: Sequence[Limits], elastic: bool, leftover_w: FloatArray | float = 0.0
 ) -> ProgramArrays:

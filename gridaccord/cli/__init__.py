@@ -111,12 +111,6 @@ COMMANDS = {
     "audit": (PROOFS, "gridaccord.cli.proofs.audit"),
 }
 """Maps each command to its help group and its module. The module has a function named after its first word."""
-OLD_NAMES = {
-    "simulate": "simulate-faults",
-    **dict.fromkeys(("keys", "admit", "join", "rotate", "dismiss"), "member"),
-    **dict.fromkeys(("renew", "request", "certify", "install", "revoke", "extend"), "tls"),
-}
-"""Maps the commands of earlier releases to today's command, or to the one that contains them. The help hides them."""
 WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
 
 To begin, in any folder:
@@ -133,7 +127,7 @@ app = typer.Typer(
 
 def _place(name: str) -> tuple[str, str, str]:
     """Return a command's help group, its module, and the name of its function."""
-    return *COMMANDS[OLD_NAMES.get(name, name)], name.partition("-")[0]
+    return *COMMANDS[name], name.partition("-")[0]
 
 
 def load(name: str) -> Any:
@@ -166,7 +160,7 @@ class _Listed(TyperCommand):
 
     def __init__(self, name: str) -> None:
         group, module, function = _place(name)
-        super().__init__(name, help=_docstring(module, function), rich_help_panel=group, hidden=name in OLD_NAMES)
+        super().__init__(name, help=_docstring(module, function), rich_help_panel=group)
 
     def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
         """Import the command, and read its options."""
@@ -181,7 +175,7 @@ class _Commands(TyperGroup):
         super().format_help(ctx, formatter)
 
     def list_commands(self, ctx: Any) -> list[str]:
-        return [*COMMANDS, *OLD_NAMES]
+        return [*COMMANDS]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         return _Listed(cmd_name) if cmd_name in self.list_commands(ctx) else None

@@ -39,7 +39,6 @@ pickup_search  the cheapest dispatch within such limits
 pickup_bound   a cost that no secure dispatch is below
 pickup_clearing  clears the intervals of a network in which units or links can fail
 simulation   offers, clearing and payments, one interval after another
-terminal_names  finds own prices and flows under the names that release 0.6.0 gave them
 graph        one interval of a result as a networkx graph
 result       the data frames of a simulation
 environment  the simulation as a PettingZoo environment

@@ -121,10 +121,6 @@ class Book:
         """Return the cost of each resource's injection, as `actors.fleet.production.production_cost` defines it."""
         return self.money_per_h(power_w)[0]
 
-    def value_per_h(self, power_w: FloatArray) -> FloatArray:
-        """Return what each resource bids for its withdrawal. Demand without a price limit does not count."""
-        return self.money_per_h(power_w)[1]
-
     def margin_per_h(self, power_w: FloatArray, price_per_mwh: FloatArray) -> FloatArray:
         """Return what each resource earns at its price, beyond what it asks. Shed and curtailed power earn nothing."""
         asked = self.fixed_cost_micro_per_h / MICRO + self.steps_cost_per_h(self.fixed_w.astype(np.float64), power_w)

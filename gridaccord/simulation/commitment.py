@@ -27,7 +27,6 @@ from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.simulation import codes
 from gridaccord.simulation.feeder_shares import FeederShares
 from gridaccord_base.diagnostics import Diagnostic
@@ -43,11 +42,6 @@ _Transfers = Mapping[tuple[str, str], int]
 _ELECTRIC = Site()
 _AMOUNTS = Payment._fields.index("missing_reserve_w")
 """A `Payment` begins with so many amounts of money."""
-
-
-def days_of(market: ScenarioMarket) -> list[PlannedDay]:
-    """Plan each day from the true costs. Raises the errors of `planned_days`."""
-    return list(DayPlanner(market).planned_days())
 
 
 class Sold(NamedTuple):

@@ -31,7 +31,6 @@ from gridaccord.simulation.security.simulated import SimulatedSecurity
 from gridaccord.simulation.security.verdict import Coverage, Violation
 from gridaccord.simulation.simulation import Owner, Simulation
 from gridaccord.simulation.tally import shadow_prices_of_links
-from gridaccord.simulation.terminal_names import with_terminals
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.diagnostics import Diagnostic, note_texts, warning_texts
 from gridaccord_base.errors import ConfigurationError, GridAccordError
@@ -200,14 +199,6 @@ class StudyResult:
     cost_errors: Mapping[str, Any] = field(repr=False, default_factory=dict)
     """How much less one optimum of all intervals can cost at most, by the source of the error, such as `horizon`."""
     _input: Studied | None = field(repr=False, default=None, kw_only=True)
-
-    def __post_init__(self) -> None:
-        if self.own_lmp.columns.empty:
-            return
-        # The branch of a unit's terminal carries the unit's power.
-        power_mw = self.dispatch.add_prefix("unit-").filter(self.own_lmp.columns)
-        for name, by_label in (("prices", self.own_lmp), ("lmp", self.own_lmp), ("flows", power_mw)):
-            object.__setattr__(self, name, with_terminals(getattr(self, name), by_label))
 
     @property
     def warnings(self) -> list[str]:

@@ -2,11 +2,9 @@
 
 import ast
 import builtins
-import pickle
 import shlex
 import subprocess
 import sys
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -14,7 +12,6 @@ import pytest
 import gridaccord as ga
 from gridaccord.api.examples import EXAMPLES
 from gridaccord.studies.sweep.combinations import read_sweep
-from gridaccord_base.moved import MODULES
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.test_rooms import MODULES as SOURCES
 from tests.test_rooms import modules_after_import, parsed
@@ -38,15 +35,6 @@ def test_every_public_error_has_the_base_class():
     bases = {node.name: set(map(ast.unparse, node.bases)) for node in classes if not node.name.startswith("_")}
     # `Invalid` belongs to the verifier in one file, which imports nothing of GridAccord.
     assert {name for name, found in bases.items() if found and found <= built_in} == {"GridAccordError", "Invalid"}
-
-
-def test_old_paths_give_the_same_modules():
-    for old, new in {**MODULES, "actors.results.checks.money": "gridaccord.runs.results.checks.money"}.items():
-        assert import_module(old) is import_module(new)
-        assert import_module(new).__spec__.name == new
-    assert pickle.loads(b"cactors.scenario.scenario\nScenario\n.") is ga.Scenario
-    with pytest.raises(ModuleNotFoundError, match=r"actors\.results\.nothing"):
-        import_module("actors.results.nothing")
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from gridaccord.cli import COMMANDS, OLD_NAMES, app
+from gridaccord.cli import COMMANDS, app
 
 
 def test_no_group_of_commands_is_long() -> None:
@@ -31,15 +31,7 @@ def test_the_help_lists_only_the_names_of_today() -> None:
     assert set(re.findall(r"^│ ([a-z][a-z-]*) ", shown, re.MULTILINE)) == set(COMMANDS)
 
 
-@pytest.mark.parametrize(("old", "new"), OLD_NAMES.items())
-def test_an_old_name_leads_to_the_same_command(old: str, new: str) -> None:
-    words = [new, old] if new in ("member", "tls") else [new]
-    before, today = (CliRunner().invoke(app, [*given, "--help"]) for given in ([old], words))
-    assert before.exit_code == today.exit_code == 0
-    assert before.output.split() == " ".join(today.output.split()).replace(" ".join(words), old, 1).split()
-
-
-@pytest.mark.parametrize("words", [["keys"], ["member", "keys"]])
+@pytest.mark.parametrize("words", [["member", "keys"]])
 def test_both_names_do_the_work_and_explain_an_error(words: list[str], tmp_path: Path) -> None:
     command = [*words, str(tmp_path / "alpha"), "--address", "127.0.0.1:7301"]
     assert CliRunner().invoke(app, command).exit_code == 0

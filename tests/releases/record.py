@@ -23,8 +23,8 @@ from unittest.mock import patch
 from typer.testing import CliRunner
 
 from coordinator.ledger.storage.keys import load_key
-from gridaccord.backup.recovering import WAITING_CODE
 from gridaccord.cli import app
+from gridaccord.cli.recovering import WAITING_CODE
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.studies.parts import jobs
 from gridaccord.studies.sizing.journal import Journal

@@ -16,7 +16,6 @@ writing     writes a case
 
 from topology.csv_folder.layout import SERIES
 from topology.csv_folder.reading import read_csv_folder
-from topology.csv_folder.series import read_series
 from topology.csv_folder.writing import write_csv_folder
 
-__all__ = ["SERIES", "read_csv_folder", "read_series", "write_csv_folder"]
+__all__ = ["SERIES", "read_csv_folder", "write_csv_folder"]

@@ -57,11 +57,6 @@ def is_power(element: str) -> bool:
     return _UNIT_LIKE.get(element, element).endswith("_mw")
 
 
-def read_series(folder: Path, grid: Grid) -> Series:
-    """Return the time series in a folder's `series.csv`, which are empty if there is no such file."""
-    return series_in(Folder(folder, Notation()), grid, ())
-
-
 def with_series(case: Case, path: Path) -> Case:
     """Return a case of another format with the `series.csv` of this folder."""
     folder = Folder(path, Notation())

@@ -23,8 +23,6 @@ from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.stores import Stores
 
 STORAGE, COMMITMENT, RAMPS = "storage", "commitment", "ramp limits"
-SHIFT = "phase shift"
-"""A released name. The market chooses phase shifts itself, so they need no plan."""
 ENERGY = "energy limits"
 MAINTENANCE = "maintenance"
 IN_PARTS = "commitment in parts"
@@ -97,14 +95,6 @@ def is_idle_by_choice(element: Element) -> bool:
     has_room = not any((element.optional(limit) <= 0).any() for limit in (*_RAMPS, "e_sum_max"))
     is_decided = element.row.get("committable") or element.row.get("maintainable")
     return has_room and not is_decided and bool(np.abs(saved_power(element)).max() < _TOLERANCE_MW)
-
-
-def has_own_rules(store: Element) -> bool:
-    """Return whether a store has costs or targets. Programs of earlier releases may call this."""
-    costs = ("marginal_cost", "marginal_cost_quadratic", "marginal_cost_storage", "spill_cost")
-    rules = (*costs, "cyclic_state_of_charge_per_period", "e_cyclic_per_period")
-    schedules = ("p_set", "p_dispatch_set", "p_store_set", "state_of_charge_set", "e_set")
-    return store.is_set(*schedules) or any(store[rule].any() for rule in rules)
 
 
 def constrained_by(limit: Element, elements: Elements) -> list[Element]:

@@ -13,7 +13,6 @@ from coordinator.commitment.turn.deciding import (
     next_turn,
     quiet,
     required_reserve_w,
-    take_turn,
     with_new_bound,
     without_loss_margins,
 )
@@ -33,7 +32,6 @@ __all__ = [
     "quiet",
     "read_disclosures",
     "required_reserve_w",
-    "take_turn",
     "with_new_bound",
     "without_loss_margins",
 ]

@@ -55,18 +55,6 @@ def headed(heading: str, say: Say) -> Say:
     return lambda line: say(heading + line)
 
 
-def take_turn(
-    region: str, messages: Mapping[str, bytes], previous: bytes | None, rules: MarketRules, later: Collection[str] = ()
-) -> bytes:
-    """Return a region's turn, given the disclosure of each region and the turn before, if any.
-
-    It has proposals for the regions `later`. The units of any other region that has not decided may be partly on.
-    Raises MessageError, InfeasibleError, SolverError.
-    """
-    before = None if previous is None else Turn.decode(previous)
-    return next_turn(region, read_disclosures(messages, region, rules), before, rules, later).encode()
-
-
 def next_turn(
     region: str,
     disclosures: Sequence[Disclosure],

@@ -9,7 +9,6 @@ interface, so that the protocol does not depend on the format of blocks.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,16 +32,3 @@ class ProvenFork:
 
     chain_id: bytes
     height: int
-
-
-class Verifier(Protocol):
-    """Checks proofs from other chains with light clients.
-
-    The verifying chain keeps these clients in its own state (rule P4 in `coordinator.escrow`).
-    """
-
-    def event(self, proof: bytes) -> ProvenEvent:
-        """Return the proven event. Raises an error that names the failed check."""
-
-    def fork(self, proof: bytes) -> ProvenFork:
-        """Return the proven fork. Raises an error that names the failed check."""

@@ -49,7 +49,6 @@ from coordinator.market.offers import MICRO
 from topology.arrays import IntArray
 
 SECONDS_PER_HOUR = 3600
-ROUNDING_ACCOUNT = "rounding"
 
 
 @dataclass(frozen=True)

@@ -34,7 +34,6 @@ from coordinator.market.coupling.interval_state import (
 )
 from coordinator.market.coupling.public import (
     WATCH_MARGIN,
-    ActiveFlowgate,
     PublicNetwork,
     loaded_lines,
     objection_margin,
@@ -478,10 +477,6 @@ class RegionAgent(OfferingRegion):
         own_zones = self._losses.gates.tolist() if self._losses is not None and is_renewed else []
         self._factors.use(rows, {row.zone for row in opening.loss_rows}.intersection(own_zones))
         self._openings = (*self._openings, lasting_opening(message) if self._rules.curves_losses else message)
-
-    def activate(self, gates: list[ActiveFlowgate]) -> None:
-        """Compute the region's factors on new flowgates."""
-        self._factors.use(replace(self._rows, gates=(*self._rows.gates, *gates)))
 
     def limits(self, *, of_losses: bool = False) -> RegionLimits:
         """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines.

@@ -152,10 +152,6 @@ class StepProgram:
             duals=duals, overload_w=optimum.overload_w * is_penalty(duals[balances:], self._penalty)
         )
 
-    def last_mw_duals(self, optimum: Optimum, rules: MarketRules) -> FloatArray:
-        """Return only the duals of `with_chosen_prices`, as programs for release 0.7.0 ask for them."""
-        return self.with_chosen_prices(optimum, rules).duals
-
     def _are_duals_pinned(self, solution: Solution, low: FloatArray, high: FloatArray) -> bool:
         """Return whether the sites that can move both ways at their price determine all duals."""
         cost, upper = self._in_solver

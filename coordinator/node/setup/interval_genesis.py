@@ -251,12 +251,6 @@ class CutGrid:
     def region_sections(self, name: str) -> Sections:
         return self.public.region_sections(self.own(name))
 
-    def write_public(self, folder: Path) -> None:
-        write_files(folder, self.public.files())
-
-    def write_private(self, name: str, folder: Path) -> None:
-        write_files(folder, self.own(name).files())
-
 
 def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
     """Write files by their relative paths. Only their owner can read them."""

@@ -314,19 +314,6 @@ def production_columns(values: Mapping[str, FloatArray], intervals: Sequence[Int
     }
 
 
-def production_rows(
-    run: Path,
-    network: DcNetwork,
-    costs: Costs,
-    regions: Sequence[RegionHistory],
-    intervals: Sequence[Interval],
-    members: Members | None = None,
-) -> dict[Interval, Row]:
-    """Return the `production_columns` of some regions' histories."""
-    scheduled = ScheduledTables(run, network, costs, regions, intervals, members)
-    return production_columns(scheduled.figures(scheduled.tables), intervals) if intervals else {}
-
-
 def _traded_mwh(injected_mwh: FloatArray) -> FloatArray:
     """Return the injections in the rows in which a feeder exports, and the withdrawals in the other rows."""
     return np.maximum(np.where(injected_mwh.sum(axis=1, keepdims=True) > 0, injected_mwh, -injected_mwh), 0)

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from actors.cluster import node_calls
 from benchmarks.cluster import CHAIN, Cluster
+from coordinator.node.network import node_calls
 from coordinator.node.network.node_calls import NodeCalls
 
 pytestmark = pytest.mark.slow
