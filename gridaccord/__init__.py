@@ -24,7 +24,6 @@ __main__     `python -m gridaccord`
 """
 
 from importlib import import_module
-from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from gridaccord_base.errors import GridAccordError

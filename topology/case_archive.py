@@ -29,6 +29,7 @@ from topology.series import Actual, Series
 
 _FORMAT = Format("case", 2)
 """Format 1 is that of release 0.6.0. It has warnings as plain text, without their codes."""
+_GONE = ("keeps_low_ratings", "keeps_guessed_minimums", "scales_ratings", "drops_negative_resistance")
 _RECORDS = {name: kind for name, kind in vars(grid).items() if is_dataclass(kind) or hasattr(kind, "_fields")}
 _WRAPPERS: dict[str, Callable[[Any], object]] = {kind.__name__: kind for kind in (dict, list, set, frozenset, Use)}
 
@@ -50,22 +51,15 @@ def read_case_archive(path: Path) -> Case:
     try:
         with path.open("rb") as file, np.lib.npyio.NpzFile(file) as archive:
             document = json.loads(archive["document"].tobytes())
-            version = _FORMAT.check(document[KEY], path)
+            _FORMAT.check(document[KEY], path)
             # Each array is unpacked once, however often the document names it.
             case, actual = _decoded(document["content"], dict(archive))
     except (OSError, BadZipFile, zlib.error, KeyError, TypeError):
         raise GridError(str(path), "", "the file is missing or damaged", "restore it") from None
-    if version < 2:
-        case = as_before_0_7(case)
     if actual:
         name, (series, warnings) = actual
         case = replace(case, actual=Actual(name, lambda: (series, [*map(restored, warnings)])))
     return replace(case, warnings=case.diagnostics)
-
-
-def as_before_0_7(case: Case) -> Case:
-    """Return the case as releases before 0.7.0 cleared it: with low emergency ratings, and no negative losses."""
-    return replace(case, grid=replace(case.grid, keeps_low_ratings=True, drops_negative_resistance=True))
 
 
 def _encoded(value: Any, arrays: list[FloatArray]) -> object:
@@ -97,5 +91,5 @@ def _decoded(value: Any, archive: Mapping[str, Any]) -> Any:
     if kind == Diagnostic.__name__:
         return restored(content)
     if kind in _RECORDS:
-        return _RECORDS[kind](**{name: _decoded(item, archive) for name, item in content.items()})
+        return _RECORDS[kind](**{name: _decoded(item, archive) for name, item in content.items() if name not in _GONE})
     return archive[f"arr_{content}"] if kind == "array" else _WRAPPERS[kind](_decoded(content, archive))

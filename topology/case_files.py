@@ -12,7 +12,7 @@ from topology.account import check_account
 from topology.codes import UNUSED_FILE
 from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
-from topology.csv_folder.layout import ACTUAL, LAYOUTS, NEW_IN_0_4, NEW_IN_0_5, NEW_IN_0_7, SERIES
+from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
 from topology.csv_folder.reactive import FOLDER as AC_FOLDER
 from topology.csv_folder.reactive import with_reactive, with_usable_reactive
 from topology.csv_folder.reading import read_csv_folder, with_unread_tables
@@ -21,14 +21,13 @@ from topology.csv_folder.series import with_actual, with_series
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.expansion import ExtendableSizes
-from topology.grid import Case, Commitment, Grid
+from topology.grid import Case, Grid
 from topology.imports.cgmes import cgmes_files, read_cgmes
 from topology.imports.pandapower import read_pandapower
 from topology.imports.pandapower_series import has_controlled_series
 from topology.imports.pglib_uc import is_pglib_uc, read_pglib_uc
 from topology.imports.powsybl_files import SUFFIXES, is_powsybl_file, read_powsybl_file
 from topology.imports.psse import read_psse
-from topology.imports.psse.early import read_raw_as_before
 from topology.imports.rts_gmlc import read_rts_gmlc, real_time_files, rts_gmlc_files, source_folder
 from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
@@ -52,11 +51,7 @@ def read_case(
     *,
     plan: Following = False,
     allow_unread: bool = False,
-    as_before: bool = False,
-    as_early_release: bool = False,
-    is_before_0_5: bool = False,
     can_import: bool = False,
-    is_before_0_6: bool = False,
     has_other_series: bool = False,
     sizes: ExtendableSizes = None,
 ) -> Case:
@@ -74,16 +69,12 @@ def read_case(
     With `sizes`, the extendable elements of a PyPSA network become candidates.
     Raise GridError with the name of the file.
     """
-    as_before |= as_early_release
-    if not as_before:
-        _check_sizes(path)
+    _check_sizes(path)
     try:
-        case = _read_case(
-            path, plan, as_before, as_early_release, is_before_0_5 or as_before, is_before_0_6, has_other_series, sizes
-        )
+        case = _read_case(path, plan, has_other_series, sizes)
     except MemoryError:
         raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
-    case = accepted(case, str(path), allow_unread=allow_unread or as_before, can_import=can_import)
+    case = accepted(case, str(path), allow_unread=allow_unread, can_import=can_import)
     if has_controlled_series(case):
         # The file may be gone when a scenario replaces these series. Its saved values alone may be unusable.
         with suppress(GridError):
@@ -110,31 +101,24 @@ def _check_sizes(path: Path) -> None:
 def _read_case(
     path: Path,
     plan: Following,
-    as_before: bool,
-    as_early_release: bool,
-    is_before_0_5: bool,
-    is_before_0_6: bool,
     has_other_series: bool,
     sizes: ExtendableSizes,
 ) -> Case:
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
-        case = replace(_as_before(case), commitment=Commitment()) if as_before else case
+        case = case
         case = with_actual(case if with_own_series else with_series(case, folder), folder)
-        case = with_commitment(case, folder, is_before_0_6=is_before_0_6 or is_before_0_5)
+        case = with_commitment(case, folder)
         return with_unread_tables(with_reactive(case, folder), folder)
 
     readers: dict[str, Callable[[Path], Case]] = {
-        ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
+        ".m": partial(read_matpower),
         ".mat": read_matpower,
-        ".raw": read_raw_as_before if as_before else partial(read_psse, is_before_0_6=is_before_0_6 or is_before_0_5),
+        ".raw": partial(read_psse),
         ".json": partial(
             read_pandapower,
-            as_before=as_before,
-            is_before_0_5=is_before_0_5,
-            is_before_0_6=is_before_0_6,
             has_other_series=has_other_series,
         ),
-        **dict.fromkeys((".zip", ".xml"), partial(read_cgmes, as_before=as_before, is_before_0_6=is_before_0_6)),
+        **dict.fromkeys((".zip", ".xml"), partial(read_cgmes)),
     }
     if is_pglib_uc(path):
         return with_actual(read_pglib_uc(path), path.parent)
@@ -144,13 +128,13 @@ def _read_case(
         return completed(read(path), path.parent)
     if is_pypsa(path):
         folder = path if path.is_dir() else path.parent
-        case = read_pypsa(path, plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6, sizes=sizes)
+        case = read_pypsa(path, plan=plan, sizes=sizes)
         case = with_unread_tables(with_actual(with_reactive(case, folder), folder), folder)
         if unread := sorted(commitment_files(path)):
             remedy = "give these rules in the PyPSA network, or use a copy from `convert`"
             problem = "[file is|files are] not read beside a PyPSA network"
             case = replace(case, warnings=(*case.warnings, UNUSED_FILE.counted(problem, unread, remedy)))
-        return _as_before(case, has_resistances=False) if as_before else case
+        return case
     if not path.is_dir():
         problem = "has an unknown format" if path.exists() else "does not exist"
         raise GridError(str(path), "", problem, f"give {_FORMATS}")
@@ -159,25 +143,13 @@ def _read_case(
         names = ", ".join(str(folder) for folder in folders)
         raise GridError(str(path), "", f"holds {len(folders)} cases", f"give one of {names}")
     if _is_foreign(path) and source_folder(path):
-        return completed(read_rts_gmlc(path, with_outages=not is_before_0_5), path, with_own_series=True)
+        return completed(read_rts_gmlc(path), path, with_own_series=True)
     if _is_foreign(path) and cgmes_files(path):
         return completed(readers[".zip"](path), path)
-    ignored = (*(NEW_IN_0_4 if as_before else ()), *(NEW_IN_0_5 if is_before_0_5 else ()))
-    ignored += tuple(NEW_IN_0_7) if is_before_0_5 or is_before_0_6 else ()
-    case = read_csv_folder(path, verbatim=as_early_release, ignored=ignored)
-    return _as_before(case) if as_before else case
-
-
-def _as_before(case: Case, *, has_resistances: bool = True) -> Case:
-    """Return a case without what the releases up to format 4 did not read, and what could change its market."""
-    branches = tuple(
-        replace(one, resistance_pu=one.resistance_pu if has_resistances else 0.0, outage_group="", circuits=1)
-        for one in case.grid.branches
-    )
-    units = tuple(replace(one, saved_mw=None, slack=False) for one in case.grid.resources)
-    links = tuple(replace(one, saved_mw=None) for one in case.grid.links)
-    grid = replace(case.grid, branches=branches, resources=units, links=links, interfaces=(), named_outages=())
-    return replace(case, grid=grid, costs_assumed=False)
+    ignored = (*(()), *(()))
+    ignored += ()
+    case = read_csv_folder(path, ignored=ignored)
+    return case
 
 
 def _is_foreign(folder: Path) -> bool:

@@ -129,8 +129,7 @@ def _outage_checks(grid: Grid, network: DcNetwork) -> Iterator[Diagnostic]:
         yield codes.N_1_ONLY_BRANCHES.counted(problem, _unsecured(grid))
     monitored = monitored_branches(grid)
     yield codes.EMERGENCY_RATING_BELOW_NORMAL.counted(
-        "[branch has|branches have] an emergency rating that is below the normal one and "
-        + ("applies" if grid.keeps_low_ratings else "is ignored"),
+        "[branch has|branches have] an emergency rating that is below the normal one and " + ("is ignored"),
         [line.id for line in grid.branches if line.in_service and line.id in monitored and _falls_after_outage(line)],
     )
     if grid.monitoring.emergency_factor is None:

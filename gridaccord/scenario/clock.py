@@ -39,8 +39,6 @@ class Clock(Sequence[Interval]):
     case_local_s: int
     """The local time at which the case begins."""
     has_gaps: bool = False
-    is_plain: bool = False
-    """Whether the intervals are in UTC and belong to no case, as for all devices before release 0.6.0."""
 
     @staticmethod
     def of_case(series: Series, intervals: Sequence[Interval], times: Sequence[str]) -> Clock:
@@ -69,7 +67,7 @@ class Clock(Sequence[Interval]):
         length_s = len(intervals) * step_s
         starts_s = [one.start_s for one in intervals]
         elapsed_s = range(0, length_s, step_s)
-        return Clock(tuple(intervals), starts_s, elapsed_s, step_s, length_s, starts_s[0], is_plain=True)
+        return Clock(tuple(intervals), starts_s, elapsed_s, step_s, length_s, starts_s[0])
 
     def values(self, listed: Sequence[float]) -> list[float]:
         """Return the value of a device's list in each interval."""
@@ -91,7 +89,7 @@ class Clock(Sequence[Interval]):
         return []
 
     def _fitting_readings(self, count: int) -> _Readings:
-        if count == 1 or self.is_plain:
+        if count == 1:
             return self._in_turn(count)
         spans = {_SECONDS_PER_DAY: "a day", 7 * _SECONDS_PER_DAY: "a week", self.case_length_s: "the whole case"}
         readings = {}

@@ -29,8 +29,6 @@ _SUN_PERCENT = (0, 0, 0, 0, 0, 0, 5, 20, 40, 60, 75, 85, 90, 85, 75, 60, 40, 20,
 _CLOUDS_PERCENT = 60
 """Clouds reduce solar power by up to this share. On a given day, all households of a group have the same clouds."""
 _W_PER_KW = 1000
-_MEAN_SIZE = 1000
-"""Before release 0.6.0, a household with this weight had the mean demand. The mean weight is a fifth higher."""
 _BATTERY_PER_MILLE = 950
 
 
@@ -69,7 +67,7 @@ def _homes(group: HouseholdGroup, events: Sequence[Event], draw: Draw, clock: Cl
         premium = round(sum(event.premium_per_mwh for event in called) * MICRO)
         sun_w = _sun_w(group, draw, middle_s)
         weights = households.weights(middle_s)
-        demand_w = mean_w * weights // _MEAN_SIZE if clock.is_plain else np.rint(w_per_weight * weights).astype(int)
+        demand_w = np.rint(w_per_weight * weights).astype(int)
         curves.append([_curve(group, used_w - sun_w, premium) for used_w in demand_w.tolist()])
     offered = zip(*curves, strict=True)
     return [

@@ -94,21 +94,7 @@ class Choices:
     region_of_site: Mapping[str, str]
     focus_w: Focus | None
     forecast: Forecast | None = None
-    is_before_0_5: bool = True
-    """Whether a release before 0.5.0 began the run. Those did not write this field."""
-    is_before_0_6: bool = True
-    """Whether a release before 0.6.0 began the run. Its devices did not follow the clock of the case, its
-    stores with strategies planned alone, and its strategies offered within the plan and had no forecast."""
     strategy_forecast: Forecast | None = None
-    is_before_0_7: bool = True
-    """True if a release before 0.7.0 began the run. Its feeders keep guessed lower limits of the voltage,
-    and its batteries lose their costs when they become stores."""
-    is_before_0_8: bool = True
-    """True if a release before 0.8.0 began the run. The feeders of 0.7.0 ignore guessed lower limits of the voltage."""
-    is_before_0_9: bool = True
-    """True if a release before 0.9.0 began the run. Its stores set their prices with steps of a few watts."""
-    is_before_0_10: bool = True
-    """True if a release before 0.10.0 began the run. Its plans knew an outage, but no switch that bypassed it."""
     part: tuple[int, int] | None = None
     """In a part of a run: the number of its first interval, and the number after its last."""
 
@@ -134,18 +120,16 @@ def market_of(
         case = with_parts_apart(case)
     if scenario.load_profile or (scenario.intervals or 1) > 1:
         case = with_batteries_as_stores(case)
-    elif not (choices and choices.is_before_0_7):
+    else:
         case = with_batteries_for_one_hour(case)
-    if scenario.voltage and not (keeps_saved(scenario, case) or (choices and choices.is_before_0_5)):
+    if scenario.voltage and not (keeps_saved(scenario, case)):
         case = with_free_inverters(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
-    if choices and choices.is_before_0_7:
-        case = replace(case, reactive=replace(case.reactive, keeps_guessed_minimums=True), store_costs={})
     case = case.operated_with(scenario.security, scenario.losses, bool(scenario.voltage), monitoring_of(scenario))
-    if scenario.voltage and not (choices and choices.is_before_0_8):
+    if scenario.voltage:
         case = replace(case, grid=replace(case.grid, buses_without_guess=_buses_without_guess(scenario, case)))
     stated = case
-    if scenario.commitment and not (choices and choices.is_before_0_9):
+    if scenario.commitment:
         case = with_default_holders(case, is_bought=scenario.day_ahead)
     given_series = case.table
     if is_moved := needs_store_time(scenario, case, has_chains=on_chains or for_chains):
@@ -153,10 +137,8 @@ def market_of(
     of_intervals = partial(_market, on_chains=on_chains, choices=choices, has_terminals=not (on_chains or for_chains))
     if scenario.day_ahead:
         expected = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
-        is_before_0_5 = bool(choices and choices.is_before_0_5)
-        case, real, outages, notes = in_real_time(scenario, case, expected, is_before_0_5=is_before_0_5)
-        if not (choices and choices.is_before_0_10):
-            outages = with_closed_switches(case.grid, outages, expected, real)
+        case, real, outages, notes = in_real_time(scenario, case, expected)
+        outages = with_closed_switches(case.grid, outages, expected, real)
         # The lists of these keys count the intervals of real time.
         of_forecast = scenario.model_copy(update=dict.fromkeys((*STORE_KEYS, "strategies", "events", "faults"), ()))
         of_intervals = partial(of_intervals, actual=real)
@@ -173,15 +155,14 @@ def market_of(
         market = replace(market, notes=(*market.notes, *unfollowed))
     if is_moved:
         market = with_case_times(market, given_series)
-    stores = (site.store for site in market.parameters.stores)
-    is_before_0_6 = bool(choices and choices.is_before_0_6)
-    alone = {store.name for store in stores if (store.strategy and is_before_0_6) or market.is_before_0_5}
+    (site.store for site in market.parameters.stores)
+    alone = set[str]()
     market = market.with_price_takers(alone)
     market = market.during(range(*choices.part)) if choices and choices.part else market
     if not with_plans:
         return market
     market = market if choices else market.focused()
-    market = market if is_before_0_6 else market.briefed(choices.strategy_forecast if choices else None)
+    market = market.briefed(choices.strategy_forecast if choices else None)
     return market.with_fleets(market.parameters.stores)
 
 
@@ -224,7 +205,7 @@ def _market(
     if scenario.co2_price:
         case, intervals = _with_co2_price(scenario, case, intervals, is_saved=is_saved)
     if is_saved:
-        case = at_saved_point(case, network, is_before_0_7=bool(choices and choices.is_before_0_7))
+        case = at_saved_point(case, network)
         scenario = scenario.model_copy(update={"minimums": "kept"})
     if on_chains:
         check_devices(case, scenario.shown_case)
@@ -264,17 +245,15 @@ def _market(
     if on_chains:
         check_feeder_ties(network, switches_between_regions(case.grid, upper_sites), intervals, scenario.shown_case)
     outages = announced_outages(case.grid, upper_sites, intervals, scenario.shown_case) if on_chains else ()
-    is_before_0_6 = bool(choices and choices.is_before_0_6)
-    is_current = not (choices and choices.is_before_0_9)
-    clock = _clock(scenario, case, intervals, is_plain=is_before_0_6)
+    clock = _clock(scenario, case, intervals)
     parameters = replace(
-        fleet_parameters(scenario, case, intervals, network, clock, prices_minimum=not is_before_0_6),
-        rules=replace(checked_rules(scenario, case, on_chains), has_anchors=is_current, has_curved_losses=is_current),
+        fleet_parameters(scenario, case, intervals, network, clock, prices_minimum=True),
+        rules=replace(checked_rules(scenario, case, on_chains), has_anchors=True, has_curved_losses=True),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
         on_chains=on_chains,
     )
-    if scenario.commitment and not (choices and choices.is_before_0_8):
+    if scenario.commitment:
         parameters = replace(
             parameters, stores=tuple(replace(site, store=with_spillway(site.store)) for site in parameters.stores)
         )
@@ -295,8 +274,6 @@ def _market(
         scenario.commitment,
         scenario.look_ahead_h,
         Effort(scenario.plan_gap, scenario.plan_nodes),
-        is_before_0_8=bool(choices and choices.is_before_0_8),
-        is_before_0_9=bool(choices and choices.is_before_0_9),
     )
     ends_s = (intervals[0].start_s, intervals[-1].end_s) if case.cycle_values else ()
     return ScenarioMarket(
@@ -313,7 +290,6 @@ def _market(
         built_network=None if is_saved else (case.grid, network),
         bidding_feeders=feeders,
         planning=planning,
-        is_before_0_5=bool(choices and choices.is_before_0_5),
         seam_values=dict.fromkeys(ends_s, case.cycle_values),
         identities=_identities(scenario, case, parameters, intervals[0]),
     )
@@ -367,8 +343,8 @@ def _dated(scenario: Scenario, case: Case) -> Case:
     return case
 
 
-def _clock(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], *, is_plain: bool = False) -> Clock:
-    if is_plain or not (scenario.stores or scenario.households):
+def _clock(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval]) -> Clock:
+    if not (scenario.stores or scenario.households):
         return Clock.of(case_intervals(intervals))
     times = [interval.time for interval in intervals]
     return Clock.of_case(_dated(scenario, case).table, case_intervals(intervals), times)

@@ -270,7 +270,7 @@ def forecast_and_actual(market: ScenarioMarket) -> tuple[dict[str, FloatArray], 
     grid, known = market.case.grid, market.ahead or market
     usual = {("demand", bus.id): bus.demand_mw for bus in grid.buses}
     usual |= {("available", unit.id): unit.max_mw for unit in grid.resources}
-    expected = in_parts(market.case, known.intervals, market.parts, is_stepped=market.is_before_0_5)
+    expected = in_parts(market.case, known.intervals, market.parts)
     real = series_of(market.intervals)
     keys = [key for key in real if key in usual]
     return (

@@ -76,7 +76,7 @@ def saved_power_w(unit: Resource) -> int:
     return watts(min(max(0.0, unit.min_mw), unit.max_mw) if unit.saved_mw is None else unit.saved_mw)
 
 
-def at_saved_point(case: Case, network: DcNetwork, *, is_before_0_7: bool = False) -> Case:
+def at_saved_point(case: Case, network: DcNetwork) -> Case:
     """Return the case with a balanced saved dispatch, limits of units that include it, and the cost of leaving it."""
     power_w, units, costs, beyond = _balanced_w(case.grid, network), [], [], []
     in_file_w = {unit.id: saved_power_w(unit) for unit in case.grid.resources if unit.in_service}
@@ -91,7 +91,7 @@ def at_saved_point(case: Case, network: DcNetwork, *, is_before_0_7: bool = Fals
         points = tuple((end_w / W_PER_MW, abs(end_w - saved_w) / W_PER_MW) for end_w in ends_w)
         widened = replace(unit, min_mw=points[0][0], max_mw=points[-1][0], saved_mw=saved_w / W_PER_MW)
         # Costs count from the saved power. Those of a unit that can withdraw would otherwise count from 0 MW.
-        units.append(replace(widened, has_withdrawal_cost=True) if ends_w[0] < 0 and not is_before_0_7 else widened)
+        units.append(replace(widened, has_withdrawal_cost=True) if ends_w[0] < 0 else widened)
         costs += [CostRow(unit.id, points=points)] * (len(points) > 1)
         # A unit keeps its minimum in the real grid if it reaches that minimum with the losses that it covers.
         with_losses_w = max(saved_w, in_file_w[unit.id]) if is_surplus_plausible else saved_w

@@ -98,7 +98,7 @@ def feeder_warnings(grid: Grid, network: DcNetwork, exempt: Container[str] = ())
     acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
     netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
     dependent = {bus for bus, model in data.loads.items() if model.current_q or model.impedance_q} & inside
-    unkept = "" if data.keeps_guessed_minimums else ", but the market does not keep an assumed minimum"
+    unkept = ", but the market does not keep an assumed minimum"
     if any(feeder.guessed_minimum_pu is not None for feeder in network.feeders):
         unkept = ", but the market sheds no demand for an assumed minimum"
     checked = checked_heads(grid, data, network.feeders, network)

@@ -61,12 +61,6 @@ LAYOUTS: Mapping[str, Layout] = {
     "cost_polynomials.csv": _layout("unit c0 c1 c2", "unit c0"),
     "series.csv": _layout("time element id value_mw", "time element id value_mw"),
 }
-NEW_IN_0_4 = frozenset(
-    {"interfaces.csv", "contingencies.csv", SHIFT_KEYS, BORDERS, "outage_group", "saved_mw", "slack", "co2_t_per_mwh"}
-)
-"""Files and columns that earlier releases did not read. In the case of a stored run, they may hold anything."""
-NEW_IN_0_5 = frozenset({"outage_rate", "repair_h"})
-NEW_IN_0_7 = frozenset({"shift_min_deg", "shift_max_deg", "nameplate_mva", "has_withdrawal_cost"})
 WH_PER_KWH = 1000
 OUTPUT_COLUMNS = (("to_bus", "efficiency"), ("to_bus_2", "efficiency_2"), ("to_bus_3", "efficiency_3"))
 SERIES, ACTUAL = "series.csv", "actual.csv"

@@ -28,10 +28,10 @@ def cgmes_files(path: Path) -> tuple[Path, ...]:
     return tuple(file for file in files if file.suffix.lower() in (".xml", ".zip"))
 
 
-def read_cgmes(path: Path, *, as_before: bool = False, is_before_0_6: bool = False) -> Case:
+def read_cgmes(path: Path) -> Case:
     """Read a model. Elements keep their mRID. Raises GridError."""
     packed, has_state = io.BytesIO(), False
-    draft, objects = Draft(path, as_before=as_before, is_before_0_6=is_before_0_6), CimObjects()
+    draft, objects = Draft(path), CimObjects()
     with ZipFile(packed, "w") as archive:
         for number, (name, content) in enumerate(_profiles(path, draft.account)):
             # A document type could make the parser open other files.

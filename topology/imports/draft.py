@@ -41,12 +41,8 @@ class Draft:
     `is_before_0_5` does the same for release 0.4, and `is_before_0_6` for release 0.5.
     """
 
-    def __init__(
-        self, path: Path, *, as_before: bool = False, is_before_0_5: bool = False, is_before_0_6: bool = False
-    ) -> None:
-        self.is_before_0_5 = is_before_0_5 or as_before
-        self.is_before_0_6 = is_before_0_6 or self.is_before_0_5
-        self.path, self.as_before = path, as_before
+    def __init__(self, path: Path) -> None:
+        self.path = path
         self.account, self.reactive = Account(), ReactiveData()
         self.buses: dict[str, Bus] = {}
         self.branches: list[Branch] = []
@@ -82,7 +78,7 @@ class Draft:
 
     def add_load_model(self, bus: str, model: LoadModel) -> None:
         """Add to the parts of a bus's demand that depend on its voltage. Loads that cancel out have no shares."""
-        if self.is_before_0_6 or model.problem() or not any(model):
+        if model.problem() or not any(model):
             self.account.add(Use.AC_ONLY, "dependence on voltage of the loads at buses", "", [bus])
         else:
             pairs = zip(self.reactive.loads.get(bus, LoadModel()), model, strict=True)
@@ -92,7 +88,7 @@ class Draft:
         """Add an admittance that takes this active power, and gives this reactive power, at 1 per unit."""
         self.add_demand(bus, shunt_mw=shunt_mw)
         self.add_reactive(bus, shunt_mvar=shunt_mvar)
-        if shunt_mw and not self.is_before_0_6:
+        if shunt_mw:
             self.add_load_model(bus, LoadModel(conductance_mw=shunt_mw))
 
     def limit_voltage(self, bus: str, low_pu: float, high_pu: float) -> None:

@@ -57,13 +57,10 @@ _USUAL_ALPHA = 0.004
 def read_pandapower(
     path: Path,
     *,
-    as_before: bool = False,
-    is_before_0_5: bool = False,
-    is_before_0_6: bool = False,
     has_other_series: bool = False,
 ) -> Case:
     """Read a JSON file. Buses are named by their index, other elements like `line_3`. Raises GridError."""
-    draft = Draft(path, as_before=as_before, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6)
+    draft = Draft(path)
     try:
         return _Net(draft, has_other_series).case()
     except GridError:
@@ -75,18 +72,16 @@ def read_pandapower(
 class _Net:
     def __init__(self, draft: Draft, has_other_series: bool) -> None:
         self._tables, self._draft = read_elements(draft.path), draft
-        is_replaced = draft.as_before or SERIES in csv_files(draft.path.parent)
+        is_replaced = SERIES in csv_files(draft.path.parent)
         profiles = Profiles(str(draft.path), {} if is_replaced else self._tables.others.get("profiles") or {})
         has_other_series |= is_replaced or bool(profiles.times)
-        self._controlled = ControlledSeries(
-            Tables() if has_other_series or draft.is_before_0_6 else self._tables, draft
-        )
+        self._controlled = ControlledSeries(Tables() if has_other_series else self._tables, draft)
         self._profiles: Profiles | ControlledSeries = self._controlled if self._controlled.times else profiles
         self._tables.update(
             {kind: [*map(self._controlled.with_size, self._rows(kind))] for kind in SIGNS if kind in self._tables}
         )
         self._series: dict[Key, FloatArray] = {}
-        self._has_temperatures = bool(self._tables.options.get("consider_line_temperature")) and not draft.is_before_0_5
+        self._has_temperatures = bool(self._tables.options.get("consider_line_temperature"))
         self._parts: dict[str, DemandPart] = {}
         self._part_series: dict[Key, FloatArray] = {}
         self._buses_with_loads: set[str] = set()
@@ -99,7 +94,7 @@ class _Net:
 
     def case(self) -> Case:
         self._account_for_tables()
-        generators = (row for row in self._rows("gen") if row.in_service and not self._draft.is_before_0_6)
+        generators = (row for row in self._rows("gen") if row.in_service)
         generators_at = grouped((row.text("bus"), row) for row in generators)
         for row in self._rows("bus"):
             if row.in_service:
@@ -113,9 +108,7 @@ class _Net:
         self._add_other_demand()
         steps = self._rows("trafo_characteristic_table")
         for row, fixed, shunt_pu in (*self._lines(), *self._transformers(steps)):
-            branch = (
-                with_shift_range(fixed, row, steps) if fixed.transformer and not self._draft.is_before_0_6 else fixed
-            )
+            branch = with_shift_range(fixed, row, steps) if fixed.transformer else fixed
             closed = [bus for bus in (branch.from_bus, branch.to_bus) if (row.id, bus) not in self._open]
             in_service, circuits = row.in_service and len(closed) == 2, circuits_of(row.number("parallel", 1))
             self._draft.add_branch(
@@ -125,8 +118,7 @@ class _Net:
                 self._draft.add_reactive(closed[0], shunt_mvar=shunt_pu.imag * BASE_MVA)
                 if shunt_pu.real:
                     self._draft.account.add(Use.AC_ONLY, "losses of a branch that is open at one end", "", [row.id])
-        if not self._draft.is_before_0_5:
-            self._add_dead_ends()
+        self._add_dead_ends()
         self._add_links()
         self._draft.limit_units()
         self._add_costs()
@@ -138,8 +130,6 @@ class _Net:
             add_load_models(self._draft, (row for row, _ in self._at_buses(*POWER_KINDS)), varying_buses)
         case = replace(self._draft.case(), costs_assumed=not self._cost_rows())
         case = replace(case, series=self._all_series()) if self._series else case
-        if self._draft.is_before_0_5:
-            return case
         left_out = {row.id for row in self._rows(*SIGNS)} - {row.id for row, _ in self._at_buses(*SIGNS)}
         case = replace(case, grid=replace(case.grid, left_out=frozenset(left_out)))
         if batteries := [row for row in self._rows("storage") if row.id in self._draft.units]:
@@ -248,7 +238,7 @@ class _Net:
                 low_mw = high_mw = row.number("p_mw") * scaling
                 problem = "[generator has|generators have] no limits or costs, and [keeps its|keep their] p_mw"
                 self._draft.note(problem, row.id, codes.FORMAT_CONVENTION)
-            elif self._profiles.times and is_store(row) and not self._draft.is_before_0_5:
+            elif self._profiles.times and is_store(row):
                 high_mw, discharge_mw = store_limits_mw(row)
                 low_mw = -discharge_mw
                 factors = None
@@ -265,7 +255,7 @@ class _Net:
             unit = Resource(row.id, bus.id, *limits_mw, kind=row.kind, saved_mw=saved_mw, slack=is_slack)
             self._draft.add_unit(unit if factors is None else self._with_profile(unit, factors))
             self._draft.reactive.units[row.id] = _control(row)
-            if row.kind not in _HOLDING and not self._draft.is_before_0_5:
+            if row.kind not in _HOLDING:
                 self._add_reactive_range(row)
 
     def _add_reactive_range(self, row: Element) -> None:
@@ -343,7 +333,7 @@ class _Net:
         """Return the power that a shunt takes at its step and its rated voltage."""
         if row.cells.get("step_dependency_table"):
             wanted = row.text("id_characteristic_table"), row.text("step")
-            for step in () if self._draft.is_before_0_6 else self._rows("shunt_characteristic_table"):
+            for step in self._rows("shunt_characteristic_table"):
                 if (step.text("id_characteristic"), step.text("step")) == wanted:
                     return complex(step.number("p_mw", 0), step.number("q_mvar", 0))
             self._draft.account.add(Use.AC_ONLY, "shunts whose step_dependency_table lacks their step", "", [row.id])
@@ -382,7 +372,7 @@ class _Net:
         for row, *ends in self._between([row for row in self._rows("dcline") if row.in_service], "from_bus", "to_bus"):
             tail, head = ends[::-1] if row.number("p_mw") < 0 else ends
             set_mw, loss_mw = abs(row.number("p_mw")), row.number("loss_mw", 0)
-            most_mw = row.number("max_p_mw", set_mw if self._draft.as_before else max(set_mw, ample_mw)) - loss_mw
+            most_mw = row.number("max_p_mw", max(set_mw, ample_mw)) - loss_mw
             self._draft.add_demand(tail.id, shunt_mw=loss_mw)
             efficiency = 1 / (1 + row.number("loss_percent", 0) / 100)
             link = ControllableLink(row.id, tail.id, head.id, 0.0, most_mw, saved_mw=max(set_mw - loss_mw, 0.0))
@@ -416,7 +406,7 @@ class _Net:
         pandapower takes -f(x). This turns a convex cost, such as the wear of a battery, into a reward.
         """
         cost = _cost(row, unit, sign)
-        if sign > 0 or self._draft.is_before_0_6 or is_convex_cost(cost):
+        if sign > 0 or is_convex_cost(cost):
             return cost
         problem = (
             "[cost counts|costs count] as stated for the power drawn, but pandapower's solver reverses the curvature"

@@ -126,7 +126,7 @@ class _Conversion:
             _side_ratings(limits, bus) for side, bus in sides.items() if (limits := self._limits.get((row["id"], side)))
         ]
         ratings = Ratings(*map(min, zip(*found, strict=True)))
-        return Ratings(ratings.normal_mw) if self._draft.as_before or len({*ratings}) == 1 else ratings
+        return Ratings(ratings.normal_mw) if len({*ratings}) == 1 else ratings
 
     def add_voltage_limits(self) -> None:
         levels = {row["id"]: row for row in rows(self._network, "voltage_levels")}
@@ -162,7 +162,7 @@ class _Conversion:
 
     def _shares(self) -> dict[str, float]:
         """The library gives each machine the limits of its whole unit. They are shared by rated power, or equally."""
-        generators = () if self._draft.as_before else rows(self._network, "generators")
+        generators = rows(self._network, "generators")
         machines = grouped((unit, row) for row in generators if (unit := row.get("CGMES.GeneratingUnit")))
         shares: dict[str, float] = {}
         for unit, own in machines.items():
@@ -193,9 +193,6 @@ class _Conversion:
         line = Branch(_name(row), tail.id, head.id, row["r"] / base_ohm, row["x"] / base_ohm, ratings=ratings)
         line = replace(line, name=_own_name(row))
         conductance_s, charging_s = (row[one] if one in row else row[f"{one}1"] + row[f"{one}2"] for one in "gb")
-        if self._draft.is_before_0_6:
-            self._draft.add_branch(line, base_ohm * charging_s)
-            return
         # A line does not transform, so the same kV at both ends are different voltages per unit.
         if head.base_kv != tail.base_kv:
             self._draft.reactive.ratios[line.id] = head.base_kv / tail.base_kv
@@ -243,7 +240,7 @@ class _Conversion:
         generation_mw = {row["id"]: row["target_p"] for row in rows(self._network, "boundary_lines_generation")}
         halves = [*self._connected("boundary_lines", "bus_id")]
         ends: dict[str, dict[str, Bus]] = {}
-        for row, (bus,) in () if self._draft.as_before else halves:
+        for row, (bus,) in halves:
             ends.setdefault(row["tie_line_id"] or row["id"], {})[row["id"]] = bus
         for row, (bus,) in halves:
             far = next((end for half, end in ends.get(row["tie_line_id"], {}).items() if half != row["id"]), None)
@@ -251,8 +248,7 @@ class _Conversion:
             point = Bus(name, area=bus.area, base_kv=bus.base_kv, name=row["pairing_key"])
             self._add_line(row, bus, self._draft.buses.setdefault(name, point), self._ratings(row, {"NONE": bus}), far)
             self._draft.add_reactive(name, 0.0 if row["paired"] else _or_zero(row["q0"]))
-            if not self._draft.is_before_0_6:  # A point on a line has no equipment, and so no limits of its own.
-                self._draft.limit_voltage(name, *VOLTAGE_RANGE_PU)
+            self._draft.limit_voltage(name, *VOLTAGE_RANGE_PU)
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))
                 problem = "boundary [point has|points have] a fixed exchange"
@@ -269,7 +265,7 @@ class _Conversion:
                 continue
             is_forward = row["converters_mode"].startswith("SIDE_1_RECTIFIER")
             # The line carries the set point less the losses of the rectifier, and loses r * (P / U) ** 2.
-            rectified = 1 if self._draft.is_before_0_6 else 1 - ends[0 if is_forward else 1]["loss_factor"] / 100
+            rectified = 1 - ends[0 if is_forward else 1]["loss_factor"] / 100
             line_loss = row["r"] * row["target_p"] * rectified / row["nominal_v"] ** 2
             efficiency = (1 - line_loss) * math.prod(1 - end["loss_factor"] / 100 for end in ends)
             saved_mw = row["target_p"] * (1 if is_forward else -1)

@@ -110,7 +110,7 @@ def real_time_files(path: Path) -> list[Path]:
     return sorted({*_real_time(folder, _rows(folder, _POINTERS)).values()})
 
 
-def read_rts_gmlc(path: Path, *, with_outages: bool = True) -> Case:
+def read_rts_gmlc(path: Path) -> Case:
     """Read the grid, the costs, the series, the rules of commitment and the outage rates. Raises GridError."""
     folder, draft = Folder(source_folder(path) or path, Notation()), Draft(path)
     tables = {name: _rows(folder, name) for name in _KNOWN}
@@ -132,7 +132,7 @@ def read_rts_gmlc(path: Path, *, with_outages: bool = True) -> Case:
     series = _series(folder, pointers, draft, unit_of_reservoir)
     commitment = _commitment(folder, tables, draft, series)
     draft.warnings += folder.warnings
-    case = _with_outage_rates(draft.case(), tables) if with_outages else draft.case()
+    case = _with_outage_rates(draft.case(), tables)
     for store in stores:
         if remedy := store_remedy(store, case.grid):
             raise GridError(str(path), f"store {store.id}", "is not valid", remedy)

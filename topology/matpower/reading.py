@@ -38,7 +38,7 @@ _IDLE_REACTANCE_PU = 1000.0
 _PGLIB = re.compile(r"^function\b.*= *pglib_|^%+ +IEEE PES Power Grid Library", re.MULTILINE)
 
 
-def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
+def read_matpower(path: Path) -> Case:
     """Read the case at `path`. With `ideal_dc_lines`, DC lines have neither losses nor costs.
 
     Buses keep their ids. The ids of other elements come from their rows: in row 7, the branch gets the id `7`, the unit
@@ -93,7 +93,7 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     except GridError as error:
         case = without_reactive(case, error)
     case = case.with_account(account.entries)
-    return case if ideal_dc_lines else with_losses_and_costs(case, dcline, read_costs(dclinecost, len(dcline)))
+    return with_losses_and_costs(case, dcline, read_costs(dclinecost, len(dcline)))
 
 
 def read_tables(path: Path, *names: str) -> list[Table]:

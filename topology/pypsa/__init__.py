@@ -21,7 +21,6 @@ buses            buses with their carriers, areas and positions
 reactive         reactive power and voltages
 account          what becomes of each kind of element, and of each attribute
 reading          cases from PyPSA networks
-early            networks as early releases read them, for their stored runs
 pieces           the offers of a unit, as generators with one cost each
 export_rows      the attributes of exported elements
 export_branches  exported branches and interfaces

@@ -31,14 +31,13 @@ def has_rules(element: Element) -> bool:
 class CommitmentReader:
     """Collects the rules of generators. PyPSA counts times and ramps in snapshots."""
 
-    def __init__(self, snapshots: Snapshots, *, is_before_0_6: bool = False) -> None:
+    def __init__(self, snapshots: Snapshots) -> None:
         self._order = snapshots.order
         self._rules: list[UnitRules] = []
         self._series: dict[Key, tuple[float, ...]] = {}
         self._hours = min(snapshots.series().durations_s, default=SECONDS_PER_HOUR) / SECONDS_PER_HOUR
-        self._is_before_0_6 = is_before_0_6
         weights_h = compact(snapshots.cost_hours)
-        is_weighted = snapshots.times and len(weights_h) == 1 and weights_h[0] > 0 and not is_before_0_6
+        is_weighted = snapshots.times and len(weights_h) == 1 and weights_h[0] > 0
         # PyPSA counts each start once, but a study weighs it like its interval: by weight / length.
         self._switching_share = self._hours / float(weights_h[0]) if is_weighted else 1.0
 
@@ -76,7 +75,7 @@ class CommitmentReader:
             )
             low_mw = operation_of(element).low * sign
             # A unit must be off where less than its minimum is available.
-            minimum_mw = low_mw if self._is_before_0_6 else np.maximum(low_mw, element.limit("p_min_pu") * sign)
+            minimum_mw = np.maximum(low_mw, element.limit("p_min_pu") * sign)
             if self._order and low_mw.min() < minimum_mw.max():
                 self._series[MINIMUM, unit.id] = tuple(np.resize(minimum_mw, len(self._order))[self._order].tolist())
         rules = rules._replace(power_before_mw=value("p_init", sign) if rules.on_before else None)

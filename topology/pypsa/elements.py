@@ -183,7 +183,7 @@ def _check_standard_types(source: str, network: Any) -> None:
 class Elements:
     """The active elements of a network. Raises GridError if the market cannot represent one of them."""
 
-    def __init__(self, source: str, network: Any, *, is_before_0_6: bool = False, has_candidates: bool = False) -> None:
+    def __init__(self, source: str, network: Any, *, has_candidates: bool = False) -> None:
         """If the network `has_candidates`, the caller chooses the size of each extendable element."""
         self.source, self.network = source, network
         self.has_candidates = has_candidates
@@ -210,7 +210,7 @@ class Elements:
         if self.extendable and not self.is_expanded and not any(one.capacity.any() for one in self.of("generators")):
             remedy = "run `n.optimize()` in PyPSA and save the network again, or study it with `extendable: true`"
             raise self.extendable[0].error("its capacity is not chosen yet", remedy)
-        solved = self.extendable if self.is_expanded and not (is_before_0_6 or has_candidates) else ()
+        solved = self.extendable if self.is_expanded and not (has_candidates) else ()
         self.resized = [element for element in solved if _fit_capacity(element)]
         """The extendable elements whose saved capacity was outside their limits. The saved results are then stale."""
 

@@ -66,8 +66,6 @@ class EmissionReader:
         sign = element["sign"]
         has_losses = element.kind == "storage_units" or element["standing_loss"].any()
         has_curve = "efficiency" in element.curves
-        if self._snapshots.is_before_0_6 and (has_losses or has_curve or not (np.abs(efficiency * sign) > 0).all()):
-            return Emission()  # Those releases knew only emissions in proportion to power.
         if has_losses:
             return Emission(t_per_h=of_fuel * self._depletion_mw(element, is_planned=is_planned))
         if has_curve and sign.any() and element.capacity.all():

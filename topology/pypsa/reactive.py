@@ -23,13 +23,10 @@ _T_MODEL_SHARE = 0.002
 class ReactiveReader:
     """Reads the reactive data, and adds its series to the snapshots. `account` gets what the model lacks."""
 
-    def __init__(
-        self, elements: Elements, snapshots: Snapshots, trusts_defaults: bool, *, is_before_0_5: bool = False
-    ) -> None:
+    def __init__(self, elements: Elements, snapshots: Snapshots, trusts_defaults: bool) -> None:
         self.account = Account()
         self._elements = elements
         self._snapshots = snapshots
-        self._is_before_0_5 = is_before_0_5
         self._trusts_defaults = trusts_defaults
         self._data = ReactiveData()
 
@@ -48,7 +45,7 @@ class ReactiveReader:
             self._add_store(name, store, units)
         for name, branch in branches.items():
             self._add_branch(name, branch, base_mva)
-        return self._data if self._is_before_0_5 else self._with_parts({*units, *stores})
+        return self._with_parts({*units, *stores})
 
     def _lack(self, kind: str, name: str) -> None:
         self.account.add(Use.AC_ONLY, kind, "", [name])
@@ -86,10 +83,10 @@ class ReactiveReader:
             quantity = UNIT_MVAR
             values = unit["sign"] * unit.result("q_set")
             power_mvar = _mean(unit, "sign") * _mean(unit, "q_set")
-            if power_mvar or self._trusts_defaults or (values.any() and not self._is_before_0_5):
+            if power_mvar or self._trusts_defaults or (values.any()):
                 self._data.units[name] = UnitData.fixed(power_mvar)
         is_impossible = quantity == SET_POINT and any(UnitData(end).problem() for end in (values.min(), values.max()))
-        if not (self._is_before_0_5 or is_impossible):
+        if not (is_impossible):
             self._snapshots.vary(quantity, name, values)
         elif len(compact(values)) > 1:
             self._lack("series of set points", name)
@@ -99,7 +96,7 @@ class ReactiveReader:
         power_mvar = compact(store["sign"] * store.result("q_set"))
         if not power_mvar.any():
             return
-        if len(power_mvar) > 1 or name in units or self._is_before_0_5:
+        if len(power_mvar) > 1 or name in units:
             self._lack("q_set of stores that bid", name)
         else:
             self._data.units[name] = UnitData.fixed(float(power_mvar[0]))
@@ -109,12 +106,6 @@ class ReactiveReader:
         ratio = float(row.get("tap_ratio") or 1.0)
         if self._elements.buses[branch.text("bus0")].text("carrier") == "DC":
             self._lack("direct current in lines", name)
-        if self._is_before_0_5:
-            if charging := _mean(branch, "b_pu"):
-                self._data.charging_pu[name] = charging / base_mva
-            if ratio != 1 or row["g"]:
-                self._lack("taps and conductances", name)
-            return
         is_at_bus1 = row.get("tap_side") == 1
         shunt_pu = complex(*np.nan_to_num([row["g_pu"], row["b_pu"]])) / base_mva / (ratio**2 if is_at_bus1 else 1)
         if shunt_pu or ratio != 1 or self._trusts_defaults:

@@ -92,29 +92,20 @@ def read_pypsa(
     path: Path,
     *,
     plan: Following = False,
-    is_before_0_5: bool = False,
-    is_before_0_6: bool = False,
     sizes: ExtendableSizes = None,
 ) -> Case:
     """Read the network at `path`. For `plan` and `sizes`, see `case_of_network`."""
-    network, warnings = _loaded(path, by_pypsa=is_before_0_5 or is_before_0_6)
-    case = case_of_network(
-        network, str(path), plan=plan, is_before_0_5=is_before_0_5, is_before_0_6=is_before_0_6, sizes=sizes
-    )
+    network, warnings = _loaded(path)
+    case = case_of_network(network, str(path), plan=plan, sizes=sizes)
     return replace(case, warnings=(*dict.fromkeys(warnings), *case.warnings))
 
 
-def load_network(path: Path) -> Any:
-    """Return the `pypsa.Network` at `path`, as PyPSA itself parses it."""
-    return _loaded(path, by_pypsa=True)[0]
-
-
-def _loaded(path: Path, *, by_pypsa: bool) -> tuple[Any, list[Diagnostic]]:
+def _loaded(path: Path) -> tuple[Any, list[Diagnostic]]:
     library = pypsa_library(str(path))
     from topology.pypsa.csv_importer import FolderNetwork  # It needs PyPSA, which is optional.
 
     try:
-        if by_pypsa or not path.is_dir():
+        if not path.is_dir():
             return library.Network(path), []
         network = FolderNetwork()
         return network, network.import_from_tables(path)
@@ -130,8 +121,6 @@ def case_of_network(
     source: str,
     *,
     plan: Following = False,
-    is_before_0_5: bool = False,
-    is_before_0_6: bool = False,
     sizes: ExtendableSizes = None,
 ) -> Case:
     """Return the case of a `pypsa.Network`. `source` is its name in errors.
@@ -142,35 +131,33 @@ def case_of_network(
     With `sizes`, the extendable elements become candidates. PyPSA's plan knows other sizes, so nothing follows it.
     """
     entries = account_of(network, source).entries
-    is_before_0_6 |= is_before_0_5
-    elements = Elements(source, network, is_before_0_6=is_before_0_6, has_candidates=sizes is not None)
+    elements = Elements(source, network, has_candidates=sizes is not None)
     candidates = None if sizes is None else CandidateReader(elements, sizes)
-    reader = _Reader(elements, "never" if candidates else plan, is_before_0_6=is_before_0_6)
-    case = reader.case(Path(source).stem, is_before_0_5).with_account(entries)
+    reader = _Reader(elements, "never" if candidates else plan)
+    case = reader.case(Path(source).stem).with_account(entries)
     return replace(case, expansion=candidates.expansion(reader.parts)) if candidates else case
 
 
 class _Reader:
     """Collects the parts of a case."""
 
-    def __init__(self, elements: Elements, plan: Following, *, is_before_0_6: bool) -> None:
-        self._is_for_power_flow = not is_before_0_6 and is_for_power_flow(elements)
+    def __init__(self, elements: Elements, plan: Following) -> None:
+        self._is_for_power_flow = is_for_power_flow(elements)
         if self._is_for_power_flow:
             elements = Elements(elements.source, as_in_power_flow(elements.network))
             plan = "never"
-        self._snapshots = Snapshots(elements.network, is_before_0_6=is_before_0_6)
-        if not (self._snapshots.times or is_before_0_6) and EmissionReader(elements, self._snapshots).needs_series():
+        self._snapshots = Snapshots(elements.network)
+        if not (self._snapshots.times) and EmissionReader(elements, self._snapshots).needs_series():
             self._snapshots = Snapshots(elements.network, needs_times=True)
         self._stores = Stores(elements, self._snapshots)
         self._named = defaultdict[tuple[Code, str], list[str]](list)
         self._expansion = _expansion_warnings(elements)
         self._plans_all = plan is True
-        self._is_before_0_6 = is_before_0_6
         self._rare = rare_reasons(elements, self._stores)
         self._reasons: Reasons = {}
         self._plan: Plan | None = None
         self._origin = ""
-        elements = self._with_plan(elements, is_wanted=plan != "never" and not is_before_0_6)
+        elements = self._with_plan(elements, is_wanted=plan != "never")
         self._elements = elements
         sizes = Sizes(elements)
         demand_mw = sizes.demand_mw
@@ -187,7 +174,7 @@ class _Reader:
         self._bidding: dict[str, Element] = {}
         self.parts: dict[Element, Parts] = {}
         self._emissions = EmissionReader(elements, self._snapshots)
-        self._commitment = CommitmentReader(self._snapshots, is_before_0_6=is_before_0_6)
+        self._commitment = CommitmentReader(self._snapshots)
 
     def _with_plan(self, elements: Elements, *, is_wanted: bool) -> Elements:
         """Make the plan if an element needs one, and return the elements with its results."""
@@ -217,7 +204,7 @@ class _Reader:
         has_other_costs = has_edited_costs(elements, self._snapshots, self._stores, is_whole_plan=self._plans_all)
         return has_other_costs or has_edited_budgets(elements, self._snapshots)
 
-    def case(self, name: str, is_before_0_5: bool) -> Case:
+    def case(self, name: str) -> Case:
         """Return the case, with its warnings."""
         for one in self._elements.of("generators"):
             unit = self._add_at_bus(one, self._operation(one), "generator")
@@ -257,9 +244,9 @@ class _Reader:
         named = (code.counted(problem, names) for (code, problem), names in self._named.items())
         warnings = (*self._snapshots.notes, *self._warnings, *self._expansion, *dropped, *named, *found)
         warnings = (*warnings, *self._emissions.warnings())
-        reader = ReactiveReader(self._elements, self._snapshots, self._is_for_power_flow, is_before_0_5=is_before_0_5)
+        reader = ReactiveReader(self._elements, self._snapshots, self._is_for_power_flow)
         reactive = reader.read(self._at_buses, self._bidding, branches, BASE_MVA)
-        grid = grid if is_before_0_5 else _with_first_slacks(grid)
+        grid = _with_first_slacks(grid)
         series = self._snapshots.series()
         case = Case(grid, self._all_costs(), series, warnings, stores, self._commitment.found, reactive)
         derived = {store_id: self._stores.derived_powers(store) for store_id, store in self._bidding.items()}
@@ -273,7 +260,7 @@ class _Reader:
     def _all_costs(self) -> tuple[CostRow, ...]:
         """PyPSA saves no `marginal_cost` of 0. So a unit without a cost is free, unless the whole network has none."""
         has_costs = self._costs or any(store["marginal_cost"].any() for store in self._bidding.values())
-        if self._is_before_0_6 or not has_costs:
+        if not has_costs:
             return tuple(self._costs)
         priced = {cost.resource for cost in self._costs}
         return (*self._costs, *(CostRow(name, (0.0, 0.0)) for name in self._at_buses if name not in priced))
@@ -327,7 +314,7 @@ class _Reader:
         emission = self._emissions.of_unit(element, operation, is_planned=(element.kind, element.name) in self._reasons)
         operation = self._in_mw(operation, element["sign"])
         has_fixed_co2 = bool(emission.t_per_h.any())
-        has_withdrawal_cost = has_fixed_co2 or (operation.has_withdrawal_cost and not self._is_before_0_6)
+        has_withdrawal_cost = has_fixed_co2 or (operation.has_withdrawal_cost)
         unit = replace(unit, has_withdrawal_cost=has_withdrawal_cost, part_load_co2=emission.part_load)
         self._add_unit(unit, operation)
         self._add_emission(name, emission.t_per_mwh)
@@ -460,8 +447,6 @@ class _Reader:
         rows: dict[str, StoreRow] = {}
         for store in stores:
             row, fields = self._stores.with_rules(store, _unique(store.name, "store", rows))
-            if self._is_before_0_6 and row.inflow_mw < 0:
-                continue  # Those releases left out a store with a negative inflow.
             if remedy := store_remedy(row, grid):
                 # A built store gets here only if PyPSA's plan is missing or not wanted.
                 code = codes.UNUSED_RECORD if is_unbuilt(row) else codes.RARE_RULE_IGNORED
@@ -470,7 +455,7 @@ class _Reader:
             rows[row.id] = row
             self._bidding[row.id] = store
             self.parts[store] = store_kind(store), (row.id,)
-            if (rate := self._emissions.of_content(store)).any() and not self._is_before_0_6:
+            if (rate := self._emissions.of_content(store)).any():
                 fields[STORE_CO2] = rate
             for field, values in fields.items():
                 self._snapshots.add(field, row.id, values)

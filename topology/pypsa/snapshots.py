@@ -32,8 +32,7 @@ class Snapshots:
     The stores of a run that `is_before_0_6` follow the clock instead. With `needs_times`, any snapshot gets a time.
     """
 
-    def __init__(self, network: Any, *, is_before_0_6: bool = False, needs_times: bool = False) -> None:
-        self.is_before_0_6 = is_before_0_6
+    def __init__(self, network: Any, *, needs_times: bool = False) -> None:
         self.periods: list[InvestmentPeriod] = []
         self.notes: list[Diagnostic] = []
         weights, cost_hours = network.snapshot_weightings, network.snapshot_weightings["objective"]
@@ -53,13 +52,13 @@ class Snapshots:
         self._columns: dict[Key, FloatArray] = {}
         # Costs that count for fewer hours than energy are discounted. A snapshot without weight counts in no total.
         is_discounted = (cost_hours > 0) & (cost_hours < energy_hours)
-        if is_discounted.any() and not is_before_0_6:
+        if is_discounted.any():
             self.add(*DISCOUNT, (cost_hours / energy_hours).where(is_discounted, 1.0).to_numpy(dtype=np.float64))
 
     @cached_property
     def shortest_h(self) -> float:
         """The shortest time in which a store fills, by its weighting or by the clock."""
-        lengths_s = () if self.is_before_0_6 else self.series().durations_s
+        lengths_s = self.series().durations_s
         return min(float(self.store_hours.min() or 1.0), min(lengths_s, default=np.inf) / SECONDS_PER_HOUR)
 
     def add(self, element: str, name: str, values: FloatArray) -> None:
@@ -91,7 +90,7 @@ class Snapshots:
             columns[DURATION] = lengths_h = hours
         if not columns or not np.allclose(self._weights_h[self.order], lengths_h, rtol=1e-9):
             columns[WEIGHT] = self._weights_h[self.order]
-        if not (self.is_before_0_6 or np.allclose(hours, lengths_h, rtol=0, atol=0.5 / SECONDS_PER_HOUR)):
+        if not (np.allclose(hours, lengths_h, rtol=0, atol=0.5 / SECONDS_PER_HOUR)):
             columns[STORE_HOURS] = hours
         return Series(bare.times, columns)
 

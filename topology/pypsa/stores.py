@@ -43,7 +43,7 @@ class Stores:
                 self._drawn_mw[bus] -= min(0.0, *(float(end.min()) for end in ends))
         self._stores_at = Counter(one.text("bus") for one in elements.of(*STORES))
         others = [one.text("bus") for one in elements.of("loads", "generators")]
-        others += (bus for bus, count in self._stores_at.items() if count > 1 and not snapshots.is_before_0_6)
+        others += (bus for bus, count in self._stores_at.items() if count > 1)
         for bus in (*others, *(one.text(end) for one in elements.of(*BRANCHES) for end in ("bus0", "bus1"))):
             self._fed_mw[bus] = self._drawn_mw[bus] = np.inf
 
@@ -89,8 +89,7 @@ class Stores:
             fields["discharge_efficiency"] = store["efficiency_dispatch"]
         fields["initial_mwh"] = (store["e_initial"] + store["state_of_charge_initial"])[:1]
         fields |= {field: one * store["sign"][0] for field, one in fields.items() if field.endswith(("_mw", "_mwh"))}
-        if not self._snapshots.is_before_0_6:
-            fields |= self._finite_limits(fields)
+        fields |= self._finite_limits(fields)
         widest = {
             field: one.min() if field == "min_mwh" or one.min() < 0 else one.max() for field, one in fields.items()
         }
@@ -99,14 +98,14 @@ class Stores:
         if 0 < sizes["max_mwh"] * W_PER_MW <= _ROUNDED_TO_ZERO_WH:
             sizes["max_mwh"] = 0.0
         row = StoreRow(name, bus, **sizes, cyclic=is_cyclic(store))
-        if not (row.max_mwh or is_unbuilt(row) or self._snapshots.is_before_0_6):
+        if not (row.max_mwh or is_unbuilt(row)):
             # A plant without a reservoir passes on its inflow, but a store of the market holds at least one Wh.
             row = row._replace(max_mwh=1 / W_PER_MW)
         return row, fields
 
     def _beyond(self, links_mw: float) -> float:
         """Return a power that the links never reach. At its limit, a store would leave the price of its bus to them."""
-        return links_mw * (1 + _SPARE_SHARE) + _SPARE_MW if links_mw and not self._snapshots.is_before_0_6 else links_mw
+        return links_mw * (1 + _SPARE_SHARE) + _SPARE_MW if links_mw else links_mw
 
     def _finite_limits(self, fields: dict[str, FloatArray]) -> dict[str, FloatArray]:
         """Replace an infinite power by an ample one, and an infinite size by all that this power can store."""
@@ -119,11 +118,7 @@ class Stores:
         """Return the result of `as_store` with costs and targets, and only the series that the row does not imply."""
         row, fields = self.as_store(store, name)
         sign = float(store["sign"][0])
-        if (
-            self._snapshots.is_before_0_6
-            or sign <= 0
-            or not (self._snapshots.times and np.isfinite(row.max_mwh - row.min_mwh))
-        ):
+        if sign <= 0 or not (self._snapshots.times and np.isfinite(row.max_mwh - row.min_mwh)):
             return row, _varying(fields)
         # The market has no negative levels, so they count from the lowest one.
         lowest_mwh = min(row.min_mwh, 0.0)
@@ -182,7 +177,7 @@ class Stores:
         """Return the power that fills a `Store` in the shortest snapshot."""
         depth_pu = max(float(store["e_max_pu"].max()), 1.0) - min(float(store["e_min_pu"].min()), 0.0)
         whole_mwh = np.maximum(store.capacity * depth_pu, store["e_initial"] * (not is_cyclic(store)))
-        return (store.capacity if self._snapshots.is_before_0_6 else whole_mwh) / self._snapshots.shortest_h
+        return (whole_mwh) / self._snapshots.shortest_h
 
 
 def _varying(fields: dict[str, FloatArray]) -> dict[str, FloatArray]:

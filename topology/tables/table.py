@@ -196,7 +196,7 @@ def parse_table(
     stream = io.TextIOWrapper(io.BytesIO(content), encoding, newline=None)
     head = list(islice(stream, HEADER_WITHIN_LINES))
     separator, header = _layout(head, find_header, source)
-    records = _records(chain(head[header.position :], stream), separator, header.position, source, notation.verbatim)
+    records = _records(chain(head[header.position :], stream), separator, header.position, source)
     header_line, first = next(records)
     names = tuple(" ".join(name.splitlines()) for name in map(cleaned, first))
     if not header.has_names:
@@ -212,9 +212,7 @@ def parse_table(
             (line, cells + [""] * (width - len(cells)) if len(cells) >= header.least_cells else cells)
             for line, cells in records
         )
-    texts, codes, lines, broken = _encoded(
-        records, len(names), source, skip_broken, str if notation.verbatim else cleaned
-    )
+    texts, codes, lines, broken = _encoded(records, len(names), source, skip_broken, cleaned)
     last_line = max([header_line, *lines[-1:].tolist(), *broken])
     table = Table(source, notation, separator, header_line, names, texts, codes, lines, last_line, broken, warnings)
     table = replace(table, preamble=[_split(line, separator) for line in head[: header.position]])
@@ -243,10 +241,8 @@ def _split(line: str, separator: str) -> list[str]:
     return []
 
 
-def _records(
-    lines: Iterable[str], separator: str, skipped: int, source: str, verbatim: bool
-) -> Iterator[tuple[int, list[str]]]:
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=not verbatim, strict=True)
+def _records(lines: Iterable[str], separator: str, skipped: int, source: str) -> Iterator[tuple[int, list[str]]]:
+    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
     try:
         for cells in reader:
             yield skipped + reader.line_num, cells

@@ -36,8 +36,6 @@ class Notation(NamedTuple):
     encoding: str | None = None
     how_to_set: str = ""
     """Tells the user where to answer, such as `give --{flag} {value}`. `{key}` is the flag with underscores."""
-    verbatim: bool = False
-    """Keep the padding and the spelling of cells. The ledgers of earlier releases hold such names."""
 
     def setting(self, key: str, value: str) -> str:
         """Return the instruction to set an option."""

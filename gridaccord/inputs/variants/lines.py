@@ -48,7 +48,7 @@ def _with_circuit(case: Case, change: Change, circuit_of: str = "") -> Case:
     line = original_of(grid.branches, change) or Branch(change.id, "", "", 0.0, 0.0)
     if change.rating_mw is not None:
         normal_mw = line.ratings.normal_mw
-        factor = change.rating_mw / normal_mw if normal_mw and case.scales_ratings else None
+        factor = change.rating_mw / normal_mw if normal_mw else None
         factors |= dict.fromkeys(("rating", "reverse_rating"), factor)
         line = _rated(line, values.pop("rating_mw"))
     if change.reactance_pu is not None:

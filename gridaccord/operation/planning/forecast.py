@@ -239,7 +239,7 @@ class RegionForecast:
         self._has_true_room = has_true_room
         self._update = partial(with_outages, outages=outages)
         market = _market(forecast, day, known, sites, lines, levels, feeder_of or {})
-        self._market = replace(market, planning=market.planning._replace(is_before_0_8=not moves_any_store))
+        self._market = replace(market, planning=market.planning._replace())
         self.region_of_site = self._market.region_of_site
         first = [timed.start_s for timed in self._market.intervals].index(day.start_s)
         self._numbers = range(first, first + len(forecast.numbers(day)))

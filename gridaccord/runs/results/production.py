@@ -26,7 +26,7 @@ from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.tables import Row
 from gridaccord.runs.runner.day_ahead import as_planned
 from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import stored_case, stored_choices, stored_market
+from gridaccord.runs.runner.run_market import is_current, stored_case, stored_choices, stored_market
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
@@ -66,7 +66,7 @@ def _trusted(run: Path, scenario: Scenario) -> Scenario | None:
 
     It lacks the user-defined stores, which have no costs, and would run code from a folder that may be untrusted.
     """
-    if not RunFolder(run).is_of(scenario):
+    if not (is_current(RunFolder(run)) and RunFolder(run).is_of(scenario)):
         return None
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]

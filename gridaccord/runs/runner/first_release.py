@@ -7,6 +7,7 @@ import shutil
 from pydantic import JsonValue
 
 from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_market import is_current
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord_base.errors import ConfigurationError
 
@@ -18,8 +19,7 @@ _STAYING = (_SCENARIO, "manifest.json")
 def is_of_first_release(folder: RunFolder, scenario: Scenario) -> bool:
     """Return whether the first release began this run. Raises ConfigurationError if it did so with another scenario."""
     file = folder.path / _SCENARIO
-    # Each release writes all its keys, and no later one has this key.
-    if not file.is_file() or b"\n  step_blocks: " not in file.read_bytes():
+    if not file.is_file() or is_current(folder):
         return False
     if _settings(read_scenario(file)) != _settings(scenario):
         raise ConfigurationError(f"{folder.path}: this run belongs to another scenario; give {file}")

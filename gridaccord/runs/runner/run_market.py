@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.ledger.storage.files import replace_file
-from coordinator.node.setup.home import GRID
 from gridaccord.runs.runner.run_folder import CASE_FILES, RUNNING, RunFolder
 from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.json_text import json_text
 from gridaccord_base.stamps import KEY, Format
-from topology.case_archive import as_before_0_7, case_archive, read_case_archive
-from topology.case_files import read_case
+from topology.case_archive import case_archive, read_case_archive
 from topology.grid import Case
-from topology.pypsa.early import read_as_early_release
-from topology.pypsa.reading import is_pypsa
-from topology.region_files import read_region
 
 _CASE = "case.npz"
 _FILE = "market.json"
@@ -38,12 +32,6 @@ def store_market(folder: RunFolder, market: ScenarioMarket, part: range | None =
         market.region_of_site,
         market.parameters.focus_w,
         market.parameters.forecast,
-        market.is_before_0_5,
-        is_before_0_6=False,
-        is_before_0_7=False,
-        is_before_0_8=False,
-        is_before_0_9=False,
-        is_before_0_10=False,
         strategy_forecast=market.parameters.strategy_forecast,
         part=(part.start, part.stop) if part else None,
     )
@@ -57,39 +45,13 @@ def store_case(folder: RunFolder, scenario: Scenario, case: Case) -> None:
 
 
 def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
-    """Return the case with which a run began. Raises GridError, FormatError.
-
-    Releases before 0.6.0 did not store it, so their files are read again, as they read them.
-    """
-    path = scenario.case
-    if (choices := stored_choices(folder)) is None:
-        return as_before_0_7(read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True))
-    if CASE_FILES in folder.manifest():
-        return read_case_archive(folder.path / _CASE)
-    file = folder.path / _FILE
-    as_before = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file) < 2
-    case = read_case(
-        path,
-        allow_unread=scenario.allow_unread,
-        as_before=as_before,
-        is_before_0_5=choices.is_before_0_5,
-        is_before_0_6=True,
-    )
-    return scenario.completed(_as_before_0_6(as_before_0_7(case)))
-
-
-def _as_before_0_6(case: Case) -> Case:
-    """Those releases knew no cyclic stores, and applied `changes` and `series` to the first circuit of a line."""
-    grid = replace(case.grid, branches=tuple(replace(line, circuit_of="") for line in case.grid.branches))
-    stores = tuple(store._replace(cyclic=False) for store in case.stores)
-    return replace(case, grid=grid, stores=stores, scales_ratings=False)
+    """Return the case with which a run began. Raises GridError, FormatError."""
+    return read_case_archive(folder.path / _CASE)
 
 
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
     """Return the market with which a run began. Raises the errors of `market_of`, and FormatError."""
-    if (choices := stored_choices(folder)) is None:
-        return _market_of_early_release(folder, scenario)
-    return market_of(scenario, stored_case(folder, scenario), choices=choices)
+    return market_of(scenario, stored_case(folder, scenario), choices=stored_choices(folder))
 
 
 def with_stored_targets(folder: RunFolder, market: ScenarioMarket) -> ScenarioMarket:
@@ -102,17 +64,16 @@ def with_stored_targets(folder: RunFolder, market: ScenarioMarket) -> ScenarioMa
     return market.with_targets(targets)
 
 
+def is_current(folder: RunFolder) -> bool:
+    """Return whether the market of a run can be made again. Older runs are read from their tables and ledgers."""
+    path = folder.path / _FILE
+    return path.exists() and _FORMAT.check(json.loads(path.read_bytes()).get(KEY), path) >= 8
+
+
 def stored_choices(folder: RunFolder) -> Choices | None:
     """Return the choices of a run, or None if its release wrote none. Raises ConfigurationError, FormatError."""
     path = folder.path / _FILE
     try:
-        return _CHOICES.validate_python(_FORMAT.read_json(path)) if path.exists() else None
+        return _CHOICES.validate_python(_FORMAT.read_json(path)) if is_current(folder) else None
     except ValidationError:
         raise ConfigurationError(f"{path}: the file is damaged; restore it") from None
-
-
-def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
-    """Releases that wrote no such file used PGLib's convention, ideal DC lines, and equal steps for quadratic costs."""
-    files = {path.parent.name: path for path in folder.consortium.glob(f"*/chains/*/{GRID}")}
-    region_of = {site: one.name for one in map(read_region, files.values()) for site in one.network.site_ids}
-    return market_of(scenario, stored_case(folder, scenario), choices=Choices("pglib", region_of, None))

@@ -48,29 +48,25 @@ class ActualValues(NamedTuple):
     warnings: list[Diagnostic]
 
 
-def in_real_time(
-    scenario: Scenario, case: Case, expected: Sequence[MarketInterval], *, is_before_0_5: bool = False
-) -> ActualValues:
+def in_real_time(scenario: Scenario, case: Case, expected: Sequence[MarketInterval]) -> ActualValues:
     """Return what happens. A series without actual values follows its forecast, and drawn errors come on top.
 
     Before release 0.5.0, drawn errors replaced all actual values, and no series was interpolated.
     Raises GridError, ConfigurationError.
     """
-    is_replaced = is_before_0_5 and scenario.forecast_errors is not None
-    actual, warnings = (Series(), []) if is_replaced else _actual_series(scenario, case)
+    actual, warnings = _actual_series(scenario, case)
     length_s = _length_s(scenario, actual, expected[0].duration_s)
     parts = expected[0].duration_s // length_s
     times = tuple(_time(one, part * length_s) for one in expected for part in range(parts))
     starts_s = np.array([one.start_s + part * length_s for one in expected for part in range(parts)])
-    forecast = in_parts(case, expected, parts, is_stepped=is_before_0_5)
+    forecast = in_parts(case, expected, parts)
     columns = dict(forecast)
     outages: dict[int, Values] = {}
     if actual and case.actual:
         means = _means(actual, starts_s, length_s, times, (scenario.shown_case, case.actual.name))
-        if not is_before_0_5:
-            outages = forced_outages(case.grid, forecast, means, len(times) * length_s / SECONDS_PER_DAY)
-            step_s = math.gcd(expected[0].duration_s, *actual.durations_s)
-            means |= _interpolated(case, means, forecast, starts_s, length_s, step_s)
+        outages = forced_outages(case.grid, forecast, means, len(times) * length_s / SECONDS_PER_DAY)
+        step_s = math.gcd(expected[0].duration_s, *actual.durations_s)
+        means |= _interpolated(case, means, forecast, starts_s, length_s, step_s)
         columns |= means
     if scenario.forecast_errors is not None:
         erring = {key: values for key, values in columns.items() if key in forecast or key[0] != "available"}
@@ -89,14 +85,12 @@ def in_real_time(
     return ActualValues(case, market_intervals(real, scenario.shown_case), outages, warnings)
 
 
-def in_parts(case: Case, expected: Sequence[MarketInterval], parts: int, *, is_stepped: bool) -> _Columns:
+def in_parts(case: Case, expected: Sequence[MarketInterval], parts: int) -> _Columns:
     """Return the forecast for the intervals of real time, of which each period has `parts`."""
     columns = {key: values.repeat(parts) for key, values in series_of(expected).items()}
     period_s = expected[0].duration_s
     starts_s = np.add.outer([period.start_s for period in expected], range(0, period_s, period_s // parts)).ravel()
-    return columns | (
-        {} if is_stepped else _interpolated(case, columns, columns, starts_s, period_s // parts, period_s)
-    )
+    return columns | (_interpolated(case, columns, columns, starts_s, period_s // parts, period_s))
 
 
 def _interpolated(

@@ -9,7 +9,6 @@ transformers  transformers with two and three windings, and their tables of impe
 converters    DC lines and FACTS devices
 substations   finds buses that open switches have split
 reading       builds the case
-early         files as earlier releases read them, for their stored runs
 """
 
 from topology.imports.psse.reading import read_psse

@@ -60,8 +60,6 @@ def _add_two_terminals(network: Network, record: Record, name: str, buses: list[
 def _without_supply(network: Network, buses: list[Bus]) -> set[str]:
     """Return those of these buses whose AC island has no unit that can produce."""
     draft = network.draft
-    if draft.is_before_0_6:
-        return set()
     place = {bus: number for number, bus in enumerate(draft.buses)}
     ends = np.array([(place[line.from_bus], place[line.to_bus]) for line in draft.branches], np.int64).reshape(-1, 2)
     island = component_labels(ends[:, 0], ends[:, 1], len(place))

@@ -24,9 +24,9 @@ _MECHANICAL = 1
 _LIMITED_BY_POWER_FACTOR, _FIXED_POWER_FACTOR = 2, 3
 
 
-def read_psse(path: Path, *, is_before_0_6: bool = False) -> Case:
+def read_psse(path: Path) -> Case:
     """Read a RAW file. Buses keep their numbers, names and areas. Raises GridError."""
-    content, draft = read_bytes(path), Draft(path, is_before_0_6=is_before_0_6)
+    content, draft = read_bytes(path), Draft(path)
     encoding, warnings = encoding_of(content, str(path), Notation())
     file = RawFile(str(path), content.decode(encoding), draft.account)
     draft.warnings += (*warnings, *file.warnings)

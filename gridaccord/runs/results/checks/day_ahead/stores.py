@@ -50,7 +50,7 @@ class StoreChecks:
         """Check every schedule of a store."""
         record = self._record
         choices = stored_choices(RunFolder(record.folder.path))
-        is_old = choices is None or choices.is_before_0_5
+        is_old = choices is None
         lowest_wh = {store.name: min(limits.least_wh for limits in store.limits) for store in self._stores}
         for step in store_steps(self._stores, record.regions, [ended.interval for ended in record.hub.ended]):
             least_wh = step.store.limits_in(step.number).least_wh
