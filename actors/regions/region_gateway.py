@@ -41,7 +41,6 @@ from coordinator.interval.statements.sealed import SealedOffers
 from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.machine.versions import Rule
 from coordinator.market.sites import electric_shares
 from coordinator.node.network.day_ahead_calls import declare, instruct, read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls, event_proof
@@ -230,8 +229,6 @@ class RegionGateway:
     ) -> None:
         """Send the resources, plan, instructions and derates of a day. Raises DayAheadRefused, CallFailed."""
         on_chain = await read_day_ahead(self._calls)
-        if not Rule.SHARED_BY_DEMAND.applies(on_chain.records.view):
-            planned = replace(planned, sharing=None)
         if on_chain.plan(planned.day) != planned:
             await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
             await set_plan(self._calls, planned)

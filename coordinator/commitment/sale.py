@@ -26,7 +26,6 @@ class Sale(NamedTuple):
     rules: MarketRules
     checks: Checks
     prices_losses: bool = True
-    finds_borders: bool = True
 
     def sell(
         self, day: RegionDay, planned: Planned, known: KnownGrid, disclosures: Sequence[Disclosure] | None = None
@@ -35,7 +34,7 @@ class Sale(NamedTuple):
 
         The regions may have made their `disclosures` of the `known` grid already. Raises MessageError, SolverError.
         """
-        order, rules, checks, prices_losses, finds_borders = self
+        order, rules, checks, prices_losses = self
         leader = order[0]
         plans = planned.turn.plans
         has_loss_rows = prices_losses and known.has_losses
@@ -47,7 +46,7 @@ class Sale(NamedTuple):
         priced, uplift_micro = yield from price_day(day, leader, disclosures, plans, grid, rules, checks)
         if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
             registered = priced.book.bids
-            numbers = missed if day.may_shed else ()
+            numbers = missed
             day = with_last_resort(day, numbers, rules)
             disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
             priced, uplift_micro = yield from price_day(day, leader, disclosures, plans, grid, rules, checks)
@@ -55,8 +54,8 @@ class Sale(NamedTuple):
         if has_loss_rows:
             flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
             priced = replace(priced, loss_flows=tuple(flows))
-        if finds_borders and len(order) > 1:
-            priced = yield from with_borders(priced, known, leader, checks, may_store=day.may_store_borders)
+        if len(order) > 1:
+            priced = yield from with_borders(priced, known, leader, checks)
         turn = replace(planned.turn, missing_w=max(planned.turn.missing_w, priced.terms.missing_reserve_w))
         losses = sold_losses(priced, known.latest) if has_loss_rows else None
         if losses and rules.curves_losses:

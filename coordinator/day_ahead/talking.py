@@ -63,8 +63,6 @@ def talk(
     *,
     grids: DayGrids | None = None,
     expect: Callable[[], Sequence[Trade]] | None = None,
-    finds_borders: bool = False,
-    has_one_program: bool = False,
     say: Say = quiet,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
@@ -76,7 +74,7 @@ def talk(
     """
     names = known.public.interconnection.region_names
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
-    protocol = Protocol(looking is not None, prices_losses, finds_borders, has_one_program)
+    protocol = Protocol(looking is not None, prices_losses)
     while True:
         present = [name for name in names if name not in left_out]
         attempt = _attempt(known, day, ties_out, present, looking, grids, expect, protocol, say)

@@ -73,7 +73,6 @@ class FeederMarket:
         rules: MarketRules,
         *,
         certifies: bool = True,
-        is_guided: bool = True,
     ) -> None:
         self._certifies = certifies
         network = without_idle_outages(network)
@@ -84,7 +83,7 @@ class FeederMarket:
         if is_plain and (links := uplinks(network, head)) is not None:
             self._solver = RadialFeeder(network, head, steps, rules, links)
         else:
-            self._solver = PointsFeeder(network, head, steps, rules, is_guided=is_guided)
+            self._solver = PointsFeeder(network, head, steps, rules)
 
     def curve(self) -> Offer:
         """Return the feeder's offer at its head."""

@@ -58,15 +58,12 @@ class PointsFeeder:
     `is_guided` is False on chains without `Rule.GUIDED_CURVES`.
     """
 
-    def __init__(
-        self, network: DcNetwork, head: int, steps: StepTable, rules: MarketRules, *, is_guided: bool = True
-    ) -> None:
+    def __init__(self, network: DcNetwork, head: int, steps: StepTable, rules: MarketRules) -> None:
         self._problem = Problem(network, steps, rules)
         self.has_ac_rows = has_ac_rows(network)
-        is_guided &= self.has_ac_rows
         # Older chains must find the points of their release, and a first basis changes the choice among equal optima.
-        self._program = FeederProgram(self._problem, head, guesses_basis=is_guided)
-        self._guide = GuidedCurve(self._program) if is_guided else None
+        self._program = FeederProgram(self._problem, head, guesses_basis=True)
+        self._guide = GuidedCurve(self._program)
 
     def _doubt(self, low: Point, high: Point) -> float:
         """Return roughly how much a point between these two might gain, or 0 if their chord is exact."""

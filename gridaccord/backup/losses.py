@@ -13,7 +13,6 @@ from coordinator.interval.chain.hub_shipments import remitted
 from coordinator.interval.chain.region import INTERVAL_REGION, RegionIntervals
 from coordinator.interval.chain.region.feeder_books import parent_of
 from coordinator.ledger.machine.state import LedgerState
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Store
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
@@ -68,11 +67,7 @@ def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple
         )
         if parent := parent_of(RegionIntervals.of(store.state.view)):
             problem = f"not restored: the schedules of the lost intervals, and the payments to and from {parent.name}"
-            remedy = (
-                _IN_SUSPENSE
-                if Rule.SUSPENSE_ACCOUNT.applies(store.state.view)
-                else "compare your account there with this ledger"
-            )
+            remedy = _IN_SUSPENSE
             return (*lines, f"{problem}; {remedy}", *_balances(store.state))
         if store.genesis.has_module(INTERVAL_REGION.name):
             lines.append(
@@ -98,10 +93,7 @@ def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterat
     section = member_section(store.genesis)
     if section is None:
         return
-    if Rule.REPLAY.applies(store.state.view):
-        fate = "the nodes apply them again"
-    else:
-        fate = f"the nodes apply them again only once the chain has protocol version {Rule.REPLAY.since}"
+    fate = "the nodes apply them again"
     unknown = (
         f"the amount of the hub's settlements since then is unknown, but {fate};"
         " they do not restore the payments of contracts across regions;"
@@ -144,10 +136,9 @@ def _contracts(own: LedgerState, newest: Filed, region: str) -> Iterator[str]:
         return
     asset = HubIntervals.of(own.view).parameters.asset
     sent, received = (f"{sums_micro[key] / MICRO:,.2f} {asset}" for key in ("sent", "received"))
-    has_suspense = Rule.SUSPENSE_ACCOUNT.applies(own.view)
     yield (
         f"not restored: since then, contracts have sent {sent} to other regions, and received {received};"
-        f" the region's {'suspense' if has_suspense else 'neutral'} account takes the place of their parties,"
+        f" the region's {'suspense' if True else 'neutral'} account takes the place of their parties,"
         " and new bills pay these contracts again;"
-        f" {_IN_SUSPENSE if has_suspense else 'settle this with the parties outside the chains'}"
+        f" {_IN_SUSPENSE if True else 'settle this with the parties outside the chains'}"
     )

@@ -31,7 +31,6 @@ from coordinator.interval.statements.letters import Basis, Instruction
 from coordinator.interval.statements.schedules import Curve, Schedule, ScheduledDivision, credit, scheduled_wh
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.machine.registry import parameter
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.feeder_bid import FeederMarket, allows
 from coordinator.market.offers import MarketRules
@@ -129,16 +128,15 @@ class FeederDuty:
 
     def _market_in(self, here: RegionIntervals, gate: Interval) -> tuple[Offered, FeederMarket]:
         """Return the market of the last gate. Its offers and its grid are final, so curve and division share it."""
-        is_guided = Rule.GUIDED_CURVES.applies(here.context.view)
-        if self._market is None or self._market[0] != (gate, is_guided):
+        if self._market is None or self._market[0] != (gate, True):
             network = self._known_at_gate(here, gate).grid.network
             rules = self.known.rules
             own = offered(here.offers(gate), here.resources(), network, rules)
             head = network.bus_ids.index(self._parent.head)
             self._market = (
-                (gate, is_guided),
+                (gate, True),
                 own,
-                FeederMarket(network, head, own.table.steps, rules, is_guided=is_guided),
+                FeederMarket(network, head, own.table.steps, rules),
             )
         return self._market[1:]
 

@@ -24,7 +24,7 @@ from coordinator.interval.party.absence import (
     sits_out,
     waits_for_offers,
 )
-from coordinator.interval.party.changed_grid import with_dc_losses, with_feeders
+from coordinator.interval.party.changed_grid import with_feeders
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
 from coordinator.interval.party.own_grid import OwnGrid
@@ -41,7 +41,6 @@ from coordinator.interval.statements.schedules import Metered, Schedule, TieMete
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.suspension import NOBODY_SILENT, Suspension
 from coordinator.interval.statements.topics import ALONE, MISSED, REGION_STEPS, Amount, Interval, Step, Topic
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from gridaccord_base.errors import GridAccordError
 from topology.dc import PER_POSITION
@@ -187,18 +186,13 @@ class RegionDuty:
         if self._terms_fault:
             summaries = tuple((number, summary) for number, summary in summaries if number == self._number)
         network = known.grid.network
-        if here.applies(Rule.TAPS_STAY, interval):
-            network = network.with_taps({branch: at / PER_POSITION for branch, at in taps_at_gate(here).items()})
+        network = network.with_taps({branch: at / PER_POSITION for branch, at in taps_at_gate(here).items()})
         notches = [tap.initial for feeder in network.feeders for tap in feeder.taps if tap.initial is not None]
-        settles_taps = not network.feeders or here.applies(Rule.SETTLED_TAPS, interval)
-        has_ac_losses = not network.feeders or here.applies(Rule.FEEDER_LOSSES, interval)
-        key = summaries, feeder_changes, notches, settles_taps, has_ac_losses
+        key = summaries, feeder_changes, notches, True, True
         if key != self._grid_key:
             feeders = network.feeders
-            if not settles_taps:
-                feeders = tuple(replace(feeder, settles_taps=False) for feeder in feeders)
             grid = with_feeders(known.grid, feeders)
-            known = replace(known, grid=grid if has_ac_losses else with_dc_losses(grid))
+            known = replace(known, grid=grid)
             public = changed_public(known.public, summaries)
             if self._number in public.unusable:
                 public = changed_public(known.public, ((self._number, version.summary),))
@@ -238,7 +232,7 @@ class RegionDuty:
             silent,
             is_zero_a_price=prices_every_interval(on_hub, here),
             refunds_micro=here.refunds_micro(interval),
-            reveals_first=window.reveals_first or not here.applies(Rule.FIRST_WINDOW, interval),
+            reveals_first=window.reveals_first,
             last_round=window.last_round,
             last_losses=here.last_losses,
         )
@@ -334,7 +328,7 @@ class RegionDuty:
         message = self._party.message(topic)
         running = on_hub.running
         has_losses = self.known.grid.network.resistance is not None
-        if message is not None and has_losses and here.applies(Rule.SHARED_BY_DEMAND, topic.interval):
+        if message is not None and has_losses:
             message = self._with_shared_losses(Schedule.decode(message), topic.interval, on_hub, here).encode()
         if message is None or running is None or not on_hub.missing(running) or not can_suspend(on_hub, here):
             return message
@@ -349,7 +343,7 @@ class RegionDuty:
             return schedule
         if on_hub.tree is None and (sold := sold_losses_of(here, interval, schedule)):
             losses = replace(losses, of_positions=self._party.surplus_of_positions_micro(sold, interval.duration_s))
-        if on_hub.running is not None and Rule.SHARED_BY_DEMAND.applies(on_hub.context.view):
+        if on_hub.running is not None:
             coupled = (number for number in on_hub.taking_part(on_hub.running) if not on_hub.member(number).levels)
             losses = replace(losses, shared_among=tuple(on_hub.parameters.regions[number] for number in coupled))
         return replace(schedule, losses=losses)
@@ -357,7 +351,7 @@ class RegionDuty:
     def _with_limits(self, message: bytes, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes:
         """Return a schedule with the limits of its connections, if the region gives any."""
         rules = here.limit_rules
-        if rules is None or not here.applies(Rule.CONNECTION_LIMITS, interval):
+        if rules is None:
             return message
         ties_out, resources = on_hub.ties_out(interval), here.resources()
         key = interval, message, rules, ties_out, resources
@@ -378,11 +372,11 @@ class RegionDuty:
             prices = replace(
                 prices,
                 silent=silent_power(here, interval),
-                has_own_compensation=Rule.OWN_COMPENSATION.applies(here.context.view),
-                has_paying_bids=Rule.PAYING_BIDS.applies(here.context.view),
-                has_feeder_ties=bool(self.known.grid.network.feeders) and Rule.FEEDER_TIES.applies(here.context.view),
-                avoids_transit=Rule.NO_TRANSIT.applies(here.context.view),
-                prices_all_carriers=Rule.SUSPENDED_CARRIERS.applies(here.context.view),
+                has_own_compensation=True,
+                has_paying_bids=True,
+                has_feeder_ties=bool(self.known.grid.network.feeders),
+                avoids_transit=True,
+                prices_all_carriers=True,
             )
         known = self.known.public.interconnection
         ties_out = tuple(name for name in ties_out if name in (*known.tie_names, *known.joining_links))
@@ -518,6 +512,6 @@ def _can_accept(here: RegionIntervals, topic: Topic, amount: int) -> bool:
     """
     last = here.scheduled_topic
     is_early = topic.step is Step.ACCEPT and last is not None and last.interval < topic.interval
-    if is_early and Rule.SUSPENSION.applies(here.context.view):
+    if is_early:
         return False
     return here.escrow.can_take(NEUTRAL, here.parameters.asset, amount) and here.accepted(topic) is None

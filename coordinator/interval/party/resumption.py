@@ -18,7 +18,6 @@ from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.statements.shipments import JOURNAL_MAX, Cargo, Channel, Passed, Shipment
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Records
 
 _EXAMINED_MAX = 1_024
@@ -54,7 +53,7 @@ def next_resumption(on_hub: HubIntervals, here: RegionIntervals, lost_micro: Map
         if count == _EXAMINED_MAX or len(found) == INTERVALS_MAX:
             until = interval
             break
-    has_payments = before.until is None and Rule.SUSPENSE_ACCOUNT.applies(here.context.view)
+    has_payments = before.until is None
     payments = _lost_payments(at_hub, here.shipments) if has_payments else ((), ())
     return Resumption(before, here.shipments.counts, counts.received, counts.confirmed, tuple(found), until, *payments)
 
@@ -68,7 +67,7 @@ def _lost_payments(at_hub: Channel, here: Channel) -> tuple[tuple[Passed, ...], 
     journal = [payment.mirrored for payment in at_hub.journal()]
     on_hub = [one for one in journal if one.number in (sent if one.is_sent else received)]
     # A payment from before the hub's journal may well have arrived.
-    is_whole = len(journal) < JOURNAL_MAX and Rule.SUSPENSE_ACCOUNT.applies(at_hub.records.view)
+    is_whole = len(journal) < JOURNAL_MAX
     first = 0 if is_whole else min((one.number for one in journal if one.is_sent), default=theirs.received)
     numbered = zip(sent, here.queued(own.confirmed), strict=False)
     queued = [Passed(True, number, one.on(one.route)) for number, one in numbered if one.cargo is Cargo.MONEY]

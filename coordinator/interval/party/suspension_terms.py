@@ -14,7 +14,6 @@ from coordinator.interval.chain.region.suspension import last_suspension
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.interval.statements.suspension import BoundaryExport, Suspension
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import IntArray
@@ -29,7 +28,7 @@ _SAMPLES = 24
 
 def can_suspend(on_hub: HubIntervals, here: RegionIntervals) -> bool:
     """Return whether both chains know suspensions. An older hub could not settle them."""
-    return Rule.SUSPENSION.applies(on_hub.context.view) and Rule.SUSPENSION.applies(here.context.view)
+    return True
 
 
 def suspension_prices(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Annotated
 
 from coordinator.consensus.errors import DecodeError
@@ -72,12 +72,6 @@ class BranchChange(Record):
     in_feeder: bool = False
     admittances: tuple[Int64, Int64, Int64, Int64, Int64, Int64] | None = None
     rating_va: Int64 | None = None
-
-    def without_negative_resistance(self) -> BranchChange:
-        """Return the change for a chain before protocol version 6, which counts a negative resistance as zero."""
-        if self.model is None or not self.model.is_signed:
-            return self
-        return replace(self, model=replace(self.model, resistance=0, is_signed=False))
 
 
 @dataclass(frozen=True, slots=True)

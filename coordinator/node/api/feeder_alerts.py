@@ -14,7 +14,6 @@ from coordinator.interval.statements.shipments import Cargo
 from coordinator.interval.statements.topics import ALONE
 from coordinator.ledger.formats.records import DEVICE
 from coordinator.ledger.machine.suspense import open_entries
-from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert, Kind
 from gridaccord_base.grouping import grouped
@@ -81,7 +80,7 @@ def feeder_alerts(chain: str, books: RegionIntervals) -> Iterator[Alert]:
         if amount := stray_micro(books, event):
             problem = f"has booked {amount / MICRO:+,.6f} {books.parameters.asset} in its neutral account {cause}"
             remedy = f"find its events `{event}`, and settle with the parties"
-            if event == MISMATCH_EVENT and Rule.SUSPENSE_ACCOUNT.applies(books.context.view):
+            if event == MISMATCH_EVENT:
                 remedy = "these are the parent's lost bills, which the owners share; compare them with its `bills`"
             yield Alert(Kind.FEEDER, f"chain {chain} {problem}: {remedy}", f"{chain}/{event}")
     if entries := open_entries(books.context.view).values():

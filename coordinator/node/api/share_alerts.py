@@ -24,7 +24,6 @@ from coordinator.interval.chain.region.uneven import (
     paid_by_stores_micro,
 )
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.market.fixed_point import PRICE_BITS
@@ -81,7 +80,7 @@ class UnevenShares:
             return
         rules = Exchanges.of(hub).rules_in(interval)
         parameters = books.parameters
-        if rules and (parameters.stepper or not books.applies(Rule.SUSPENSION, interval)):
+        if rules and (parameters.stepper):
             return  # Such a chain does not keep its amounts for metered exchange.
         # In any other market, the hub matches all deviations, so the rest has not left the region.
         can_miss_ties = (rules or has_carriers(books)) and books.ties.owners()

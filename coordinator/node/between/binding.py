@@ -13,7 +13,6 @@ from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.machine.file_digests import FILE, Digests, bound_digests
 from coordinator.ledger.machine.registry import CURRENT, committee, has_open_signal
 from coordinator.ledger.machine.state import SIGNAL, Change
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.between.relay import Side
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.chain.host import ChainHost
@@ -53,7 +52,7 @@ class Binder:
     def _unbound(self) -> str | None:
         paths = [path for path in self._in_use() if path not in self._bound]
         view = self._side.host.durable_state.view
-        if not paths or not Rule.BOUND_FILES.applies(view) or self._validator not in committee(view, CURRENT).names:
+        if not paths or self._validator not in committee(view, CURRENT).names:
             return None
         self._bound = bound_digests(view)
         return next((path for path in paths if path not in self._bound), None)

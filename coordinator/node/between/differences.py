@@ -105,9 +105,7 @@ class Settlements:
     def differences(self, region: LedgerState, accepted_ms: int) -> Iterator[Difference]:
         """Yield a difference for each asset and direction. `accepted_ms` is the time of `recover --accept-loss`."""
         lost = [one for one in self.unapplied if one.decided_ms + CLOCKS_MS < region.header.time_ms]
-        if not Rule.REPLAY.applies(region.view):
-            remedy = f"signal protocol version {Rule.REPLAY.since}; after a recovery, the nodes then apply them again"
-        elif any(one.opened_ms > accepted_ms + CLOCKS_MS for one in lost):
+        if any(one.opened_ms > accepted_ms + CLOCKS_MS for one in lost):
             remedy = "if the chain went on from a backup, its validators run `gridaccord recover --accept-loss` again"
         else:
             remedy = "the running nodes apply them again; register and fund the accounts that they name"

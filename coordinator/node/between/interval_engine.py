@@ -21,7 +21,6 @@ from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import Step
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import CURRENT, committee, holder_of, participant_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.hub_blocks import HubBlocks
 from coordinator.node.between.mailbox import Mailbox as Mailbox
@@ -185,7 +184,7 @@ class IntervalEngine(SigningEngine):
         signing = [name for name in committee(own, CURRENT).names if name in holders]
         seated, known = committee(there, CURRENT).names, [name for name in signing if participant_of(there, name)]
         ring, others = ([name for name in known if (name in seated) is is_seated] for is_seated in (True, False))
-        agenda = Agenda(drafts, drafts.messages.keys(), validators, ring, others, Rule.SHARED_TURNS.applies(own))
+        agenda = Agenda(drafts, drafts.messages.keys(), validators, ring, others, True)
         self._follow(chain_id, hub.chain_id, agenda)
 
     def _faults(self) -> list[str]:

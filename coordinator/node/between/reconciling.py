@@ -22,7 +22,6 @@ from coordinator.interval.chain.region.resuming import RESUME, resumed
 from coordinator.interval.party.resumption import next_resumption
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.machine.state import SIGNAL, Change, LedgerState
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.between.differences import (
     Cause,
     Difference,
@@ -73,7 +72,7 @@ class Reconciler:
 
     @property
     def _may_restore(self) -> bool:
-        return bool(self._accepted_ms) and Rule.REPLAY.applies(self._region.host.durable_state.view)
+        return bool(self._accepted_ms)
 
     @property
     def _is_hub_behind(self) -> bool:

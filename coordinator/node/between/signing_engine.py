@@ -18,7 +18,6 @@ from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.receipt import DONE
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.between.mailbox import Mailbox
 from coordinator.node.between.region_seat import AtHome, RegionSeat
 from coordinator.node.between.relay import Side
@@ -158,8 +157,7 @@ class SigningEngine(ABC):
         drafts = drafts | home.drafts
         for interval, misfit in seat.witness.new_misfits(region, seat.billing.increases_wh, seat.billing.meters):
             self._log.warning("meters do not fit", region=name, start_s=interval.start_s, **asdict(misfit))
-        is_shared = Rule.SHARED_TURNS.applies(region)
-        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names, (), is_shared)
+        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names, (), True)
         self._follow(seat.chain_id, seat.chain_id, agenda)
 
     def _faults(self) -> list[str]:

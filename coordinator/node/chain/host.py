@@ -64,7 +64,6 @@ from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import LedgerState
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.chain.accusations import Accusations
@@ -111,7 +110,7 @@ def readings_kept_s(genesis: Genesis, view: View) -> int:
     rules = reading_rules(view)
     # A reading's timestamp can be up to `early_limit_s` ahead of its block, so keep readings that much longer.
     late_limit_s = rules.late_limit_s + rules.early_limit_s
-    if genesis.has_module(INTERVALS) and Rule.BILLS_COVER_GAPS.applies(view):
+    if genesis.has_module(INTERVALS):
         # The oldest bill that can be corrected may lie in a gap, and needs the reading at which the gap began.
         late_limit_s += rules.late_limit_s + _LONGEST_INTERVAL_S
     return late_limit_s

@@ -31,7 +31,6 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import BYTES_PER_BLOCK, CURRENT, NEXT, PENDING, committee, protocol
 from coordinator.ledger.machine.state import LedgerState
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.transactions.lingering import awaits_schedule
 from coordinator.settings.chains import Pace
 
@@ -56,7 +55,7 @@ class Idleness:
     @property
     def rest_s(self) -> float:
         """The time for which the chain may rest. Validators of earlier releases would give up on a resting leader."""
-        return self._pace.rest_ms / 1000 if Rule.IDLE_CHAINS.applies(self._state.view) else 0.0
+        return self._pace.rest_ms / 1000
 
     def stir(self) -> None:
         """Keep the heartbeat for the next few blocks."""

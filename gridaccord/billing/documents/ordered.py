@@ -8,7 +8,6 @@ from dataclasses import replace
 from coordinator.economy.supply.module import AT_ONCE, SET_ORDERS, BankOrders
 from coordinator.economy.supply.open_items import NO_PERIOD, references_in
 from coordinator.economy.supply.records import BankOrder, Invoice
-from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing import codes
 from gridaccord.billing.documents.outbox import Order, Outbox
 from gridaccord.billing.invoices.ledger import Ledger
@@ -49,8 +48,6 @@ def _divide(order: Order, documents: list[Invoice]) -> None:
 
 async def record_orders(outbox: Outbox, ledger: Ledger, zone: str) -> None:
     """Make the chain's orders match the journal's. Raises GridAccordError."""
-    if not Rule.OPEN_ITEMS.applies(ledger.view):
-        return
     wanted = {order.reference: order for orders in bank_orders(outbox, ledger, zone).values() for order in orders}
     recorded = {(order.customer, order.reference): order for order in ledger.books.orders(ledger.supplier)}
     changes = [order for order in wanted.values() if recorded.pop((order.customer, order.reference), None) != order]

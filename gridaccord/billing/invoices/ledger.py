@@ -28,7 +28,7 @@ from coordinator.economy.supply.records import DAY_S
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.machine.approvals import NEEDS_APPROVAL
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
+from coordinator.ledger.machine.versions import NEWEST_VERSION, in_force
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.files import lock_file, replace_file
@@ -228,9 +228,6 @@ async def preview_ledger(folder: Path, after_number: int = 0) -> AsyncIterator[L
 
 
 async def _ready(ledger: Ledger, after_number: int) -> Ledger:
-    if not Rule.INVOICES.applies(ledger.view):
-        remedy = f"its validators must signal version {Rule.INVOICES.since}"
-        raise InvoiceError(f"the chain {ledger.genesis.name} has no invoices yet; {remedy}")
     if after_number > ledger.books.last_number(ledger.supplier):
         await ledger.until_idle()
         await ledger.submit([(SKIP_NUMBERS, UsedNumbers(after_number).encode())])

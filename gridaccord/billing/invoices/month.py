@@ -13,7 +13,6 @@ from coordinator.economy.supply.module import AT_ONCE, INVOICE_CUSTOMERS, INVOIC
 from coordinator.economy.supply.records import MONTH, Invoice, Month, Supply
 from coordinator.economy.supply.tariffs import Community
 from coordinator.ledger.machine.registry import CURRENT, committee
-from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.carried import doubts_of_carried_values
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers, read_customers
@@ -217,9 +216,6 @@ def _doubts_of_kept_prices(findings: Findings, *, has_new_prices: bool) -> list[
 
 
 def _check_chosen(ledger: Ledger, customers: Customers, chosen: Sequence[str]) -> None:
-    if chosen and not Rule.FINAL_INVOICES.applies(ledger.view):
-        version = Rule.FINAL_INVOICES.since
-        raise InvoiceError(f"--customer needs protocol version {version}; let the chain's validators signal it")
     if len(chosen) > AT_ONCE:
         raise InvoiceError(f"--customer: give at most {AT_ONCE} at a time")
     for name in chosen:

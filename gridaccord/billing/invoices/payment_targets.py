@@ -90,8 +90,6 @@ class Targets:
         if not meanings:
             remedy = "give an invoice, an order, a period such as 2030-01, or the id of a returned payment"
             return "names nothing that its customer has", remedy
-        if not Rule.PAYMENT_TARGETS.applies(self._ledger.view):
-            return _NEEDS_VERSION, _UPGRADE
         choices = " or ".join(f"`{kind} {row.target}`" for kind in meanings)
         if len(meanings) > 1:
             return "has several meanings", f"write {choices}"
@@ -181,8 +179,8 @@ class Targets:
         if is_recorded_unlinked and (any(periods) or not row.is_instalment):
             return None
         # An older chain takes no link. It is asked for one only if an invoice would otherwise be wrong.
-        is_needed = row.is_instalment and len(periods) > 1
-        return _returning(row, original) if is_needed or Rule.PAYMENT_TARGETS.applies(self._ledger.view) else None
+        row.is_instalment and len(periods) > 1
+        return _returning(row, original)
 
     def _invoiced_period(self, at_s: int) -> str:
         return next((invoice.month for invoice in self._invoices if invoice.from_s <= at_s < invoice.until_s), "")

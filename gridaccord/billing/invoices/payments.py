@@ -11,11 +11,10 @@ from pathlib import Path
 from coordinator.economy.supply.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAYMENTS, Payments
 from coordinator.economy.supply.open_items import invoices_named_in, references_in
 from coordinator.economy.supply.records import Payment
-from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import PAYMENTS, is_payment_name, read_addresses, read_payments
 from gridaccord.billing.invoices.gaps import local_text
-from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
+from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.payment_targets import Targets, payment_error, version_error
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.ledgers.verify import money
@@ -33,9 +32,8 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
     listed, warnings = read_payments(
         folder, tariffs.time_zone, lambda name: name in customers or bool(books.invoices(ledger.supplier, name))
     )
-    has_ids = Rule.PAYMENT_TARGETS.applies(ledger.view)
     listed, of_ids = _without_unclear_ids(listed, recorded)
-    listed = _named(listed, recorded.values(), tariffs.time_zone, has_ids=has_ids)
+    listed = _named(listed, recorded.values(), tariffs.time_zone)
     unlisted = {key: recorded[key] for key in sorted(recorded.keys() - {*map(_key, listed)})}
     renamed = [*_renamed([*unlisted.values()], [row for row in listed if _key(row) not in recorded])]
     for old, _ in renamed:
@@ -43,7 +41,7 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
     wanted, of_targets = _with_targets(listed, unlisted.values(), ledger, tariffs)
     new = [row for key, row in wanted.items() if row.amount and key not in recorded]
     changed = [row for key, row in wanted.items() if recorded.get(key, row) != row]
-    for row in () if has_ids else (*new, *changed):
+    for row in ():
         if row.id or row.is_targeted:
             raise version_error(row)
     for row in changed:
@@ -59,9 +57,7 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
             continue
         change = f"{PAYMENTS}: {_text(row)} replaces {_text(old)}, of the same date and amount"
         warnings.append(codes.PAYMENT_CORRECTED(change, (row.customer, old.customer), "if both count, list both"))
-    if (corrections := [*replacements, *changed]) and not Rule.AMENDMENTS.applies(ledger.view):
-        problem = f"{_text(corrections[0])} has changed, which needs protocol version {Rule.AMENDMENTS.since}"
-        raise InvoiceError(f"{PAYMENTS}: {problem}; restore its row, and add the difference with a new reference")
+    corrections = [*replacements, *changed]
     for kind, payments in ((CORRECT_PAYMENTS, corrections), (ADD_PAYMENTS, new)):
         for part in batched(payments, AT_ONCE):
             await ledger.submit([(kind, Payments(part).encode())])
@@ -110,7 +106,7 @@ def _unused_cells(column: str, unclear: Sequence[tuple[Payment, str, str]]) -> l
     return [codes.PAYMENT_CELL_UNUSED(message, customers, f"{remedy}. If the column is for people, name it `note`")]
 
 
-def _named(rows: Sequence[Payment], recorded: Collection[Payment], zone: str, *, has_ids: bool) -> list[Payment]:
+def _named(rows: Sequence[Payment], recorded: Collection[Payment], zone: str) -> list[Payment]:
     """Give each row without an id the name of its recorded payment. If its text repeats, its date tells it apart."""
 
     def dated_id(payment: Payment) -> str:
@@ -127,7 +123,7 @@ def _named(rows: Sequence[Payment], recorded: Collection[Payment], zone: str, *,
     named: dict[tuple[str, str], Payment] = {}
     for row in rows:
         repeats = counts[text(row)] > 1
-        if row.id and (has_ids or repeats):
+        if row.id:
             own_id = row.id
         elif (text(row), row.paid_s) in ids:
             own_id = ids[text(row), row.paid_s]

@@ -29,7 +29,7 @@ from coordinator.economy.supply.module import (
 )
 from coordinator.economy.supply.profiles import Calendar
 from coordinator.economy.supply.rates import charges_peak_twice
-from coordinator.economy.supply.records import MONTH, STEP_S, Item, Month, Supply, months_of
+from coordinator.economy.supply.records import STEP_S, Item, Month, Supply, months_of
 from coordinator.economy.supply.series import step_means
 from coordinator.economy.supply.tariffs import (
     KWH_PER_MWH,
@@ -44,7 +44,7 @@ from coordinator.economy.supply.tariffs import (
 )
 from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import Record, has_additions
+from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from gridaccord.billing import codes
@@ -105,11 +105,6 @@ def price_changes(
         kept = "its prices without dates, its sender and its hourly shares"
         problem = f"{month.name} keeps {kept}, although their files differ"
         changes.warnings.append(codes.PRICES_KEPT(problem, month.name, codes.PRICES_KEPT.remedy))
-    if not Rule.TARIFF_COMPONENTS.applies(books.records.view) and (
-        not MONTH.fullmatch(month.name) or any(has_additions(record) for _, record in changes.records)
-    ):
-        needs = f"need protocol version {Rule.TARIFF_COMPONENTS.since}; let the chain's validators signal it"
-        raise InvoiceError(f"components, dates, files of prices, quarters and years {needs}")
     return [(kind, record.encode()) for kind, record in changes.records], list(dict.fromkeys(changes.warnings))
 
 
@@ -131,11 +126,6 @@ class _Changes:
     files_differ: bool = False
 
     def check_traders(self, supplies: Mapping[str, Sequence[Supply]]) -> None:
-        if not Rule.LISTED_SALES.applies(self.books.records.view):
-            version = Rule.LISTED_SALES.since
-            raise InvoiceError(
-                f"{TARIFFS}: sales need protocol version {version}; let the chain's validators signal it"
-            )
         customers = {supply.customer for of_meter in supplies.values() for supply in of_meter}
         customers |= {supply.customer for _, supply in self.books.supplies() if supply.supplier == self.supplier}
         for place, sale in enumerate(self.tariffs.sales):
@@ -166,7 +156,7 @@ class _Changes:
         wanted = self._with_vat(wanted, kept)
         wanted = replace(wanted, tariffs=tuple(tariffs[name] for name in sorted(tariffs)))
         is_final = kept and lacks_true_quantities(kept)
-        if Rule.TRUE_QUANTITIES.applies(self.books.records.view) and lacks_true_quantities(wanted) and not is_final:
+        if lacks_true_quantities(wanted) and not is_final:
             wanted = with_true_quantities(wanted, self.tariffs)
         self._add(SET_PRICES, self._with_rule_of_peaks(wanted, kept, used_tariffs), known)
         if self.tariffs.holidays and not any("holiday" in rate.days for rate in self.tariffs.rates()):
@@ -184,7 +174,7 @@ class _Changes:
         """Ask for one peak for each price where that matters. A period that was invoiced otherwise gets a doubt."""
         doubled = self._with_double_peaks(prices)
         is_final = kept and not kept.has_peak_by_price and self._with_double_peaks(kept)
-        if Rule.PEAK_BY_PRICE.applies(self.books.records.view) and not is_final:
+        if not is_final:
             is_exact = _has_peaks(prices) and not self._keeps_rounded_peaks(kept)
             return replace(prices, has_peak_by_price=bool(doubled) or is_exact)
         for name in sorted(doubled & used_tariffs):
@@ -211,7 +201,7 @@ class _Changes:
         self.files_differ |= merged != today
         rates = vat_in(merged, self.month) or merged[:1]
         # A date from before the period changes no amount. It lets a later run see that the rate has moved.
-        ignored_s = 0 if Rule.TARIFF_COMPONENTS.applies(self.books.records.view) else self.month.from_s
+        ignored_s = 0
         return replace(prices, vat_ppm=rates[0].vat_ppm, dated_vat=rates if rates[-1].from_s > ignored_s else ())
 
     def _tariff(self, today: Tariff, kept: Tariff | None) -> Tariff:

@@ -20,7 +20,6 @@ from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, S
 from coordinator.economy.supply.tariffs import PriceList
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
 from coordinator.ledger.machine.state import PROPOSE
-from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
 from gridaccord.billing.invoices.gaps import local_text
@@ -134,7 +133,7 @@ async def propose_connections(
     orders: list[str] = []
     for parties, own in by_parties.items():
         for part in batched(own, AT_ONCE):
-            quote = _quote(tariffs, part) if tariffs and Rule.LISTED_SALES.applies(ledger.view) else None
+            quote = _quote(tariffs, part) if tariffs else None
             content = Connections(me, part, market_contracts(ledger.view, part), quote).encode()
             if parties == (me,):
                 await ledger.submit([(SET_CONNECTIONS, content)])

@@ -39,7 +39,6 @@ from coordinator.ledger.formats.column import Column
 from coordinator.ledger.formats.records import Device
 from coordinator.ledger.machine.meter_log import ENTRIES_MAX, Life, log_of
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import SHEET_METERS
 from coordinator.node.network.node_calls import NodeCalls
@@ -52,8 +51,6 @@ from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord.billing.readings.combining import Combination, Source, Span, span_of, values_in
 from gridaccord.billing.readings.folder_files import FolderFiles
 from gridaccord.billing.readings.importing import (
-    NO_SUBSTITUTES,
-    NOT_AMENDED,
     Entry,
     Imported,
     LeftOut,
@@ -251,16 +248,6 @@ class _Register:
     def _refuse(self, code: str, times_s: Collection[int]) -> None:
         self._refused.append(LeftOut(self.device, code, len(times_s), time_text(min(times_s)), time_text(max(times_s))))
 
-    def note_missing_amendments(self) -> None:
-        """Report what a chain without amendments bills otherwise than the files say."""
-        marks = self._differences()
-        self.is_behind = bool(len(marks))
-        is_substitute = (marks["flags"] > 0) & (marks["flags"] != WITHDRAWN)
-        is_wrong = (marks["flags"] == WITHDRAWN) | ((marks["energy_wh"] >= 0) & ~is_substitute)
-        for code, is_chosen in ((NO_SUBSTITUTES, is_substitute), (NOT_AMENDED, is_wrong)):
-            if is_chosen.any():
-                self._refuse(code, marks["at_s"][is_chosen].tolist())
-
     def amendments(self) -> Iterator[Amendment]:
         """Yield the amendments that must change."""
         is_closed = (self._amendments["at_s"] < self._from_s) | (self._amendments["until_s"] < self._oldest_s)
@@ -325,15 +312,11 @@ async def _send_readings(
 
 async def _send_amendments(meters: OwnMeters, registers: Sequence[_Register], scratch: View | None) -> None:
     with meters.ledger.meters() as (_, facts):
-        may_amend = scratch is not None or Rule.AMENDMENTS.applies(facts.view)
         for register in registers:
             register.update_recorded(facts.life(register.device))
     amendments: list[Amendment] = []
     for register in registers:
-        if may_amend:
-            amendments += register.amendments()
-        else:
-            register.note_missing_amendments()
+        amendments += register.amendments()
     if scratch is None:
         await meters.amend(amendments)
     else:

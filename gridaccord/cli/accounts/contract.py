@@ -54,7 +54,7 @@ from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
 from coordinator.ledger.machine.approvals import ORDER, Order, order_in
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.remote import ALL_INTERVALS
@@ -324,9 +324,6 @@ def propose(
         diagnostics += one.home_warnings(partial(_is_registered, opened))
     show_diagnostics(diagnostics, in_full=True)
     strictness.check(diagnostics)
-    if not Rule.TYPED_TERMS.applies(books.context.view):
-        # The amounts stay the same, but the other parties see only the compiled formula.
-        contracts = tuple(replace(terms, pays="", quantities=(), zone="") for terms in contracts)
     parties = {party for terms in contracts for party in needed_parties(books, terms)}
     _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
 

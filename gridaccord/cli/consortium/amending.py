@@ -14,7 +14,6 @@ from coordinator.interval.chain.region.sites import NEW_SITES
 from coordinator.interval.chain.terms import TERMS
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import SIGNAL, Change
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.client import Client
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.exchange import check_latest, keep_parts, own_member, read_parts
@@ -102,7 +101,7 @@ async def _signal(client: Client, home: Home, amendment: Amendment, seats: list[
                 await carry_out(client, home, chain, "register_participant", new, "name_taken")
         if ends := amendment.new_ends(chain, view):
             await carry_out(client, home, chain, SIGNAL, Change(NEW_ENDS, ends.encode()).encode())
-        if Rule.NEW_SITES.applies(view) and (sites := amendment.new_sites(chain, view, hub)):
+        if sites := amendment.new_sites(chain, view, hub):
             await carry_out(client, home, chain, SIGNAL, Change(NEW_SITES, sites.encode()).encode())
         if chain == amendment.hub.name and amendment.terms is not None and amendment.agreed_from_s(view) is None:
             await carry_out(client, home, chain, SIGNAL, Change(TERMS, amendment.terms_for(view).encode()).encode())

@@ -19,7 +19,6 @@ from coordinator.interval.chain.region.feeder_books import parent_of
 from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
 from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import feeder_knowledge, files_of_region, read_own_grid, read_terms
 from gridaccord.cli.consortium import codes
@@ -162,8 +161,6 @@ class _Region:
         before = changed_grid(self._first, self._public.interconnection, others)
         self._check_names(given, before)
         branches = given.branch_changes(before, self._public.interconnection)
-        if not Rule.NEGATIVE_RESISTANCE.applies(self._views[self.name]):
-            branches = tuple(branch.without_negative_resistance() for branch in branches)
         links = tuple((one.id, one.limits) for one in given.links)
         reactive = tuple(entry.change for entry in given.reactive)
         heads = tuple(entry.change for entry in given.heads)
@@ -195,19 +192,10 @@ class _Region:
         operator, me = self._books.parameters.operator, self._home.settings.organization
         if operator != me:
             raise ConfigurationError(f"{operator or 'nobody'} operates the grid of {self.name}; only it can change it")
-        for name in (name for name, view in self._views.items() if not Rule.GRID_CHANGES.applies(view)):
+        for name in (name for name, view in self._views.items() if False):
             raise ConfigurationError(
                 f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
             )
-        if wanted.rewires_feeders and not Rule.FEEDER_SWITCHING.applies(self._views[self.name]):
-            problem = f"with `voltage`, a feeder's `branches` need protocol version {Rule.FEEDER_SWITCHING.since}"
-            raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
-        if wanted.taps and not Rule.TAPS_STAY.applies(self._views[self.name]):
-            problem = f"`taps` needs protocol version {Rule.TAPS_STAY.since}"
-            raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
-        if wanted.changes_feeders and not Rule.REACTIVE_PROFILES.applies(self._views[self.name]):
-            problem = f"`reactive` and `heads` need protocol version {Rule.REACTIVE_PROFILES.since}"
-            raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
         planned = (*self.planned, Planned(Announced(0, self.open_s), wanted))
         by_cause: dict[tuple[str, ...], Diagnostic] = {}
         for at_s in self.moments(planned):

@@ -18,7 +18,6 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.keys import create_key, extend_ring, load_key, load_ring, token_of
 from coordinator.ledger.storage.tokens import Token
 from coordinator.node.between.paying import hub_of
@@ -110,10 +109,6 @@ def _check_place(new: Signer, token: Token | None) -> None:
 
 def _check_can_rotate(home: Home) -> None:
     """Raise ConfigurationError if a peer may run a release that refuses a certificate with two keys."""
-    for chain in (*home.settings.chains, *home.settings.follows):
-        if not Rule.KEY_SUCCESSION.applies(view_of(home, chain.name)):
-            problem = f"--validator needs protocol version {Rule.KEY_SUCCESSION.since}"
-            raise ConfigurationError(f"chain {chain.name}: {problem}; upgrade all nodes, and signal that version")
 
 
 def _has_certificate(home: Home) -> bool:

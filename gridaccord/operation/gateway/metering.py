@@ -28,7 +28,6 @@ from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import METER_EVENTS, MeterEvent, MeterEvents
 from coordinator.ledger.machine.readings import ReadingRules, check_signature, reading_rules
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed
@@ -272,7 +271,7 @@ class Metering:
             flaws = {signed: flaw for signed in waiting if (flaw := sieve.check(signed.column))}
             rollovers: dict[str, MeterEvent] = {}
             for column in (signed.column for signed, flaw in flaws.items() if flaw.refusal.code == Flaw.BACKWARDS):
-                range_wh = self._range_wh(column.device) if Rule.METER_EVENTS.applies(facts.view) else None
+                range_wh = self._range_wh(column.device)
                 if range_wh and (event := sieve.rollover(column, range_wh)):
                     rollovers.setdefault(column.device, event)
         troubled = self._set_aside(flaws, log) - rollovers.keys()

@@ -14,7 +14,6 @@ from coordinator.commitment.programs.feasibility import is_possible
 from coordinator.commitment.stage import Say
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models, names_of
 from coordinator.day_ahead.day_grids import DayGrids
-from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
 from coordinator.day_ahead.results import MARKET_INTERVALS_MAX
 from coordinator.day_ahead.selling import offers_to_register, only_registered, with_registered
 from coordinator.day_ahead.talking import Outcome, talk
@@ -39,7 +38,6 @@ from gridaccord.operation.planning.terms import RegionTerms
 from gridaccord.operation.planning.trade import expected_trades
 from gridaccord.scenario.codes import PLAN_NOT_SETTLED, PLAN_SHORTFALL
 from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_times
-from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.planning import (
     PlanCost,
@@ -138,40 +136,25 @@ class DayInPlanning:
             self._lines,
             first.levels(self._sites.planned),
             first.outages(),
-            has_fine_energy=self._applies(Rule.FINE_STORED_ENERGY),
-            moves_any_store=self._applies(Rule.ANY_STORE),
-            has_true_room=self._applies(Rule.TRUE_DOWNWARD_ROOM),
+            has_fine_energy=True,
+            has_true_room=True,
             feeder_of=feeder_of,
         )
         self.models = self._models(first)
         self.warnings += first.warnings
 
-    def _applies(self, rule: Rule) -> bool:
-        return all(map(rule.applies, self._views))
-
     def _check_rules(self) -> None:
-        is_priced = self._request.forecast.is_priced
         longest_s = MARKET_INTERVALS_MAX * self._course.parameters.duration_s
         if self._request.day.duration_s > longest_s:
             problem = f"a plan covers at most {MARKET_INTERVALS_MAX:,} intervals of the market, or {longest_s:,} s"
             raise ConfigurationError(f"{problem}; plan a shorter day with --hours (in a gateway, `day_s`)")
-        if self._request.day.duration_s > EARLIER_INTERVALS_MAX * self._period_s and not self._applies(Rule.LONG_DAYS):
-            problem = f"over {EARLIER_INTERVALS_MAX} intervals need protocol version {Rule.LONG_DAYS.since}"
-            raise ConfigurationError(f"{problem}; raise it on the region and the hub, or plan a shorter day")
-        if is_priced and not self._applies(Rule.DAY_AHEAD_MARKET):
-            problem = f"day-ahead prices need protocol version {Rule.DAY_AHEAD_MARKET.since}"
-            raise ConfigurationError(f"{problem}; raise it on the region and the hub")
 
     def _read_grids(self) -> None:
         region = RegionIntervals.of(self._views.region)
         hub = HubIntervals.of(self._views.hub)
         day = self._request.day
-        changes = [region.grids.at(timed.start_s) for timed in self._horizon]
+        [region.grids.at(timed.start_s) for timed in self._horizon]
         summaries = hub.summaries(day.start_s)
-        follows_changes = Rule.PLANS_ON_CHANGED_GRIDS.applies(self._views.hub)
-        if (any(changes) or summaries) and not follows_changes:
-            remedy = f"raise the hub's protocol version to {Rule.PLANS_ON_CHANGED_GRIDS.since}"
-            self.warnings.append(codes.PLAN_ON_GENESIS_GRID("the plan ignores grid changes", [self._region], remedy))
         starts_s = [timed.start_s for timed in self._horizon]
         bases_s = {self._terms.basis_s(day, start_s) for start_s in starts_s} - {day.start_s}
         knowledge = {day.start_s: self._known} | {basis_s: self._terms.knowledge(basis_s) for basis_s in bases_s}
@@ -180,7 +163,7 @@ class DayInPlanning:
         def version_at(start_s: int) -> Version:
             basis_s = self._terms.basis_s(day, min(start_s, starts_s[-1]))
             rebuilt = self._terms.changes_since(basis_s, min(start_s, starts_s[-1]))
-            return version_with[basis_s]((*rebuilt, *region.grids.at(start_s)) if follows_changes else ())
+            return version_with[basis_s]((*rebuilt, *region.grids.at(start_s)))
 
         versions = list(map(version_at, starts_s))
         unused = [":".join(key) for key in self._horizon[0].changes if key[0] in FEEDER_SERIES.values()]
@@ -189,10 +172,7 @@ class DayInPlanning:
             self.warnings.append(codes.PLAN_IGNORES_GRID_SERIES.counted(problem, unused))
         self._grids = DayGrids(versions, summaries)
         self._ties_out = [self._terms.ties_out(day, start_s) for start_s in starts_s]
-        has_new_terms = any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms())
-        if has_new_terms and not Rule.PLANS_ACROSS_TERMS.applies(self._views.hub):
-            problem = "new terms begin during this day; the plan has the regions and tie-lines of its start"
-            self.warnings.append(codes.PLAN_ACROSS_NEW_TERMS(problem, [self._region]))
+        any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms())
         occupied = {*self._site_of.values(), *self._lines.buses}
         self._sites = PlanSites(lambda start_s: version_at(start_s).known, starts_s, occupied)
         if vacant := sorted(self._sites.vacant):
@@ -222,9 +202,7 @@ class DayInPlanning:
         if self._request.forecast.is_priced and not self._request.resumes:
             expected = with_strategies(expected, reports.strategies, ask)
         assets = expected.assets
-        if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
-            assets = with_refilled_stores(assets)
-        if self._period_s > self._course.parameters.duration_s and Rule.TRUE_MINIMUM_TIMES.applies(self._views.region):
+        if self._period_s > self._course.parameters.duration_s:
             case = self._lines.case
             rules = {case.grid.resource_names[unit]: own for unit, own in committed_units(case).items()}
             assets = replace(assets, units=tuple(with_true_times(unit, rules[unit.name]) for unit in assets.units))
@@ -241,36 +219,29 @@ class DayInPlanning:
     def prepared(self, on_chain: DayAhead) -> Begin:
         """Return what begins the region's talk, given the regions that have joined."""
         request = self._request
-        hub = self._views.hub
         day = self._region_day(on_chain)
         self.warnings += self.store_doubts(day.assets)
         looking = None
-        if Rule.PLANS_LOOK_AHEAD.applies(hub):
-            interchange = self._interchange(day.assets)
-            looking = cache(lambda count: with_interchange(self._forecast.looking_ahead(day, count), interchange))
-            if day.assets.stores:
-                self._say(f"region {day.region}: valuing the energy in its stores")
-            # This may take long, so it is done before the other regions wait.
-            looking(len(self._horizon) - day.assets.count)
-        else:
-            # The earlier messages cannot say what stored energy is worth, so no store may use up any.
-            day = replace(day, assets=with_refilled_stores(day.assets))
+        interchange = self._interchange(day.assets)
+        looking = cache(lambda count: with_interchange(self._forecast.looking_ahead(day, count), interchange))
+        if day.assets.stores:
+            self._say(f"region {day.region}: valuing the energy in its stores")
+        # This may take long, so it is done before the other regions wait.
+        looking(len(self._horizon) - day.assets.count)
         inputs = self._forecast, self._course, self._known, request.day, day.assets
         expect = cache(partial(expected_trades, *inputs, is_whole=self._is_whole))
 
         def begin(joined: Collection[str]) -> Talk[Outcome]:
-            has_stand_ins = not request.alone and (len(joined) == 1 or Rule.PLANS_EXPECT_TRADE.applies(hub))
+            has_stand_ins = not request.alone
             return talk(
                 self._known,
                 day,
                 self._ties_out,
                 joined,
                 looking,
-                Rule.DAY_AHEAD_LOSSES.applies(hub),
-                grids=self._grids if Rule.PLANS_ON_CHANGED_GRIDS.applies(hub) else None,
+                True,
+                grids=self._grids,
                 expect=expect if has_stand_ins else None,
-                finds_borders=Rule.RENT_BY_LINE.applies(hub),
-                has_one_program=Rule.ONE_PROGRAM.applies(hub),
                 say=self._say,
             )
 
@@ -304,9 +275,7 @@ class DayInPlanning:
         unfit = {
             "[its owner has|their owners have] not registered [it|them]": self.unregistered(on_chain),
             "the plan's grid lacks [its bus|their buses]": [name for name in names if name in stranded],
-            f"the hub needs protocol version {Rule.ANY_STORE.since}": [
-                store.name for store in assets.stores if not (store.is_plain or self._applies(Rule.ANY_STORE))
-            ],
+            f"the hub needs protocol version {Rule.ANY_STORE.since}": [store.name for store in assets.stores if False],
             "[it|they] cannot keep [its|their] own limits": [
                 unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
             ],
@@ -325,8 +294,7 @@ class DayInPlanning:
         self._assets = _only(assets, self._selling)
         day = self._forecast.with_assets(self._assets, {name: self._selling[name] for name in names_of(self._assets)})
         day = with_registered(day, self._registered, self._selling, partial(counted_for, request.forecast.case, ""))
-        may_shed = self._applies(Rule.DAY_AHEAD_SHEDDING)
-        return replace(day, may_shed=may_shed, may_store_borders=self._applies(Rule.RENT_BY_LINE))
+        return replace(day)
 
     def _first_assets(self, on_chain: DayAhead) -> Assets:
         """Return the units and stores in their registered states, or else as the plan before leaves them.
@@ -336,20 +304,7 @@ class DayInPlanning:
         registered = self._registered.assets
         continued = on_chain.assets(self._request.day, self._period_s)
         is_priced = self._request.forecast.is_priced
-        if Rule.REGISTERED_LEVELS.applies(self._views.region):
-            return registered if is_priced else replace(continued, stores=registered.stores)
-        real = self._owned if is_priced else {}
-        units = zip(registered.units, continued.units, strict=True)
-        stores = list(zip(registered.stores, continued.stores, strict=True))
-        if kept := [new.name for new, old in stores if new.name not in real and new != old]:
-            cause = f"real levels need protocol version {Rule.REGISTERED_LEVELS.since}"
-            problem = f"[store begins|stores begin] at [its planned level|their planned levels], because {cause}"
-            self.warnings.append(codes.PLAN_FROM_PLANNED_LEVELS.counted(problem, kept))
-        return replace(
-            registered,
-            units=tuple(new if new.name in real else old for new, old in units),
-            stores=tuple(new if new.name in real else old for new, old in stores),
-        )
+        return registered if is_priced else replace(continued, stores=registered.stores)
 
     def plan_of(self, outcome: Outcome) -> DayPlan:
         """Return the plan for the chain. Raises ConfigurationError if it would price a scarcity that is not real."""
@@ -358,14 +313,10 @@ class DayInPlanning:
         if priced and outcome.planned.misses and outcome.ignores_trade:
             problem = f"without trade with {', '.join(outcome.left_out)}, the day would be sold at prices of scarcity"
             raise ConfigurationError(f"{problem}; plan together with them, or let real time settle the whole day")
-        if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
-            plan = replace(plan, units=tuple(replace(unit, end_w=None) for unit in plan.units))
-        if priced and not Rule.DAY_AHEAD_LOSSES.applies(self._views.region):
-            priced = replace(priced, loss_flows=())
         assert outcome.day is not None
         priced = priced and only_registered(priced, self._registered, self._selling)
-        expects_trade = outcome.expects_trade and Rule.PLANS_EXPECT_TRADE.applies(self._views.region)
-        sharing = outcome.planned.sharing if self._applies(Rule.SHARED_BY_DEMAND) else None
+        expects_trade = outcome.expects_trade
+        sharing = outcome.planned.sharing
         reserve_w = tuple(outcome.day.reserve_w)
         return DayPlan(self._request.day, self._assets, plan, reserve_w, priced, expects_trade, sharing)
 
@@ -410,7 +361,7 @@ class DayInPlanning:
         forecast = self._request.forecast
         in_forecast = {store.name for store in self._forecast.expected.assets.stores}
         stores = {store.name for store in planned.stores if store.name not in self._request.without} & in_forecast
-        if not (stores and Rule.PLANS_LOOK_AHEAD.applies(self._views.hub)):
+        if not (stores):
             return
         emptied = sorted(stores - reservoirs(forecast.case))
         ends_with_day = forecast.intervals[-1].end_s == self._request.day.end_s

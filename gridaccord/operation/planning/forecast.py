@@ -224,7 +224,6 @@ class RegionForecast:
         outages: Values,
         *,
         has_fine_energy: bool,
-        moves_any_store: bool = False,
         has_true_room: bool = False,
         feeder_of: Mapping[str, BiddingFeeder] | None = None,
     ) -> None:
@@ -235,8 +234,6 @@ class RegionForecast:
         """
         self._region = known.grid.name
         self._sites = sites
-        self._has_fine_energy = has_fine_energy
-        self._has_true_room = has_true_room
         self._update = partial(with_outages, outages=outages)
         market = _market(forecast, day, known, sites, lines, levels, feeder_of or {})
         self._market = replace(market, planning=market.planning._replace())
@@ -256,8 +253,8 @@ class RegionForecast:
 
     def _span(self, numbers: range) -> RegionDay:
         day = self._market.region_days(numbers.start, len(numbers), self._known, is_whole_market=False)[self._region]
-        stores = tuple(replace(store, has_fine_energy=self._has_fine_energy) for store in day.assets.stores)
-        stores = stores if self._has_true_room else tuple(replace(store, has_true_room=False) for store in stores)
+        stores = tuple(replace(store, has_fine_energy=True) for store in day.assets.stores)
+        stores = stores
         return replace(day, assets=replace(day.assets, stores=stores))
 
     def in_state(self, assets: Assets, states: Mapping[str, State]) -> Assets:
@@ -293,7 +290,7 @@ class RegionForecast:
         """Return a day with a look-ahead of `count` intervals, and the value of what its stores have left then."""
         later = range(self._numbers.stop, self._numbers.stop + count)
         # Regions that cannot read fine energy cannot read a day's water value either.
-        day_stop = later.start if self._has_fine_energy and self._market.planning.is_priced else None
+        day_stop = later.start if self._market.planning.is_priced else None
         worth_of = self._market.outlook().recorded_values(later.stop, day_stop) if day.assets.stores else {}
         if not later:
             return looking_ahead(day, None, worth_of)

@@ -13,12 +13,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.party.changed_grid import with_dc_losses
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.changes import MarketTerms
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.interval_files import files_of_region, read_terms, region_knowledge, terms_folder
@@ -44,7 +42,7 @@ class RegionTerms:
         self._folder = folder
         self._hub_folder = hub_folder
         self._hub = HubIntervals.of(views.hub)
-        self._followed = self._hub.all_terms() if Rule.PLANS_ACROSS_TERMS.applies(views.hub) else []
+        self._followed = self._hub.all_terms()
         self._public = cache(self._read_public)
         self._rebuilding = cache(lambda old_s, new_s: rebuilding(self.knowledge(old_s), self.knowledge(new_s)))
 
@@ -81,7 +79,7 @@ class RegionTerms:
             raise ConfigurationError(f"region {self._region} does not trade at the start of this day; plan another day")
         files = files_of_region(views.hub, self._region, views.region, start_s)
         known = region_knowledge(views.region, self._public(files), self._folder, files)
-        grid = known.grid if Rule.FEEDER_LOSSES.applies(views.region) else with_dc_losses(known.grid)
+        grid = known.grid
         return replace(known, grid=grid, rules=self._hub.market_rules(known.rules))
 
     def parts(self, forecast: Forecast, day: Interval) -> list[Interval]:

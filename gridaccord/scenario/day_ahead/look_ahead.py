@@ -8,7 +8,7 @@ from math import ceil
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.horizon import lasting_store, lasting_unit
-from coordinator.commitment.model import INTERVALS_MAX, Assets, Worth
+from coordinator.commitment.model import INTERVALS_MAX, Worth
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, days
 from gridaccord.scenario.scenario import LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
@@ -51,12 +51,6 @@ def hours_after(intervals: Sequence[MarketInterval], day: range, hours: int, mos
             f"`look_ahead_h`: a plan sees at most {INTERVALS_MAX} later intervals; give at most {most_h} hours"
         )
     return range(day.stop, day.stop + count)
-
-
-def with_refilled_stores(assets: Assets) -> Assets:
-    """Return assets whose stores end the day with their first energy or more, as they do before protocol version 3."""
-    stores = (replace(one, final_wh=max(one.final_wh, one.initial_wh)) for one in assets.stores)
-    return replace(assets, stores=tuple(stores))
 
 
 def looking_ahead(day: RegionDay, ahead: RegionDay | None, worth_of: Mapping[str, Worth]) -> RegionDay:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -22,11 +21,6 @@ from coordinator.commitment.model import (
 from coordinator.commitment.programs.periods import StoreLimits
 from coordinator.commitment.storage import energy_after, spillable_w, units_per_wh
 from gridaccord.scenario.store_sites import planned_prices, store_limits
-
-
-def is_plain(store: PlannedStore, days: Sequence[range], duration_s: int) -> bool:
-    """Return whether the plans of a chain before protocol version 7 can move a store."""
-    return not store.has_costs and all(record_of(store, day, duration_s).is_plain for day in days)
 
 
 def with_spillway(store: PlannedStore) -> PlannedStore:

@@ -6,7 +6,6 @@ The chains that run keep their genesis documents and their books. Only a region 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -161,7 +160,7 @@ class Amendment:
     def terms_for(self, hub: View) -> MarketTerms:
         """Return the change for the hub, without what its protocol version cannot take."""
         assert self.terms is not None, "only a market has terms"
-        return self.terms if Rule.LATER_METERS_AND_CLOCK.applies(hub) else replace(self.terms, tie_meters=None)
+        return self.terms
 
     def _terms_since(self, hub: View) -> list[tuple[int, str]]:
         """Return the terms that the hub has got since the members prepared their parts."""
@@ -209,14 +208,7 @@ class Amendment:
         return warnings
 
     def _check_sites(self, views: Views, hub: View) -> Iterator[Diagnostic]:
-        for chain, view in views.items():
-            if not Rule.NEW_SITES.applies(view) and (change := self.new_sites(chain, view, hub)):
-                problem = (
-                    "[converter or bus has|converters or buses have] a new carrier or efficiency that bills ignore"
-                )
-                remedy = f"raise the chain's protocol version to {Rule.NEW_SITES.since}, and repeat this"
-                names = [name for name, _ in change.sites]
-                yield codes.SETTING_NOT_AMENDED.counted(problem, names, remedy).at(f"chain {chain}")
+        pass
 
     def _check_tie_meters(self, hub: View) -> Iterator[Diagnostic]:
         settings = self.charter.terms.intervals

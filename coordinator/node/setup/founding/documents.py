@@ -24,7 +24,6 @@ from coordinator.interval.chain.region.books import NAME as REGION
 from coordinator.interval.chain.region.feeder_books import PARENT
 from coordinator.interval.chain.region.feeder_terms import FEEDERS
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
-from coordinator.ledger.machine.versions import Rule
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.bound_files import genesis_parameters
@@ -180,7 +179,7 @@ class Documents:
         chain = self.with_books(chain)
         is_in_tree = self.tree is not None and chain.role is ChainRole.REGION and chain.parent is None
         in_tree = {IN_TREE: "true"} if is_in_tree else {}
-        bound = self._grid_files.get(chain.name, {}) if self.charter.version >= Rule.BOUND_FILES.since else {}
+        bound = self._grid_files.get(chain.name, {})
         named = {name: self._members[name].participant_key for name in self._parties(chain)}
         named |= {validator_of(name): self._members[name].validator_key for name in self._followers.get(chain.name, ())}
         content = {

@@ -17,7 +17,6 @@ from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
 from coordinator.ledger.machine.registry import CURRENT, PENDING, committee, participant_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.authorities import trusted_in
 from coordinator.node.setup.bound_files import PRIVATE_DIGEST
@@ -96,7 +95,7 @@ def describe_running(home: Path, views: Views) -> Running | None:
         files=files,
         authority="" if common is None else certificate_pem(common).decode(),
     )
-    return running.model_copy(update={"names_private_parts": True} if Rule.BOUND_FILES.applies(views[hub.name]) else {})
+    return running.model_copy(update={"names_private_parts": True})
 
 
 def check_market(terms: Consortium, running: Running) -> None:
@@ -131,9 +130,6 @@ def check_chains(terms: Consortium, keys: Mapping[str, tuple[str, str]], views: 
     warnings = []
     for chain in (one for one in terms.chains if one.name in views):
         view = views[chain.name]
-        if terms.intervals is not None and not Rule.NEW_TERMS.applies(view):
-            remedy = f"""a quorum must run `gridaccord signal HOME version '{{"version": {Rule.NEW_TERMS.since}}}'`"""
-            raise ConfigurationError(f"chain {chain.name}: its protocol version knows no new terms; {remedy} first")
         seated = {*committee(view, CURRENT).names, *committee(view, PENDING).names}
         listed = {validator_of(name): name for name in terms.seats(chain)}
         for name in (listed[one] for one in sorted(listed.keys() - seated)):

@@ -16,7 +16,6 @@ from coordinator.day_ahead.reserve import declared_w, held_awards
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MarketRules
 from gridaccord.simulation.day.positions import anchors_of, period_positions
@@ -78,7 +77,7 @@ class Market:
         self.region = RegionIntervals.of(view)
         self.day_ahead = DayAhead.of(view)
         self.parameters = self.region.parameters
-        self.rules = MarketRules(has_anchors=Rule.ANCHORS.applies(view))
+        self.rules = MarketRules(has_anchors=True)
         self.interval = interval
         self.now_s = interval.start_s if self.parameters.stepper else max(now_s, self.parameters.opens_s)
         """The present in the market's own time."""
