@@ -26,7 +26,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.day_ahead.newer_records import refuse_newer_record
 from coordinator.day_ahead.results import RESULT, Result, accept_result
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.terms import TERMS_EVENT
@@ -38,7 +37,6 @@ from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.ledger.machine.genesis_section import number_of, objects_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "day_ahead_hub"
@@ -163,7 +161,6 @@ def _on_leave(context: Context, content: bytes) -> None:
 
 def _on_result(context: Context, content: bytes) -> None:
     result = Result.decode(content)
-    refuse_newer_record(context.view, result)
     _check_operator(context, result.region)
     accept_result(context, result)
 
@@ -256,7 +253,6 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 DAY_AHEAD_HUB = Module(
     name=NAME,
     handlers={POST: _on_post, LEAVE: _on_leave, RESULT: _on_result},
-    since={RESULT: Rule.DAY_AHEAD_MARKET.since},
     changes={RULES: _change_rules},
     listeners={TERMS_EVENT: _on_new_terms},
     end_of_block=_end_of_block,

@@ -32,7 +32,6 @@ from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, DIS
 from coordinator.interval.statements.signed import STATEMENT
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 
@@ -44,7 +43,6 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 DAY_AHEAD = Module(
     name=NAME,
     handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release, INSTRUCT: on_instructions, DERATES: on_derates},
-    since={INSTRUCT: Rule.UPLIFT_FOR_FOLLOWING.since, DERATES: Rule.FREE_RESERVE.since},
     guards={STATEMENT: guard_schedule},
     listeners={DISPATCH_EVENT: on_dispatch, BILLED_EVENT: on_billed, DELIVERED_EVENT: on_delivered},
     end_of_block=fit_offers,

@@ -30,7 +30,7 @@ from coordinator.day_ahead.books import (
     Released,
     names_of,
 )
-from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX, refuse_newer_record
+from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY, PREFIX
 from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
@@ -41,7 +41,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.formats.state_tree import KEY_MAX
 from coordinator.ledger.machine.registry import protocol
-from coordinator.ledger.machine.versions import Rule, refuse_additions
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
@@ -58,8 +58,6 @@ def on_models(context: Context, content: bytes) -> None:
     """Store the models of the signer's resources. They replace earlier ones, but change no plan."""
     region, models = RegionIntervals(context), Models.decode(content)
     day, assets = models.day, models.assets
-    refuse_additions(context.view, models)
-    refuse_newer_record(context.view, models, (*assets.units, *assets.stores))
     _check_day(region, day, assets, may_be_longer=Rule.DAY_AHEAD_MARKET.applies(context.view))
     _check_sold(models)
     for name in models.singles():
@@ -126,8 +124,6 @@ def _check_day(region: RegionIntervals, day: Interval, assets: Assets, *, may_be
     sizes = region.records.view.sizes
     if not len({*names}) == len(names) <= sizes.planned_assets:
         raise Rejected("bad_model", f"give at most {sizes.planned_assets} units and stores, and each of them once")
-    if assets.count > EARLIER_INTERVALS_MAX and not Rule.LONG_DAYS.applies(region.records.view):
-        raise Rejected("bad_model", f"a day has {assets.count} intervals; give 1 to {EARLIER_INTERVALS_MAX}")
     try:
         check_assets(assets, MarketRules())
     except CommitmentError as error:
@@ -155,8 +151,6 @@ def on_plan(context: Context, content: bytes) -> None:
     """Check a plan against the registered models, and store it. It replaces the plans that begin with it or later."""
     region, books, given = RegionIntervals(context), DayAhead(context.records), DayPlan.decode(content)
     day, assets = given.day, given.assets
-    refuse_additions(context.view, given)
-    refuse_newer_record(context.view, given, (*assets.units, *assets.stores))
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
     _check_day(region, day, assets, may_be_longer=given.priced is not None)

@@ -25,7 +25,6 @@ from coordinator.ledger.formats.codec import Hash, Height, OneOf, Record, Rest, 
 from coordinator.ledger.formats.envelope import SignedType, seal, signed_bytes
 from coordinator.ledger.machine.registry import has_small_order
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME, LINKS = "consent", "links"
@@ -267,4 +266,4 @@ def _on_act(context: Context, content: bytes) -> None:
         context.records.put(key, record.encode())
 
 
-CONSENT = Module(NAME, {LINKS: _on_links, NAME: _on_act}, since=dict.fromkeys((LINKS, NAME), Rule.CONSENT.since))
+CONSENT = Module(NAME, {LINKS: _on_links, NAME: _on_act})

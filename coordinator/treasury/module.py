@@ -43,11 +43,5 @@ TREASURY = Module(
     handlers={BANK_PAYMENT: on_bank_payment, APPROVERS: on_approvers},
     changes={SURPLUS: pay_out, LOST_APPROVERS: on_lost_approvers},
     end_of_block=_end_of_block,
-    since={
-        BANK_PAYMENT: Rule.BANK_PAYMENTS.since,
-        SURPLUS: Rule.SURPLUS_PAYOUT.since,
-        APPROVERS: Rule.APPROVERS.since,
-        LOST_APPROVERS: Rule.APPROVERS.since,
-    },
     order_of=order_of,
 )

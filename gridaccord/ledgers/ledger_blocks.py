@@ -117,6 +117,6 @@ def replay(chain: ChainFile) -> Iterator[tuple[LedgerBlock, Applied]]:
     machine = machine_of(chain.genesis, MODULES, Ed25519Scheme())
     state = start(chain.genesis, machine)
     for found in read_blocks(chain):
-        applied = machine.apply(state, found.block)
+        applied = machine.apply(state, found.block, found.receipts)
         state = applied.state
         yield found, applied

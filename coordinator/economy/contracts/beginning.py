@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.economy.claims import Role, Standing
 from coordinator.economy.contracts.books import (
     BY_FLOWS,
@@ -21,17 +20,15 @@ from coordinator.economy.contracts.books import (
 from coordinator.economy.contracts.grants import add_standing, new_standing
 from coordinator.economy.flows import needs_flows
 from coordinator.economy.remittances import check_address
-from coordinator.economy.terms import DAY_FACTS, PPM, RENT, Contracts, Terms
+from coordinator.economy.terms import PPM, RENT, Contracts, Terms
 from coordinator.interval.chain.region import (
     RegionIntervals,
 )
 from coordinator.interval.chain.region.suppliers import suppliers_of
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import has_additions
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import participant_of, present_name
-from coordinator.ledger.machine.state import MALFORMED
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
@@ -50,9 +47,6 @@ A contract that has ended still counts towards this limit until its payments are
 def begin(context: Context, content: bytes) -> None:
     books, contracts = RegionIntervals(context), Contracts.decode(content).contracts
     check_typed_allowed(context, contracts)
-    if not Rule.DAY_FACTS.applies(context.view) and any(terms.uses(*DAY_FACTS) for terms in contracts):
-        remedy = f"the validators must first signal version {Rule.DAY_FACTS.since}"
-        raise DecodeError(f"formula: for {' and '.join(DAY_FACTS)}, {remedy}")
     for terms in contracts:
         _check_parties(context, books, terms)
         _check_capacity(books, terms)
@@ -68,8 +62,6 @@ def check_typed_allowed(context: Context, contracts: tuple[Terms, ...]) -> None:
     for terms in contracts:
         check_address(context.view, terms.payer_region)
         check_address(context.view, terms.payee_region)
-    if not Rule.TYPED_TERMS.applies(context.view) and has_additions(contracts):
-        raise Rejected(MALFORMED, f"pays: the chain needs protocol version {Rule.TYPED_TERMS.since} to store it")
 
 
 def add_contract(context: Context, books: RegionIntervals, terms: Terms) -> None:

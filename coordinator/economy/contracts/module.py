@@ -53,7 +53,6 @@ from coordinator.ledger.errors import BooksBroken, GenesisError
 from coordinator.ledger.machine.genesis_section import SMALL, number_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
 
 DUE_PREFIXES = (PREFIX + DUE, PREFIX + remittances.ABROAD)
@@ -157,7 +156,6 @@ CONTRACTS = Module(
         remittances.ALLOW: remittances.on_allow,
         remittances.REMIT: remittances.on_remit,
     },
-    since={remittances.REMIT: Rule.BIDDING_FEEDERS.since},
     agreements={NAME: begin, NEW_PSEUDONYM: change_pseudonym},
     listeners={
         DISPATCH_EVENT: on_dispatch,

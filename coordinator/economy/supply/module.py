@@ -23,7 +23,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, ClassVar
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.economy.contracts.books import PAID_EVENT, RegionContracts
 from coordinator.economy.supply.books import (
     ACCOUNT,
@@ -56,14 +55,12 @@ from coordinator.economy.supply.pricing import Pricing, Usage
 from coordinator.economy.supply.rates import covers_week
 from coordinator.economy.supply.records import (
     DAY_S,
-    MONTH,
     BankOrder,
     Connection,
     CustomerAccount,
     HourlyShares,
     Id,
     Invoice,
-    Item,
     Month,
     Payment,
     Run,
@@ -71,13 +68,12 @@ from coordinator.economy.supply.records import (
     months_of,
 )
 from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries, Tariff
-from coordinator.economy.terms import PPM
 from coordinator.interval.chain.region import BILLED_EVENT, RegionIntervals
 from coordinator.interval.chain.region.suppliers import SUPPLIER_KEY, Suppliers
 from coordinator.interval.conduct.meter_names import operator_key
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import BooksBroken, Rejected
-from coordinator.ledger.formats.codec import Hash, Height, Record, Size, has_additions
+from coordinator.ledger.formats.codec import Hash, Height, Record, Size
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import device_of, is_pseudonym
@@ -98,7 +94,6 @@ AT_ONCE = 250
 """The most entries in one transaction. This bounds the time that a block takes."""
 CONTRACTS_MAX = 20_000
 """The most contracts in a run, times its months. Each needs about 150 kB of every validator's memory."""
-_MONTH_DAYS_MAX = 33
 _RUN_MS = 600_000
 """A run lapses if the validators confirm nothing for this long."""
 
@@ -168,18 +163,9 @@ def _idle_books(context: Context) -> SupplyBooks:
     return books
 
 
-def _refuse_early(view: View, is_new: bool, rule: Rule = Rule.TARIFF_COMPONENTS) -> None:
-    """Raise DecodeError for a record that earlier releases cannot decode, while they may be among the validators."""
-    if is_new and not rule.applies(view):
-        raise DecodeError(f"this needs protocol version {rule.since}; raise the chain's version")
-
-
 def _refuse_early_terms(view: View, terms: Sequence[Tariff | Community]) -> None:
     components = [component for entry in terms for component in entry.components]
-    _refuse_early(view, any(component.needs_formulas for component in components), Rule.TARIFF_FORMULAS)
-    rates = (rate for component in components for rate in component.rates)
-    if not Rule.SCALED_PRICES.applies(view) and any(rate.scale_ppm != PPM for rate in rates):
-        raise DecodeError(f"`scale` needs protocol version {Rule.SCALED_PRICES.since}; raise the chain's version")
+    (rate for component in components for rate in component.rates)
 
 
 def _check_supplier(name: str) -> None:
@@ -189,11 +175,7 @@ def _check_supplier(name: str) -> None:
 
 def _set_prices(context: Context, content: bytes) -> None:
     prices = PriceList.decode(content)
-    _refuse_early(context.view, has_additions(prices))
     _refuse_early_terms(context.view, prices.tariffs)
-    _refuse_early(context.view, prices.has_peak_by_price, Rule.PEAK_BY_PRICE)
-    _refuse_early(context.view, bool(prices.sales), Rule.LISTED_SALES)
-    _refuse_early(context.view, prices.has_true_quantities or has_additions(prices.sales), Rule.TRUE_QUANTITIES)
     books = _idle_books(context)
     _check_supplier(context.signer)
     known = books.price_list(context.signer)
@@ -215,7 +197,6 @@ def _set_series(context: Context, content: bytes) -> None:
 
 def _set_community(context: Context, content: bytes) -> None:
     community = Community.decode(content)
-    _refuse_early(context.view, has_additions(community))
     _refuse_early_terms(context.view, [community])
     for one in (community, _idle_books(context).community(community.name) or community):
         if one.manager != context.signer:
@@ -245,10 +226,6 @@ def _check_consent(meter: str, needed: Iterable[str], parties: Sequence[str]) ->
 
 def _set_connections(context: Context, content: bytes) -> None:
     given = Connections.decode(content)
-    _refuse_early(context.view, has_additions(given), Rule.SUPPLIED_RESOURCES)
-    _refuse_early(context.view, given.quote is not None, Rule.LISTED_SALES)
-    if quote := given.quote:
-        _refuse_early(context.view, quote.has_true_quantities or has_additions(quote.sales), Rule.TRUE_QUANTITIES)
     books, parties = _idle_books(context), context.parties or (context.signer,)
     market = RegionIntervals(context)
     if given.supplier not in parties:
@@ -359,7 +336,6 @@ def _invoice_customers(context: Context, content: bytes) -> None:
 def _begin_run(context: Context, month: Month, customers: tuple[str, ...] = ()) -> None:
     block = context.block
     run = new_run(context.view, context.signer, month, block.height, block.time_ms + _RUN_MS, customers)
-    _refuse_early(context.view, not MONTH.fullmatch(run.month.name))
     check_month(_idle_books(context).records.view, run, block.time_ms // 1000)
     context.records.put(RUN, run.encode())
     books = SupplyBooks(context.records)
@@ -371,10 +347,6 @@ def _begin_run(context: Context, month: Month, customers: tuple[str, ...] = ()) 
 
 def _issue(context: Context, content: bytes) -> None:
     part, books, now_ms = Confirmed.decode(content), SupplyBooks(context.records), context.block.time_ms
-    _refuse_early(context.view, any(map(_is_beyond_version_3, part.usages)))
-    _refuse_early(context.view, any(map(_has_trades, part.usages)), Rule.SUPPLIED_RESOURCES)
-    _refuse_early(context.view, any(usage.facts for usage in part.usages), Rule.TARIFF_FORMULAS)
-    _refuse_early(context.view, any(map(_has_sales, part.usages)), Rule.LISTED_SALES)
     run = books.open_run(now_ms)
     if run is None or (run.supplier, run.month.name, run.height) != (part.supplier, part.month, part.height):
         raise Rejected("no_run", "these invoices are not asked for any more")
@@ -402,20 +374,6 @@ def _on_market_change(context: Context, payload: bytes) -> None:
         context.records.put(RUN, replace(run, height=context.block.height).encode())
 
 
-def _has_trades(usage: Usage) -> bool:
-    has_lines = any(quantity.item > Item.ROUNDING for quantity in usage.quantities)
-    return has_lines or any(day.from_contract_wh or day.to_contract_wh for day in usage.days)
-
-
-def _has_sales(usage: Usage) -> bool:
-    return bool(usage.saved or usage.untraded) or any(quantity.is_fixed for quantity in usage.quantities)
-
-
-def _is_beyond_version_3(usage: Usage) -> bool:
-    has_new_items = any(quantity.item > Item.TO_GRID for quantity in usage.quantities)
-    return has_new_items or len(usage.days) > _MONTH_DAYS_MAX or has_additions(replace(usage, days=()))
-
-
 def _add(books: SupplyBooks, invoice: Invoice) -> None:
     records, supplier, customer, number = books.records, invoice.supplier, invoice.customer, invoice.number
     records.put(invoice_key(supplier, customer, number), invoice.encode())
@@ -435,14 +393,11 @@ def _book(books: SupplyBooks, supplier: str, customer: str, more: CustomerAccoun
 
 def _decoded_payments(view: View, content: bytes) -> tuple[Payment, ...]:
     payments = Payments.decode(content).payments
-    if not Rule.PAYMENT_TARGETS.applies(view) and any(payment.id or payment.is_targeted for payment in payments):
-        raise DecodeError(f"this needs protocol version {Rule.PAYMENT_TARGETS.since}; raise the chain's version")
     return payments
 
 
 def _add_payments(context: Context, content: bytes) -> None:
     payments = _decoded_payments(context.view, content)
-    _refuse_early(context.view, has_additions(payments))
     books = SupplyBooks(context.records)
     run = books.open_run(context.block.time_ms)
     if run is not None and run.has_components and run.supplier == context.signer:
@@ -538,9 +493,5 @@ SUPPLY = Module(
     changes={INVOICES: _issue},
     listeners={BILLED_EVENT: _on_market_change, PAID_EVENT: _on_market_change},
     check=_check,
-    since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since)
-    | dict.fromkeys(_CORRECTIONS, Rule.AMENDMENTS.since)
-    | {SET_SERIES: Rule.TARIFF_COMPONENTS.since}
-    | {SET_ORDERS: Rule.OPEN_ITEMS.since, INVOICE_CUSTOMERS: Rule.FINAL_INVOICES.since},
     dated=(AMENDMENT, INVOICE, PAYMENT, VALID, SHARES, SERIES, ORDER, DEDUCTION),
 )

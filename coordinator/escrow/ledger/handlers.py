@@ -46,7 +46,6 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import CURRENT, add_participant, committee, participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 FORK = "escrow_fork"
@@ -284,7 +283,6 @@ ESCROW_HUB = Module(
         "escrow_boundary": _hub_boundary,
     },
     changes={"region": _change_region, "thaw": _thaw},
-    since={"thaw": Rule.NEW_TERMS.since},
     end_of_block=_hub_end_of_block,
     genesis=_hub_genesis,
 )
@@ -298,7 +296,6 @@ ESCROW_REGION = Module(
         "escrow_suspense": _region_suspense,
     },
     changes={REPLAY: _region_replay},
-    since={REPLAY: Rule.REPLAY.since},
     genesis=_region_genesis,
 )
 """A region's part of the protocol."""
@@ -308,7 +305,6 @@ ESCROW_GROUP = Module(
     name="escrow_group",
     handlers={"escrow_event": _region_event, GROUP_BOUNDARY: _region_boundary, "escrow_suspense": _region_suspense},
     changes={REPLAY: _region_replay},
-    since={REPLAY: Rule.REPLAY.since},
     genesis=_region_genesis,
 )
 """The part of a region, for a group of regions. The same chain is the hub of its members, and has `ESCROW_HUB` too."""

@@ -22,7 +22,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import Chains
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_pools, hub_shipments, hub_totals
 from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
@@ -401,8 +400,6 @@ def _on_interval_end(context: Context, payload: bytes) -> None:
 def _change_rules(context: Context, content: bytes) -> None:
     books = HubIntervals(context)
     change = CouplingChange.decode(content)
-    if change.suspension_price is not None and not Rule.SUSPENSION.applies(context.view):
-        raise DecodeError(f"`suspension_price` needs protocol version {Rule.SUSPENSION.since}; raise the hub's version")
     books.put_parameters(changed(books.parameters, change))
 
 
@@ -410,7 +407,6 @@ INTERVAL_HUB = Module(
     name=NAME,
     handlers={STATEMENT: _on_statement},
     changes={"coupling_rules": _change_rules, TERMS: change_terms},
-    since={TERMS: Rule.NEW_TERMS.since},
     listeners={END_EVENT: _on_interval_end, hub_exchange.EXCHANGE_EVENT: suspension.on_metered_exchange},
     end_of_block=_end_of_block,
     genesis=initialize,

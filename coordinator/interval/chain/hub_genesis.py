@@ -12,7 +12,6 @@ from coordinator.interval.chain.hub_state import Member, TreeRules
 from coordinator.interval.statements.changes import SUSPENSION_PRICE_MAX
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, objects_of, text_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.offers import MICRO, USUAL_VIOLATION_PER_MWH, MarketRules
 
@@ -49,8 +48,6 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
     books = HubIntervals(context)
     books.put_parameters(parameters)
     if (penalties := read_penalties(section)) != Penalties():
-        if not Rule.PENALTIES.applies(context.view):
-            raise GenesisError(f"{NAME}: penalties need protocol version {Rule.PENALTIES.since}; remove them")
         books.put_penalties(penalties)
     books.outages.initialize(section, names, NAME)
     rules = read_tie_rules(section, NAME)
@@ -73,8 +70,6 @@ def read_penalties(section: Mapping[str, object]) -> Penalties:
 def _suspension_price(context: Context, section: Mapping[str, object]) -> int:
     if "suspension_price" not in section:
         return 0
-    if not Rule.SUSPENSION.applies(context.view):
-        raise GenesisError(f"{NAME}: `suspension_price` needs protocol version {Rule.SUSPENSION.since}; remove it")
     return number_of(section, "suspension_price", NAME, most=SUSPENSION_PRICE_MAX)
 
 

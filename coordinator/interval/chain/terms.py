@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.types import HASH_SIZE, HUB, REGION_BYTES_MAX
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
@@ -18,7 +17,6 @@ from coordinator.interval.statements.decisions import TIES_MAX
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 TERMS = "terms"
@@ -29,9 +27,6 @@ def change_terms(context: Context, content: bytes) -> None:
     """Store new terms. If their first interval has begun, they apply from the next one. Raises Rejected."""
     books = HubIntervals(context)
     terms = MarketTerms.decode(content)
-    if terms.tie_meters is not None and not Rule.LATER_METERS_AND_CLOCK.applies(context.view):
-        needed = Rule.LATER_METERS_AND_CLOCK.since
-        raise DecodeError(f"terms with `tie_meters` need protocol version {needed}; raise the hub's version")
     check_terms(books, terms)
     if not books.all_terms():
         books.put_terms(_terms_of_genesis(books))

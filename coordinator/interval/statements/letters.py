@@ -94,11 +94,6 @@ class Letter(Record):
     asks_journal: bool = False
     journal: Annotated[tuple[Passed, ...], Size(0, JOURNAL_MAX)] | None = None
 
-    @property
-    def has_later_fields(self) -> bool:
-        """True if releases without protocol version 9 cannot read the letter."""
-        return self.booked_micro is not None or self.asks_journal or self.journal is not None
-
 
 @dataclass(frozen=True, slots=True)
 class Departure(Record):

@@ -367,21 +367,11 @@ class Channel:
         Raises Rejected.
         """
         batch, counts = Batch.decode(message), self.counts
-        has_suspension = any(shipment.cargo.is_of_suspension for shipment in batch.shipments)
-        if has_suspension and not Rule.SUSPENSION.applies(self.records.view):
-            raise DecodeError(f"the sums of a suspension need protocol version {Rule.SUSPENSION.since}")
-        has_deviation = any(shipment.cargo.is_of_deviation for shipment in batch.shipments)
-        if has_deviation and not Rule.DEVIATIONS.applies(self.records.view):
-            raise DecodeError(f"the sums of a deviation need protocol version {Rule.DEVIATIONS.since}")
-        has_stuck = any(shipment.cargo is Cargo.ASSUMED_WH for shipment in batch.shipments)
-        if has_stuck and not Rule.STUCK_REGISTERS.applies(self.records.view):
-            raise DecodeError(f"the energy of stuck registers needs protocol version {Rule.STUCK_REGISTERS.since}")
-        has_pool = any(shipment.cargo.is_of_pool for shipment in batch.shipments)
-        if has_pool and not Rule.SHARED_BY_DEMAND.applies(self.records.view):
-            raise DecodeError(f"the sums of a pool need protocol version {Rule.SHARED_BY_DEMAND.since}")
+        any(shipment.cargo.is_of_suspension for shipment in batch.shipments)
+        any(shipment.cargo.is_of_deviation for shipment in batch.shipments)
+        any(shipment.cargo is Cargo.ASSUMED_WH for shipment in batch.shipments)
+        any(shipment.cargo.is_of_pool for shipment in batch.shipments)
         has_routes = any(shipment.has_route for shipment in batch.shipments)
-        if (has_routes or batch.version or batch.held) and not Rule.BIDDING_FEEDERS.applies(self.records.view):
-            raise DecodeError(f"the route of a shipment needs protocol version {Rule.BIDDING_FEEDERS.since}")
         if any(shipment.cargo.is_of_account for shipment in batch.shipments):
             raise DecodeError("only letters carry the sums between a feeder and its parent")
         if batch.first != counts.received or batch.received < counts.confirmed:

@@ -184,14 +184,6 @@ def _read_with_added(kind: type[_R], reader: Reader) -> _R:
     return record
 
 
-def has_additions(value: object) -> bool:
-    """Return whether a record, or any record in it, uses an added field. Earlier releases cannot decode it then."""
-    if isinstance(value, Record):
-        parts = (getattr(value, name) for name, _ in _forms(type(value)))
-        return bool(value.ADDED and _added_in_use(value)) or any(map(has_additions, parts))
-    return isinstance(value, tuple) and any(map(has_additions, value))
-
-
 def _decoded(kind: Any, data: bytes) -> Any:
     reader = Reader(data)
     try:

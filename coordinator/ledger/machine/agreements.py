@@ -18,7 +18,6 @@ from typing import Annotated
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Record, Rest, Size, check_ascending
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import BlockContext, View
 
 PARTIES_MAX = 64
@@ -84,9 +83,6 @@ def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Pro
     proposal = Proposal((), agreement)
     if signer in agreement.parties:
         return _accepted(view, signer, proposal)
-    if not Rule.CARRIED_PROPOSALS.applies(view):
-        remedy = f"to propose for others, the chain needs protocol version {Rule.CARRIED_PROPOSALS.since}"
-        raise Rejected("not_party", f"{signer} is not a party of this agreement; {remedy}")
     store(view, proposal)
     return proposal
 

@@ -52,10 +52,6 @@ def check_choice(view: View) -> None:
     choice = parameter(view, GATEWAY_BATCHES)
     if choice not in (None, NOBODY, OWNERS):
         raise GenesisError(f"parameters: {GATEWAY_BATCHES} is {choice!r:.60}; write {OWNERS} or {NOBODY}")
-    if choice == OWNERS and not Rule.GATEWAY_BATCHES.applies(view):
-        raise GenesisError(
-            f"parameters: {GATEWAY_BATCHES} needs protocol version {Rule.GATEWAY_BATCHES.since}; raise the version"
-        )
 
 
 def gateway_batch(signer: Signer, gateway: str, chain_id: bytes, columns: Sequence[SignedColumn]) -> MeterBatch:

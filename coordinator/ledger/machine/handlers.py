@@ -233,7 +233,6 @@ CORE = Module(
         READINGS: _readings,
         meter_log.METER_EVENTS: _meter_events,
     },
-    since={meter_log.METER_EVENTS: Rule.METER_EVENTS.since, FILE: Rule.BOUND_FILES.since},
     changes={
         registry.VALIDATORS: _change_validators,
         VERSION: _change_version,

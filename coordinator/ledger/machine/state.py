@@ -50,7 +50,7 @@ from coordinator.ledger.machine.registry import (
     signal,
     validator_set,
 )
-from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, VERSION_1, remedy_for
+from coordinator.ledger.machine.versions import GATES_FROM, SUPPORTED_VERSIONS, VERSION_1, remedy_for
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
 EPOCH_LENGTH = "epoch_length"
@@ -204,7 +204,7 @@ class Machine:
         """The prefixes in `Module.dated` of all modules, as they appear in the state."""
         return [module.prefix + prefix for module in self.modules for prefix in module.dated]
 
-    def apply(self, state: LedgerState, block: Block) -> Applied:
+    def apply(self, state: LedgerState, block: Block, stored: Iterable[Receipt] = ()) -> Applied:
         """Execute a block and return its result. Raises InvalidBlock if the block does not follow from the state."""
         header = block.header
         self._check_place(state, header)
@@ -218,7 +218,9 @@ class Machine:
             raise InvalidBlock("payload", str(error)) from None
         if len(tuple(_few_agreements(transactions))) < len(transactions):
             raise InvalidBlock("payload", f"more than {AGREEMENTS_MAX} transactions propose or accept agreements")
-        outcome = self._execute(state, header.time_ms, transactions)
+        older = stored if header.version < GATES_FROM else ()
+        refused = {one.place: one for one in older if one.code not in (DONE, approvals.NEEDS_APPROVAL)}
+        outcome = self._execute(state, header.time_ms, transactions, refused=refused)
         roots = _roots(state, outcome)
         for name, root in roots.items():
             if getattr(header, name) != root:
@@ -295,7 +297,12 @@ class Machine:
             raise InvalidBlock("time_ms", f"{header.time_ms} is not after the parent's {parent.time_ms}")
 
     def _execute(
-        self, state: LedgerState, time_ms: int, transactions: Sequence[SignedTransaction], leave_out: bool = False
+        self,
+        state: LedgerState,
+        time_ms: int,
+        transactions: Sequence[SignedTransaction],
+        leave_out: bool = False,
+        refused: Mapping[int, Receipt] = {},
     ) -> _Outcome:
         """Carry out the transactions, then run the end-of-block rules.
 
@@ -309,7 +316,7 @@ class Machine:
             before = view.tree
             try:
                 self._admit(view, block, signed)
-                receipts.append(self._carry_out(view, block, signed, len(included)))
+                receipts.append(self._carry_out(view, block, signed, len(included), refused.get(len(included))))
             except (InvalidTransaction, Contradiction) as error:
                 if not leave_out:
                     raise InvalidBlock("payload", f"transaction {len(included)}: {error}") from None
@@ -363,10 +370,14 @@ class Machine:
         used = Participant(participant.public_key, sequence, participant.frozen, used_bytes, block.height)
         view.put(Participant.key(transaction.signer), used.encode())
 
-    def _carry_out(self, view: View, block: BlockContext, signed: SignedTransaction, place: int) -> Receipt:
+    def _carry_out(
+        self, view: View, block: BlockContext, signed: SignedTransaction, place: int, refusal: Receipt | None
+    ) -> Receipt:
         transaction, before = signed.transaction, view.tree
         head = block.chain_id, block.height, place, signed.digest(block.chain_id)
         try:
+            if refusal:
+                raise Rejected(refusal.code, refusal.detail)
             if waiting := self._hold(view, block, transaction):
                 return Receipt(*head, approvals.NEEDS_APPROVAL, (), approvals.instructions(waiting))
             events = self._run(view, block, transaction)
@@ -492,8 +503,7 @@ def _find(
     if found is None:
         raise Rejected("unknown_kind", f"this chain has no {name} of kind {kind!r}; it has {', '.join(handlers)}")
     if block.version < (needed := found[0].since.get(kind, VERSION_1)):
-        remedy = f"the validators must first signal version {needed}"
-        raise Rejected("unknown_kind", f"protocol version {block.version} has no {name} of kind {kind!r}; {remedy}")
+        raise Rejected("unknown_kind", f"this needs protocol version {needed}")
     return found
 
 

@@ -30,6 +30,7 @@ from coordinator.ledger.errors import (
 )
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.history import Frontier
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
 from coordinator.ledger.machine.invariants import check_books
@@ -221,7 +222,10 @@ class _Auditor:
         try:
             # The header before a block commits to the chain and to its whole state.
             if (applied := self._executed.get((state.header, block))) is None:
-                applied = self._machine.apply(state, block)
+                stored = self._file.rows("SELECT receipt FROM receipts WHERE height = ?", height)
+                with named("receipts", height, "receipt"):
+                    stored = [Receipt.decode(row) for (row,) in stored]
+                applied = self._machine.apply(state, block, stored)
                 self._machine.check_modules(applied.state.tree, state.tree if height > 1 else None)
                 self._executed[state.header, block] = applied
         except InvalidBlock as error:

@@ -58,10 +58,6 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     interval, paid = topic.interval, 0
     bill = Bill.decode(message)
     keep_stuck(books, interval, bill.rows)
-    if bill.flows and not Rule.FLOWS_IN_BILLS.applies(books.context.view):
-        raise Rejected(
-            "malformed", f"{topic}: a bill has flows only from protocol version {Rule.FLOWS_IN_BILLS.since} on"
-        )
     if bill.readings_height >= books.context.block.height:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)

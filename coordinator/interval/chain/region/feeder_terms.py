@@ -31,7 +31,6 @@ from coordinator.ledger.errors import GenesisError, Rejected
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, objects_of, text_of
 from coordinator.ledger.machine.registry import add_participant
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from topology.grid import feeder_resource
 
@@ -100,8 +99,6 @@ def initialize_feeders(books: RegionIntervals, section: Mapping[str, object]) ->
     """Write the region's parent and first feeders. Genesis lists their resources like all others."""
     feeders = objects_of(section, FEEDERS, NAME, "name, head, epoch_length, validators and collateral")
     parent = section.get(PARENT)
-    if (feeders or parent) and not Rule.BIDDING_FEEDERS.applies(books.context.view):
-        raise GenesisError(f"{NAME}: bidding feeders need protocol version {Rule.BIDDING_FEEDERS.since}")
     if isinstance(parent, dict):
         known = Parent(
             text_of(parent, "name", NAME),

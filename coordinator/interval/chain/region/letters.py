@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import decode_header
 from coordinator.escrow.ledger.chains import ProvenEntry
 from coordinator.escrow.protocol.types import RegionName
@@ -44,7 +43,6 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Record
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 FEEDER_LETTER = "feeder_letter"
@@ -83,8 +81,6 @@ def _opened(mail: Mail, proof: ProvenEntry, key: bytes) -> Letter | None:
     epoch_before = mail.chains.epoch(chain_id)
     value = mail.chains.entry(proof, key)
     letter = None if value is None else Letter.decode(value)
-    if not Rule.SUSPENSE_ACCOUNT.applies(mail.books.context.view) and letter and letter.has_later_fields:
-        raise DecodeError(f"this letter needs protocol version {Rule.SUSPENSE_ACCOUNT.since}")
     if letter is not None and (letter.feeder, letter.parent_chain_id) != (
         mail.blank.feeder,
         mail.blank.parent_chain_id,

@@ -158,15 +158,9 @@ def _on_grid_change(context: Context, content: bytes) -> None:
     """Store a change of the grid. It affects only intervals whose gate is still open."""
     books, change = RegionIntervals(context), GridChange.decode(content)
     has_profiles = Rule.REACTIVE_PROFILES.applies(context.view)
-    if change.rewires_feeders and not Rule.FEEDER_SWITCHING.applies(context.view):
-        raise DecodeError(f"a change of a feeder's branches needs protocol version {Rule.FEEDER_SWITCHING.since}")
     if change.changes_feeders and not has_profiles:
         raise DecodeError(f"a change of feeders needs protocol version {Rule.REACTIVE_PROFILES.since}")
-    if change.taps and not Rule.TAPS_STAY.applies(context.view):
-        raise DecodeError(f"a report of tap positions needs protocol version {Rule.TAPS_STAY.since}")
-    is_signed = any(branch.model and branch.model.is_signed for branch in change.branches)
-    if is_signed and not Rule.NEGATIVE_RESISTANCE.applies(context.view):
-        raise DecodeError(f"a negative resistance needs protocol version {Rule.NEGATIVE_RESISTANCE.since}")
+    any(branch.model and branch.model.is_signed for branch in change.branches)
     if change.changes_lines or not has_profiles:
         _check_changeable(context)
     parameters, open_s = books.parameters, books.first_open_s
@@ -184,9 +178,6 @@ def _on_conviction(context: Context, payload: bytes) -> None:
 
 def _change_rules(context: Context, content: bytes) -> None:
     books, change = RegionIntervals(context), IntervalChange.decode(content)
-    if change.stepper is not None and not Rule.LATER_METERS_AND_CLOCK.applies(context.view):
-        needed = Rule.LATER_METERS_AND_CLOCK.since
-        raise DecodeError(f"a change of `stepper` needs protocol version {needed}; raise the chain's version")
     for role, name in (("operator", change.operator), ("stepper", change.stepper or None)):
         if name is not None and participant_of(context.view, name) is None:
             raise Rejected("unknown_participant", f"{role} {name[:60]!r} is not registered")
@@ -292,14 +283,6 @@ INTERVAL_REGION = Module(
     agreements={CONNECTION: connect},
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
-    since={
-        GRID_CHANGE: Rule.GRID_CHANGES.since,
-        CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since,
-        NEW_ENDS: Rule.NEW_TERMS.since,
-        NEW_SITES: Rule.NEW_SITES.since,
-        RESUME: Rule.REPLAY.since,
-        **dict.fromkeys((FEEDER, DEPARTURE, FEEDER_LETTER, PARENT_LETTER), Rule.BIDDING_FEEDERS.since),
-    },
     dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, *_BETWEEN_REGIONS),
 )
 """The ledger module. It needs the escrow module of a region."""

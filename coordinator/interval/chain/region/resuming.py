@@ -16,7 +16,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.region.books import STATED_KEY, RegionIntervals
 from coordinator.interval.chain.region.strays import book_payments
 from coordinator.interval.chain.region.suspension import (
@@ -30,7 +29,6 @@ from coordinator.interval.statements.shipments import JOURNAL_MAX, Cargo, Counts
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Height, Int64, Record, Size
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 RESUME = "resume"
@@ -90,8 +88,6 @@ def resume(context: Context, content: bytes) -> None:
     """Carry out the change `resume`. Raises Rejected."""
     books = RegionIntervals(context)
     change = Resumption.decode(content)
-    if (change.only_on_hub or change.only_here) and not Rule.SUSPENSE_ACCOUNT.applies(context.view):
-        raise DecodeError(f"lost payments need protocol version {Rule.SUSPENSE_ACCOUNT.since}")
     if (change.before, change.counts) != (resumed(books), books.shipments.counts):
         raise Rejected("again", "the region's books have changed; compare them with the hub's again")
     books.shipments.skip(change.hub_received, change.hub_confirmed)

@@ -53,7 +53,6 @@ from coordinator.interval.statements.topics import (
     Topic,
 )
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import has_additions
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
@@ -68,28 +67,13 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
-    if schedule.division is not None and not Rule.BIDDING_FEEDERS.applies(books.context.view):
-        raise DecodeError(f"the schedule of a feeder needs protocol version {Rule.BIDDING_FEEDERS.since}")
     state_gap(books, topic, schedule)
     note_silent(books, interval)
     note_suspension(books, topic, schedule)
     spread = 0 if books.is_suspended(interval) else books.parameters.imbalance_spread
-    if schedule.voltages is not None and not books.applies(Rule.VOLTAGES_IN_SCHEDULES, interval):
-        raise DecodeError(f"a schedule with voltages needs protocol version {Rule.VOLTAGES_IN_SCHEDULES.since}")
-    feeders = schedule.voltages.feeders if schedule.voltages else ()
-    if any(map(has_additions, feeders)) and not books.applies(Rule.FEEDER_CONTROLS, interval):
-        raise DecodeError(f"tap changers and inverters need protocol version {Rule.FEEDER_CONTROLS.since}")
     if schedule.voltages and schedule.voltages.taps:
-        if not books.applies(Rule.TAPS_STAY, interval):
-            raise DecodeError(f"lasting positions of tap changers need protocol version {Rule.TAPS_STAY.since}")
         keep_scheduled_taps(books, schedule.voltages.taps)
-    if has_additions(schedule.for_positions) and not books.applies(Rule.DELIVERABLE_RESERVE, interval):
-        raise DecodeError(f"refunds for reserve need protocol version {Rule.DELIVERABLE_RESERVE.since}")
-    if has_additions(schedule.losses) and not books.applies(Rule.SHARED_BY_DEMAND, interval):
-        raise DecodeError(f"a shared surplus of losses needs protocol version {Rule.SHARED_BY_DEMAND.since}")
-    has_reactive = any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
-    if has_reactive and not books.applies(Rule.REACTIVE_SETPOINTS, interval):
-        raise DecodeError(f"reactive set points need protocol version {Rule.REACTIVE_SETPOINTS.since}")
+    any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
     if schedule.limits is not None:
         _check_limits(books, interval, schedule.limits)
     _add_unoffered(books, interval, schedule.unoffered, spread)

@@ -113,8 +113,6 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
     """Store the terms of a new schedule, if it has any."""
     if schedule.suspension is None:
         return
-    if not Rule.SUSPENSION.applies(books.context.view):
-        raise DecodeError(f"a schedule with a suspension needs protocol version {Rule.SUSPENSION.since}")
     terms = schedule.suspension
     is_used = {
         Rule.OWN_COMPENSATION: terms.has_own_compensation,
