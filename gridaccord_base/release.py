@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-VERSION = "0.10.0"
+VERSION = "0.11.0"
 """The metadata of an editable install keeps the number of the day of installation, so the source has its own."""
 PACKAGES = ("actors", "coordinator", "gridaccord", "gridaccord_base", "protos", "topology")
 ROOT = Path(__file__).parents[1]
