@@ -37,7 +37,7 @@ _COMPARED = 3
 
 
 class Validation:
-    """The stuck registers of one region on a node. Without a hub that has the rule, it finds no new ones."""
+    """The stuck registers of one region on a node. It finds no new ones before it has seen the hub's state."""
 
     _books: RegionIntervals
     _counting: Counting
@@ -60,7 +60,7 @@ class Validation:
     def follow_hub(self, view: View) -> list[Interval]:
         """Take the hub's latest state. Return the intervals for which it has news."""
         before = self._hub
-        self._hub = HubIntervals.of(view) if Rule.STUCK_REGISTERS.applies(view) else None
+        self._hub = HubIntervals.of(view)
         if before and self._watched and view.tree.shares(before.context.view.tree, before.records.prefix + ACCOUNT_KEY):
             return []
         return [interval for interval, used in self._watched.items() if used != self._accounts(interval)]

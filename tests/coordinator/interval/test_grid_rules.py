@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 
 import pytest
 from hypothesis import given
@@ -31,7 +30,6 @@ from coordinator.ledger.machine.view import Records, View
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.interval_support import RULES
 from tests.coordinator.interval.test_interval_hub import HOUR, NEXT, TOPOLOGY, Net
 from tests.coordinator.interval.test_intervals import net_of, rts_day
@@ -187,45 +185,3 @@ def test_validators_skip_a_change_that_makes_the_grid_singular(public: PublicNet
     found = own.version((outage, GridChange("cancelling", 0, buses=("new",), branches=tuple(pair))))
     assert found.summary == own.version((outage,)).summary != AS_AT_GENESIS
     assert [reason.split(":")[0] for reason in found.skipped] == ["change cancelling"]
-
-
-def test_chains_of_version_1_know_no_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", partial(IntervalChain, version=1))
-    net = Net()
-    assert state(net, "A", HOUR, 1) == "malformed"
-    assert net.regions["A"].block((GRID_CHANGE, GridChange("x", 0).encode()), signer="bob") not in (
-        [""],
-        ["not_operator"],
-    )
-    assert net.books.topology(HOUR) == TOPOLOGY
-
-
-def test_chains_of_version_3_know_no_reactive_profiles(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", partial(IntervalChain, version=3))
-    change = GridChange("x", 0, heads=(("a", 1 << 48),))
-    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == ["malformed"]
-
-
-@pytest.mark.parametrize(("version", "code"), [(4, "malformed"), (5, "not_operator")])
-def test_a_report_of_taps_needs_version_5(monkeypatch: pytest.MonkeyPatch, version: int, code: str) -> None:
-    chain = partial(IntervalChain, version=version)
-    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", chain)
-    change = GridChange("x", 0, taps=(("a", 1000),))
-    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == [code]
-
-
-@pytest.mark.parametrize(("version", "code"), [(5, "malformed"), (6, "not_operator")])
-def test_a_negative_resistance_needs_version_6(monkeypatch: pytest.MonkeyPatch, version: int, code: str) -> None:
-    chain = partial(IntervalChain, version=version)
-    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", chain)
-    branch = BranchChange("ab", model=BranchModel("a", "b", 1000, resistance=-1, is_signed=True))
-    change = GridChange("x", 0, branches=(branch,))
-    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == [code]
-
-
-@pytest.mark.parametrize(("version", "code"), [(8, "malformed"), (9, "not_operator")])
-def test_switching_in_a_feeder_needs_version_9(monkeypatch: pytest.MonkeyPatch, version: int, code: str) -> None:
-    chain = partial(IntervalChain, version=version)
-    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", chain)
-    change = GridChange("x", 0, branches=(BranchChange("ab", in_service=False, in_feeder=True),))
-    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == [code]

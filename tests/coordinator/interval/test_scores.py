@@ -114,6 +114,7 @@ def test_an_owner_with_half_the_score_needs_twice_the_cover_for_sealed_offers() 
     chain = sealing_region(penalty=CREDIT * 3 // 4)
     offers = opened(chain, "alice", unit=UNIT)
     assert seal(chain, "alice", offers) == ""
+    assert seal(chain, "alice") == "", "she withdraws them, because replacing offers needs no cover"
     convict(chain, "alice")
     assert seal(chain, "alice", offers) == "no_cover"
 

@@ -20,6 +20,7 @@ from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine import view
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.invariants import check_books
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, LOAD, SECOND, UNIT, books, region, state
@@ -28,7 +29,9 @@ from tests.coordinator.ledger.support import MILLION, TIME_MS
 PENALTY, OPENING_S = 7 * MILLION, 5
 
 
-def sealing_region(penalty: int = PENALTY, least_score: int = 0, version: int = 2, **changes: object) -> IntervalChain:
+def sealing_region(
+    penalty: int = PENALTY, least_score: int = 0, version: int = NEWEST_VERSION, **changes: object
+) -> IntervalChain:
     """Return a region's chain with sealed offers, on which Alice owns a unit and Bob a load."""
     plain = region(least_score=least_score, operator="carol", **changes)
     sections = {**plain.sections, "sealing": {"opening_s": OPENING_S, "penalty": penalty}}

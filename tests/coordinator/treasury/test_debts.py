@@ -168,10 +168,9 @@ def test_without_a_limit_the_largest_offer_counts_until_a_quorum_fixes_the_penal
     assert cover_micro(books(chain), "bob") >= 1000 * EUR
 
 
-@pytest.mark.parametrize(("version", "code"), [(3, "no_cover"), (4, "")])
-def test_an_owner_without_money_can_withdraw_its_sealed_offers(version: int, code: str) -> None:
-    chain = sealing_region(version=version)
+def test_an_owner_without_money_can_withdraw_its_sealed_offers() -> None:
+    chain = sealing_region()
     assert seal(chain, "bob", opened(chain, "bob")) == ""
     assert chain.block(transfer("alice", CREDIT), signer="bob") == [""]
-    assert seal(chain, "bob") == code
+    assert seal(chain, "bob") == ""
     assert seal(chain, "bob", opened(chain, "bob")) == "no_cover"

@@ -238,10 +238,6 @@ class RegionIntervals:
         assert rule.since >= _FIRST_NOTED_VERSION, f"chains do not note the first gate of {rule.name}"
         return self._closed_under(rule.since, interval)
 
-    def is_of_version_3(self, interval: Interval) -> bool:
-        """Return whether an interval's gate closed under protocol version 3 or later. New code asks `applies`."""
-        return self._closed_under(3, interval)
-
     def _closed_under(self, version: int, interval: Interval) -> bool:
         first = self.records.find(_FIRST_GATE_KEY % version, Interval)
         return first is not None and first <= interval

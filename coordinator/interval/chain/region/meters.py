@@ -10,7 +10,6 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.envelope import PAYLOAD_MAX
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.records import checked_name
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -26,7 +25,7 @@ def check_meter_name(books: RegionIntervals, device: str, signer: str) -> None:
         resource = books.resource(parsed[0])
         owner = books.ties.owners().get(parsed[0]) if resource is None else resource.owner
         is_allowed, holder = signer == owner, f"the owner of a resource or tie-line named {parsed[0]}"
-        if resource is not None and Rule.OPERATOR_METERS.applies(books.context.view):
+        if resource is not None:
             is_allowed, holder = signer in (owner, books.parameters.operator), f"{holder}, or the grid's operator,"
         elif owner is None:
             is_allowed = books.context.view.get(operator_key(parsed[0], signer)) is not None

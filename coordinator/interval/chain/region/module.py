@@ -128,7 +128,6 @@ from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
 from coordinator.ledger.machine.misconduct import Conviction
 from coordinator.ledger.machine.registry import parameter, participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 _BETWEEN_REGIONS = (TIED_KEY, EXCHANGED_KEY, UNSETTLED_KEY)
@@ -157,11 +156,7 @@ def _on_outage(context: Context, content: bytes) -> None:
 def _on_grid_change(context: Context, content: bytes) -> None:
     """Store a change of the grid. It affects only intervals whose gate is still open."""
     books, change = RegionIntervals(context), GridChange.decode(content)
-    has_profiles = Rule.REACTIVE_PROFILES.applies(context.view)
-    if change.changes_feeders and not has_profiles:
-        raise DecodeError(f"a change of feeders needs protocol version {Rule.REACTIVE_PROFILES.since}")
-    any(branch.model and branch.model.is_signed for branch in change.branches)
-    if change.changes_lines or not has_profiles:
+    if change.changes_lines:
         _check_changeable(context)
     parameters, open_s = books.parameters, books.first_open_s
     if not context.signer or context.signer != parameters.operator:

@@ -16,7 +16,6 @@ from coordinator.interval.statements.schedules import (
     check_curve,
 )
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
@@ -45,14 +44,13 @@ def _check_can_sell(books: RegionIntervals, owner: str) -> None:
 
 def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
     """Store the offers of an owner or its agent. Raises Rejected if an offer breaks the rules of the market."""
-    may_anchor = Rule.ANCHORS.applies(books.context.view)
     for name, curve in offers.curves:
         resource = resource_at_gate(books, offers.interval, name)
         if resource is None or not resource.obeys(signer):
             problem = f"{signer} is neither the owner nor the agent of a resource named {name[:60]!r} in this region"
             raise Rejected("not_owner", problem)
         try:
-            check_curve(name, resource.bus, curve, MarketRules(), may_anchor=may_anchor)
+            check_curve(name, resource.bus, curve, MarketRules(), may_anchor=True)
         except OfferError as error:
             raise Rejected("bad_offer", str(error)) from None
         if not resource.lowest_w <= curve.lowest_w <= curve.highest_w <= resource.highest_w:

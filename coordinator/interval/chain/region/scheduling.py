@@ -73,9 +73,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     spread = 0 if books.is_suspended(interval) else books.parameters.imbalance_spread
     if schedule.voltages and schedule.voltages.taps:
         keep_scheduled_taps(books, schedule.voltages.taps)
-    any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
     if schedule.limits is not None:
-        _check_limits(books, interval, schedule.limits)
+        _check_limits(books, schedule.limits)
     _add_unoffered(books, interval, schedule.unoffered, spread)
     if [row.resource for row in schedule.rows] != list(offers):
         raise Rejected("other_resources", "a schedule must have one row for each resource with an offer, and no others")
@@ -144,8 +143,8 @@ def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Sc
         books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), position.encode())
 
 
-def _check_limits(books: RegionIntervals, interval: Interval, limits: ScheduledLimits) -> None:
-    if books.limit_rules is None or not books.applies(Rule.CONNECTION_LIMITS, interval):
+def _check_limits(books: RegionIntervals, limits: ScheduledLimits) -> None:
+    if books.limit_rules is None:
         raise DecodeError("this chain gives no limits to connections")
     for name in (name for row in limits.rows for name in row.resources if books.resource(name) is None):
         raise Rejected("malformed", f"{name[:60]!r} has limits, but is not a resource")

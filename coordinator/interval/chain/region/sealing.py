@@ -163,7 +163,7 @@ def _on_seal(context: Context, content: bytes) -> None:
     score = region.scores.score(context.signer)
     cover = cover_micro(region, context.signer)
     has_sealed = context.records.get(SEALED + sealed.interval.encode() + context.signer.encode()) is not None
-    adds_no_risk = (has_sealed or not sealed.hashes) and Rule.WITHDRAWAL_WITHOUT_COVER.applies(context.view)
+    adds_no_risk = has_sealed or not sealed.hashes
     if not adds_no_risk and accounts.after_bills(context.view, context.signer, region.parameters.asset) < cover:
         need = f"its debts plus {cover} micro-units, in case it must pay the penalty for unopened offers"
         raise Rejected("no_cover", f"the account of {context.signer} must cover {need}")

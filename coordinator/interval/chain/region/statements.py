@@ -33,7 +33,6 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import CURRENT, validator_set
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 
@@ -101,7 +100,7 @@ def _suspect(books: RegionIntervals, topic: Topic, message: bytes) -> None:
 
 def _check_settlement_step(books: RegionIntervals, topic: Topic) -> None:
     # A repayment names the hub's last interval. A region that has left closes no more gates, but must still repay.
-    needs_gate = topic.step is not Step.REPAY or not Rule.NEW_TERMS.applies(books.context.view)
+    needs_gate = topic.step is not Step.REPAY
     if books.gate is None or (needs_gate and topic.interval > books.gate) or topic != Topic(topic.interval, topic.step):
         raise Rejected("unexpected", f"{topic}: the interval's gate must be closed, and attempt and round must be 0")
     if books.is_settled(topic.interval):

@@ -8,13 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.region.books import PREFIX, RegionIntervals
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.versions import Rule
 
 STUCK_KEY = b"stuck/"
 STUCK_PREFIX = PREFIX + STUCK_KEY
@@ -29,11 +27,7 @@ def stuck_rows(books: RegionIntervals, interval: Interval | None = None) -> Iter
 
 
 def keep_stuck(books: RegionIntervals, interval: Interval, rows: Sequence[Metered]) -> None:
-    """Replace the entries of a bill's resources. Raises DecodeError if the interval lacks the rule."""
-    if not books.applies(Rule.STUCK_REGISTERS, interval):
-        if any(row.stuck for row in rows):
-            raise DecodeError(f"a bill with stuck registers needs protocol version {Rule.STUCK_REGISTERS.since}")
-        return
+    """Replace the entries of a bill's resources."""
     prefix = STUCK_KEY + interval.encode()
     known = {row.resource for _, row in stuck_rows(books, interval)}
     before_wh = _assumed_wh(books, interval)

@@ -33,7 +33,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, SUSPENDED_KEY, Paid, RegionIntervals
@@ -114,16 +113,6 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
     if schedule.suspension is None:
         return
     terms = schedule.suspension
-    is_used = {
-        Rule.OWN_COMPENSATION: terms.has_own_compensation,
-        Rule.PAYING_BIDS: terms.has_paying_bids,
-        Rule.FEEDER_TIES: terms.has_feeder_ties,
-        Rule.NO_TRANSIT: terms.avoids_transit,
-        Rule.SUSPENDED_CARRIERS: terms.prices_all_carriers,
-    }
-    for rule in is_used:
-        if is_used[rule] and not rule.applies(books.context.view):
-            raise DecodeError(f"these terms of a suspension need protocol version {rule.since}")
     if topic.attempt == ALONE:
         books.records.put(_LAST, terms.encode())
         # Owners may read this entry, so it has only the prices.

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from coordinator.escrow.protocol.netting import MeterRule, MeterRules
 from coordinator.interval.chain.suspension.matching import Stake, matched, matched_deviations
 from coordinator.interval.party.absence import mark_of_bill
-from coordinator.interval.statements.changes import IntervalChange, TieMeterTerms
+from coordinator.interval.statements.changes import TieMeterTerms
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import DEVIATES
 from coordinator.market.offers import MICRO
@@ -106,14 +106,14 @@ def test_the_report_proves_that_a_region_has_hidden_its_deviation(tmp_path, monk
 
 
 @pytest.mark.heavy
-def test_no_deviation_is_stated_until_both_chains_have_the_rule(tmp_path):
+def test_no_deviation_is_stated_for_an_interval_before_version_5(tmp_path):
     old = Valley(tmp_path, version=4)
     new = Valley(tmp_path)
     for valley in (old, new):
         valley.trade(0)
     rows = (Metered("square", -600_000),)
-    marks = [mark_of_bill(hub.hub, town.books("town"), hour(0), rows) for hub in (old, new) for town in (old, new)]
-    assert marks == [0, 0, 0, DEVIATES]
+    marks = [mark_of_bill(new.hub, valley.books("town"), hour(0), rows) for valley in (old, new)]
+    assert marks == [0, DEVIATES]
     assert mark_of_bill(new.hub, new.books("town"), hour(0), (Metered("square", -400_001),)) == 0, "this is rounding"
     old.bill(0, hydro=600, square=-600)
     assert (old.settle(1), deficits_eur(old)) == ({"upland": 20, "town": -20}, [0, 10])
@@ -148,14 +148,6 @@ def test_new_terms_turn_on_the_tie_meters(tmp_path):
         valley.bill(number, hydro=600, square=-600)
     valley.net.tie_rows = lambda *_: None
     assert valley.settle(2) == {"upland": 65, "town": -65}, "30 by the bills, and then 35 by the meters alone"
-
-
-def test_older_chains_refuse_both_changes(tmp_path):
-    valley = Valley(tmp_path, version=4)
-    assert "malformed" in signal(
-        valley.net.hub, "terms", replace(valley.terms(1, town=2000), tie_meters=_METERS).encode()
-    )
-    assert "malformed" in signal(valley.chain("town"), "interval_rules", IntervalChange(stepper="").encode())
 
 
 @pytest.mark.parametrize("price", [5, 50, 400])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,6 @@ import pytest
 from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.statements.changes import CouplingChange
 from coordinator.interval.statements.schedules import Curve
-from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.market.offers import MICRO, Step
 from gridaccord.runs.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, signal, takes
@@ -153,31 +151,12 @@ def test_a_returning_region_bills_each_missed_interval_and_waits_for_its_offers(
     assert [row[4] for row in rows["prices"]] == pytest.approx([50] * 8 + [700] * 2)
 
 
-def test_the_rule_begins_once_both_chains_have_it(tmp_path: Path) -> None:
-    valley = Valley(tmp_path, version=3)
-    valley.offers["engine"] = sells(1, 50)
-    valley.trade(0)
-    assert "malformed" in signal(valley.net.hub, "coupling_rules", CouplingChange(suspension_price=1).encode())
-    for number, chain in enumerate((valley.chain("town"), valley.net.hub, valley.chain("upland")), start=1):
-        view = chain.state.view
-        view.put(PROTOCOL, Protocol(4, 4, 4).encode())
-        chain.state = replace(chain.state, tree=view.tree)
-        valley.trade(number, cut_off=UPLAND)
-    assert [valley.schedule(number, "square")[1] for number in (1, 2, 3)] == [10_000, 50, 50]
-    assert [valley.books("upland").is_suspended(hour(number)) for number in (1, 2, 3)] == [False, False, True]
-    valley.bill(3, hydro=400, square=-400)
-    assert valley.open_eur == {"upland": 20, "town": -20}
-    valley.settle(4)
-    assert valley.open_eur == {}
-
-
 @pytest.mark.heavy
-@pytest.mark.parametrize(("version", "paid_eur"), [(6, 32), (5, 29)])
-def test_flexible_demand_pays_for_the_dear_plant_that_serves_it(tmp_path: Path, version, paid_eur) -> None:
-    """The engine gets 80 for 400 kWh. Before version 6, the flexible 100 kWh pay only the suspension price of 50."""
-    valley = Valley(tmp_path, version=version)
+def test_flexible_demand_pays_for_the_dear_plant_that_serves_it(tmp_path: Path) -> None:
+    """The engine gets 80 for 400 kWh. The flexible 100 kWh pay that too, and not only the suspension price of 50."""
+    valley = Valley(tmp_path)
     valley.trade(0)
     valley.trade(1, cut_off=["town"], engine=sells(500, 80), square=Curve(-400_000, (Step(100_000, 300 * MICRO),)))
     assert valley.schedule(1, "engine") == (400, 80)
-    assert valley.schedule(1, "square") == (-400, paid_eur / 0.4)
+    assert valley.schedule(1, "square") == (-400, 80)
     assert valley.failures() == []

@@ -85,9 +85,8 @@ def test_a_region_cannot_send_another_an_adjustment(tmp_path: Path) -> None:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("version", [3, 4])
-def test_one_region_may_hold_its_export_while_the_other_holds_no_import(tmp_path: Path, version: int) -> None:
-    valley = Valley(tmp_path, fallback="held", version=version)
+def test_one_region_may_hold_its_export_while_the_other_holds_no_import(tmp_path: Path) -> None:
+    valley = Valley(tmp_path, fallback="held")
     net = valley.net
     valley.trade(0)
     valley.trade(1, off=["town"])

@@ -54,11 +54,10 @@ def test_the_report_counts_demand_as_shed_only_as_far_as_its_meter_agrees(tmp_pa
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("version", "exported_kw"), [(3, 0), (4, LINE_KW)])
-def test_free_collateral_keeps_a_short_importer_coupled(tmp_path: Path, version: int, exported_kw: int) -> None:
-    valley = Valley(tmp_path, collateral=100 * MICRO, version=version)
+def test_free_collateral_keeps_a_short_importer_coupled(tmp_path: Path) -> None:
+    valley = Valley(tmp_path, collateral=100 * MICRO)
     valley.trade(0, square=takes(LINE_KW + 300))
-    assert valley.schedule(0, "hydro")[0] == exported_kw
+    assert valley.schedule(0, "hydro")[0] == LINE_KW
     assert valley.failures() == []
 
 

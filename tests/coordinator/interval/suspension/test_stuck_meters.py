@@ -7,10 +7,8 @@ from random import Random
 import pytest
 
 from coordinator.interval.metering.balance import Balance, stuck_among
-from coordinator.interval.statements.schedules import Bill, Metered, Stuck
-from coordinator.interval.statements.topics import Step, Topic
 from tests.coordinator.interval.suspension.metered_valley import MeteredValley
-from tests.coordinator.interval.suspension.valley import hour, sells, takes
+from tests.coordinator.interval.suspension.valley import sells, takes
 from tests.coordinator.interval.test_intervals import TIE_METERS
 
 _LAYOUTS = [{}, {"tie_meters": TIE_METERS}]
@@ -95,13 +93,10 @@ def test_two_regions_have_stuck_registers_at_once(tmp_path):
 
 
 @pytest.mark.slow
-def test_an_older_chain_bills_the_register_as_it_reads(tmp_path):
+def test_an_interval_before_version_6_is_billed_as_its_register_reads(tmp_path):
     valley = MeteredValley(tmp_path, version=5)
     valley.show(hydro=400)
     assert valley.billed_kwh("square") == [0]
-    row = Metered("square", -400_000, True, 400_000, (Stuck("square.withdrawn", 0, 1, -400_000),))
-    town = valley.chain("town")
-    assert town.block(town.statement(Topic(hour(0), Step.METERED, 0, 2), Bill(1, (row,)).encode())) == ["malformed"]
 
 
 @pytest.mark.heavy
