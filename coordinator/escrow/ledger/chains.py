@@ -82,7 +82,7 @@ class ProvenEntry(Record):
 
 @dataclass(frozen=True, slots=True)
 class Chains:
-    """The light clients, stored in `records`. Implements the `Verifier` of the escrow protocol."""
+    """The light clients, stored in `records`. They verify the proofs for the escrow protocol."""
 
     records: Records
     scheme: Scheme

@@ -23,7 +23,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Leg
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 
@@ -48,21 +47,6 @@ def interval_nonce(start_s: int, duration_s: int, market_run: int, topology_id: 
     """
     times = struct.pack(">qII", start_s, duration_s, market_run)
     return hashlib.sha256(_NETTING_DOMAIN + times + topology_id + asset.encode()).digest()
-
-
-def net(asset: str, contributions: Sequence[Contribution]) -> tuple[Leg, ...]:
-    """Return a credit or debit (leg) for each region's neutral account. A leg on the hub brings the sum to zero."""
-    sums: dict[str, int] = {}
-    for item in contributions:
-        sums[item.region] = sums.get(item.region, 0) + item.amount
-    legs = [Leg(region, NEUTRAL, asset, amount) for region, amount in sums.items() if amount]
-    remainder = -sum(sums.values())
-    if remainder:
-        legs.append(Leg(HUB, ROUNDING, asset, remainder))
-    for leg in legs:
-        if abs(leg.amount) > AMOUNT_MAX:
-            raise OverflowError(f"the net amount of {leg.region}, {leg.amount} micro-units, does not fit into int64")
-    return tuple(sorted(legs))
 
 
 class MeterRule(IntEnum):

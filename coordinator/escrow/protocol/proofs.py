@@ -2,8 +2,8 @@
 
 A proof contains the certificate of a block. The event is in that block or in an earlier one. The verifier first checks
 the certificate's signatures, so it must know the validators of the certificate's epoch. It then checks that the event
-really is in the certified block or in one of its ancestors. A proof with surplus data is refused. `Verifier` is an
-interface, so that the protocol does not depend on the format of blocks.
+really is in the certified block or in one of its ancestors. A proof with surplus data is refused. The verifier is
+`ledger.chains.Chains`. The protocol sees only its results, so it does not depend on the format of blocks.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class ProvenEvent:
-    """An event of a finalized block. Only a `Verifier` creates one.
+    """An event of a finalized block. Only the verifier creates one.
 
     `height` is the height of the block that contains the event. `epoch` is the epoch of the certificate that proves
     this block. That certificate may belong to a later block. The event's block may have no certificate of its own. Or
@@ -28,7 +28,7 @@ class ProvenEvent:
 
 @dataclass(frozen=True, slots=True)
 class ProvenFork:
-    """A chain has finalized two different blocks at `height`. Only a `Verifier` creates one."""
+    """A chain has finalized two different blocks at `height`. Only the verifier creates one."""
 
     chain_id: bytes
     height: int

@@ -10,17 +10,14 @@ from hypothesis import strategies as st
 
 from coordinator.escrow.protocol.netting import (
     WATT_SECONDS_PER_MWH,
-    Contribution,
     MeterRule,
     MeterRules,
     TieReading,
     exchange_settlement,
     interval_nonce,
     metered_watt_seconds,
-    net,
     recovery_shares,
 )
-from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Leg
 from coordinator.market.fixed_point import PRICE_BITS
 
 AMOUNTS = st.integers(-(2**50), 2**50)
@@ -29,32 +26,6 @@ MICRO = 1_000_000
 
 def reading(scheduled_wh: int, first: int | None, second: int | None) -> TieReading:
     return TieReading("A", "B", scheduled_wh * 3600, first, second)
-
-
-@pytest.mark.slow
-@given(st.lists(st.tuples(st.sampled_from("ABCDE"), AMOUNTS), max_size=30))
-def test_each_region_has_one_leg_and_the_legs_sum_to_zero(pairs: list[tuple[str, int]]) -> None:
-    legs = net("EUR", [Contribution(region, amount) for region, amount in pairs])
-    assert sum(leg.amount for leg in legs) == 0
-    assert len({leg.region for leg in legs}) == len(legs)
-    assert list(legs) == sorted(legs)
-    for leg in legs:
-        expected = sum(amount for region, amount in pairs if region == leg.region)
-        assert leg.amount == (-sum(amount for _, amount in pairs) if leg.region == HUB else expected) != 0
-
-
-def test_the_remainder_goes_to_the_rounding_account_of_the_hub() -> None:
-    legs = net("EUR", [Contribution("A", 5), Contribution("B", -4), Contribution("C", 0)])
-    assert legs == (
-        Leg("A", NEUTRAL, "EUR", 5),
-        Leg("B", NEUTRAL, "EUR", -4),
-        Leg(HUB, ROUNDING, "EUR", -1),
-    )
-
-
-def test_a_net_beyond_int64_is_refused() -> None:
-    with pytest.raises(OverflowError, match="net amount of A"):
-        net("EUR", [Contribution("A", AMOUNT_MAX), Contribution("A", 1)])
 
 
 @given(AMOUNTS, st.integers(-(2**40), 2**40), st.integers(-(2**45), 2**45))

@@ -42,7 +42,6 @@ from coordinator.interval.chain.region.books import (
     CONNECTION,
     DELIVERED_EVENT,
     DISPATCH_EVENT,
-    EXCHANGED_EVENT,
     GRID_CHANGE,
     GRID_EVENT,
     MANDATE,
@@ -53,9 +52,6 @@ from coordinator.interval.chain.region.books import (
     OUTAGE,
     RESOURCE,
     RESOURCES_PREFIX,
-    RULES,
-    SEALED,
-    SEALING_NAME,
     TARGET,
     Billed,
     OwnOffer,
@@ -63,10 +59,9 @@ from coordinator.interval.chain.region.books import (
     RegionIntervals,
 )
 from coordinator.interval.chain.region.charges import pay
-from coordinator.interval.chain.region.gates import are_offers_final, check_open
+from coordinator.interval.chain.region.gates import are_offers_final
 from coordinator.interval.chain.region.meters import check_meter_name
 from coordinator.interval.chain.region.module import INTERVAL_REGION
-from coordinator.interval.chain.region.offers import put_offers
 
 __all__ = [
     "BILLED_EVENT",
@@ -74,7 +69,6 @@ __all__ = [
     "CONNECTION",
     "DELIVERED_EVENT",
     "DISPATCH_EVENT",
-    "EXCHANGED_EVENT",
     "GRID_CHANGE",
     "GRID_EVENT",
     "INTERVAL_REGION",
@@ -86,9 +80,6 @@ __all__ = [
     "OUTAGE",
     "RESOURCE",
     "RESOURCES_PREFIX",
-    "RULES",
-    "SEALED",
-    "SEALING_NAME",
     "TARGET",
     "Billed",
     "OwnOffer",
@@ -96,8 +87,6 @@ __all__ = [
     "RegionIntervals",
     "are_offers_final",
     "check_meter_name",
-    "check_open",
     "pay",
-    "put_offers",
     "release_owed",
 ]

@@ -84,18 +84,6 @@ class Awaited(Record):
         return (self.billed or 0) - self.transfer - self.deviation
 
 
-def awaited_micro(books: RegionIntervals) -> int:
-    """Return the money from the parent that the neutral account has neither counted as income nor passed on yet.
-
-    The sum is negative while the account counts on more than it has got.
-    """
-    total = sum(Charge.decode(value).amount for _, value in books.records.items(_PASSING))
-    for key, value in books.records.items(AWAITED_KEY):
-        entry = Awaited.decode(value)
-        total += (entry.billed or 0) if _awaits_bill(books, _interval_of(key)) else entry.difference
-    return total
-
-
 def _interval_of(key: bytes) -> Interval:
     return Interval.of_key(key.removeprefix(AWAITED_KEY))
 

@@ -9,7 +9,6 @@ from coordinator.interval.chain.region.books import Paid
 from coordinator.interval.chain.region.charges import Reason, charges, share
 from coordinator.interval.chain.region.feeder_accounts import MISMATCH_EVENT
 from coordinator.interval.chain.region.feeder_books import PARENT_ACCOUNT, feeder_mail, parent_mail
-from coordinator.interval.chain.region.parent_bills import awaited_micro
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.shipments import BATCH_MAX
@@ -18,6 +17,12 @@ from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.economy.economy_support import hour
 from tests.coordinator.interval.feeders.chains import COLLATERAL, Chains
+
+
+def awaited_micro(chains, name):
+    """Return the money from the parent that a feeder's neutral account has not counted as income yet."""
+    entries = chains.of(name).records.items(parent_bills.AWAITED_KEY)
+    return sum(parent_bills.Awaited.decode(value).difference for _, value in entries)
 
 
 def lines(chains, name, reason, number=1):
@@ -47,14 +52,14 @@ def test_energy_that_only_the_tie_line_shows_is_a_deficit_until_a_correction():
     chains = Chains()
     chains.schedule_down(1, "B", "town")
     chains.bill("town", 1, bob=-300)
-    assert awaited_micro(chains.of("town")) == 12_000
+    assert awaited_micro(chains, "town") == 12_000
     chains.bill("B", 1, town=-400, unit=400)
     chains.carry_all()
     assert (lines(chains, "town", Reason.DEFICIT), chains.held("town", "neutral")) == ({"bob": -4000}, 0)
     chains.bill("B", 1, 2, town=-300, unit=300)
     chains.carry_all()
     assert (chains.held("town", "bob"), chains.held("town", "neutral")) == (-12_000, 0)
-    assert awaited_micro(chains.of("town")) == 0
+    assert awaited_micro(chains, "town") == 0
 
 
 @pytest.mark.parametrize("silent", ["town", "B"])
