@@ -159,9 +159,13 @@ class RegionScores:
         return 0 if lost is None else lost.on(self._day)
 
     def _put(self, owner: str, share_ppm: int) -> None:
-        is_owner = not owner.startswith(resource_entry(""))
-        is_watched = is_owner and self.has_gate and Rule.OFFERS_BIND_AT_GATE.applies(self.records.view)
+        is_watched = self._is_watched(owner)
         could_sell = is_watched and self.could_sell_at_gate(owner)
         self.records.put(self._key(owner), Lost(max(share_ppm, 0), self._day).encode())
         if is_watched and self.can_sell(owner) != could_sell:
             self.records.put(self._crossed_key(owner), Crossed(self.now_s, could_sell).encode())
+
+    def _is_watched(self, owner: str) -> bool:
+        """Return whether the chain must remember if this score allowed selling at the last gate."""
+        is_owner = not owner.startswith(resource_entry(""))
+        return is_owner and self.has_gate and Rule.OFFERS_BIND_AT_GATE.applies(self.records.view)

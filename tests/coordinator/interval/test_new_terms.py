@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from coordinator.interval.chain.hub_exchange import Exchanges
-from coordinator.interval.chain.suspension.accounts import all_accounts
+from coordinator.interval.chain.suspension.accounts import ACCOUNT_KEY, Account
 from coordinator.interval.chain.suspension.matching import is_ordinary
 from coordinator.interval.chain.terms import check_terms
 from coordinator.interval.statements.changes import TieLine
@@ -31,7 +31,7 @@ def test_a_region_joins_and_the_market_loses_no_interval(tmp_path):
     assert (valley.hub.ended.coupled, valley.hub.absent) == (True, ())
     assert [valley.schedule(2, name) for name in ("hydro", "square", "green")] == [(500, 50), (-400, 50), (-100, 50)]
     assert valley.settle(3) == {"upland": 65, "town": -60, "village": -5}
-    accounts = all_accounts(valley.hub).values()
+    accounts = [Account.decode(value) for _, value in valley.hub.records.items(ACCOUNT_KEY)]
     assert [is_ordinary(account.stakes) for account in accounts] == [True] * 4, "no interval was suspended"
     for chain in (valley.net.hub, *valley.net.regions):
         check_books(chain.state.tree)

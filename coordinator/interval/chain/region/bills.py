@@ -141,16 +141,22 @@ def _is_passive_household(books: RegionIntervals, name: str, position: Position)
     return is_small or bool(position.supplier)
 
 
+def _excused_households(books: RegionIntervals, positions: Mapping[str, Position], interval: Interval) -> set[str]:
+    if not books.applies(Rule.SCORED_PROMISES, interval):
+        return set()
+    return {name for name, position in positions.items() if _is_passive_household(books, name, position)}
+
+
 def _missed_ppm(books: RegionIntervals, positions: Mapping[str, Position], interval: Interval) -> dict[str, int]:
     """Return the share of energy that was not delivered or not measured as agreed, in millionths.
 
     The result has an entry for each owner, and one for each resource.
     """
     whole_wh, missed_wh = Counter[str](), Counter[str]()
-    excuses_households = books.applies(Rule.SCORED_PROMISES, interval)
+    excused = _excused_households(books, positions, interval)
     for resource, position in positions.items():
         energy_wh, not_delivered_wh = position.energy_wh(interval.duration_s)
-        if excuses_households and _is_passive_household(books, resource, position):
+        if resource in excused:
             # It still owes its readings. Its measured energy must not dilute the owner's other misses.
             not_delivered_wh = min(not_delivered_wh, position.estimated_wh)
             energy_wh = energy_wh if not_delivered_wh else 0

@@ -8,18 +8,18 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 for_positions                    ForPositions of the last schedule, if its transfer has such a part
-last_losses                      ScheduledLosses of the last schedule, from protocol version 8 on
+last_losses                      ScheduledLosses of the last schedule
 refunds                          Refunds of the last interval in which a holder could not deliver its reserve
 shed                             the demand that the last schedule sheds, in W (16 bytes); only without a stepper
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 limit_rules                      LimitRules, if schedules give limits to connections
 limits/<interval><name>          LimitOrder of the connection with this first resource; kept like the schedule
-period/<interval>                Period; written at gate closure under protocol version 2, and kept like the schedule
+period/<interval>                Period; written at gate closure, and kept like the schedule
 flows/<interval>                 `Flows.step_s` in 8 bytes, if the interval's bill has flows; kept like the schedule
 flows/<interval><name>           Flows with the one row of this resource
 wants_flows/<name>               the time from which contracts need a resource's flows, in 8 bytes
 version_<number>                 the first interval whose gate closed under this protocol version, from 3 on
-since/<name>                     the first interval of a resource that was connected under protocol version 2
+since/<name>                     the first interval of a resource that was connected while the market ran
 loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes); kept until the first bill
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
@@ -266,7 +266,7 @@ class RegionIntervals:
     def unoffered(self, interval: Interval) -> list[str]:
         """Return the resources that need a price in an interval's schedule, although they have made no offer."""
         if self.period(interval) is None:
-            return []
+            return []  # Protocol version 1 bills no resource without an offer.
         names = (key[len(RESOURCE_KEY) :] for key, _ in self.records.items(RESOURCE_KEY))
         offers = OFFER_KEY + interval.encode()
         silent = (name for name in names if self.records.get(offers + name) is None)
@@ -306,7 +306,7 @@ class RegionIntervals:
 
     @property
     def shed_w(self) -> int:
-        """The demand that the last schedule sheds. It is 0 with a stepper, and before protocol version 4."""
+        """The demand that the last schedule sheds. It is 0 with a stepper."""
         return int.from_bytes(self.records.get(SHED_KEY) or b"")
 
     @property

@@ -119,11 +119,13 @@ class MarketMeters(MeterFacts):
 
     def _steps(self, number: int) -> _Steps:
         if number not in self._of_connection:
-            connection = self._of_device.connections[number] if self._has_ceilings else None
+            connection = self._of_device.connections[number]
             self._of_connection[number] = () if connection is None else self._resource_steps(*connection)
         return self._of_connection[number]
 
     def _resource_steps(self, name: str, sign: int) -> _Steps:
+        if not self._has_ceilings:
+            return ()
         steps = ceilings_of(self.view, name).steps
         if not steps and (resource := RegionIntervals.of(self.view).resource(name)):
             steps = (Ceiling(0, 0, *_ceilings_w(resource, 0)),)

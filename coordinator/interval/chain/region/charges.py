@@ -1,4 +1,4 @@
-"""What an owner pays or receives besides the bills of its resources. Protocol version 3 keeps a line for each.
+"""What an owner pays or receives besides the bills of its resources. The chain keeps a line for each.
 
 Some sums are shared by energy. Their shares follow corrected bills, so that nobody pays for another's late readings.
 
@@ -95,8 +95,7 @@ def pay(
 def settle(books: RegionIntervals, owner: str, amount: int) -> None:
     """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
 
-    A positive amount goes to the owner. The payer pays as much as it can, and owes the rest. Before protocol version 4,
-    it pays all or nothing.
+    A positive amount goes to the owner. The payer pays as much as it can, and owes the rest.
     """
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
     owner = present_name(view, owner)
@@ -106,11 +105,16 @@ def settle(books: RegionIntervals, owner: str, amount: int) -> None:
     books.records.delete(key)  # This frees the money that was withheld for the debt.
     if not due or _transferred(view, asset, payer, payee, abs(due)):
         return
-    if Rule.DEBTS_FIRST.applies(view):
-        part = min(abs(due), accounts.available(view, payer, asset), INT64_MAX)
-        if _transferred(view, asset, payer, payee, part):
-            due -= part if due > 0 else -part
-    set_sum(books.records, key, due)
+    part = _pay_in_part(view, asset, payer, payee, abs(due))
+    set_sum(books.records, key, due - part if due > 0 else due + part)
+
+
+def _pay_in_part(view: View, asset: str, payer: str, payee: str, amount: int) -> int:
+    """Transfer as much of an amount as the payer can cover, and return that part."""
+    if not Rule.DEBTS_FIRST.applies(view):
+        return 0
+    part = min(amount, accounts.available(view, payer, asset), INT64_MAX)
+    return part if _transferred(view, asset, payer, payee, part) else 0
 
 
 def _transferred(view: View, asset: str, payer: str, payee: str, amount: int) -> bool:
@@ -151,9 +155,10 @@ def note(
     books: RegionIntervals, reason: Reason, interval: Interval, owner: str, paid: Charge, carrier: str = ELECTRICITY
 ) -> None:
     """Add what has been paid to an owner's line."""
-    if Rule.SHARES_FOLLOW_CORRECTIONS.applies(books.context.view):
-        known = books.records.find(key := charge_key(reason, interval, owner, carrier), Charge)
-        books.records.put(key, replace(paid, amount=paid.amount + (known.amount if known else 0)).encode())
+    if not Rule.SHARES_FOLLOW_CORRECTIONS.applies(books.context.view):
+        return
+    known = books.records.find(key := charge_key(reason, interval, owner, carrier), Charge)
+    books.records.put(key, replace(paid, amount=paid.amount + (known.amount if known else 0)).encode())
 
 
 def share(
@@ -201,18 +206,22 @@ def withdrawals_wh(
 def demands_wh(
     books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str = ELECTRICITY
 ) -> dict[str, int]:
-    """Return each resource's demand for a carrier.
+    """Return each resource's demand for a carrier. The withdrawal of some resources, such as stores, is no demand."""
+    if not books.applies(Rule.SHARED_BY_DEMAND, interval):
+        return _demands_before_v6(books, interval, positions, carrier)
+    withdrawn_wh = _withdrawn_wh(books, interval, positions, carrier)
+    return {name: energy_wh if energy_wh and is_demand(books, name) else 0 for name, energy_wh in withdrawn_wh.items()}
 
-    Before protocol version 6, any withdrawal is demand. Before version 5, all carriers count as one.
-    """
-    is_mixed = books.applies(Rule.CHARGES_BY_CARRIER, interval) and has_carriers(books)
-    exempts_stores = books.applies(Rule.SHARED_BY_DEMAND, interval)
+
+def _withdrawn_wh(
+    books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str
+) -> dict[str, int]:
+    is_mixed = has_carriers(books)
     electric = Site()
     by_resource = {}
     for name, position in positions.items():
         site = site_of_resource(books, name, interval) if is_mixed else electric
-        energy_wh = site.withdrawn(position.metered_wh, carrier)
-        by_resource[name] = 0 if energy_wh and exempts_stores and not is_demand(books, name) else energy_wh
+        by_resource[name] = site.withdrawn(position.metered_wh, carrier)
     return by_resource
 
 
@@ -230,3 +239,12 @@ def follow_withdrawals(
                 energies_wh = Counter({owner: line.energy_wh for owner, line in lines.items()})
                 energies_wh.update(more_wh)
                 share(books, reason, last, energies_wh, carrier=carrier)
+
+
+def _demands_before_v6(
+    books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str
+) -> dict[str, int]:
+    """Count any withdrawal as demand. Before version 5, it also counts as electricity, whatever its carrier."""
+    if books.applies(Rule.CHARGES_BY_CARRIER, interval):
+        return _withdrawn_wh(books, interval, positions, carrier)
+    return {name: Site().withdrawn(position.metered_wh, carrier) for name, position in positions.items()}

@@ -12,7 +12,7 @@ from coordinator.interval.chain.region.books import (
     SINCE_KEY,
     RegionIntervals,
 )
-from coordinator.interval.chain.region.demand import is_demand, put_is_demand
+from coordinator.interval.chain.region.demand import keep_is_demand
 from coordinator.interval.chain.region.gates import (
     are_offers_final,
     horizon_end_s,
@@ -91,16 +91,28 @@ def put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
         raise Rejected("name_taken", f"{name} is a tie-line; a resource needs another name, because both have meters")
     before = books.resource(name)
     check_connection(name, resource, before)
-    if before is not None and before.kind != resource.kind and Rule.SHARED_BY_DEMAND.applies(books.context.view):
-        put_is_demand(books, name, is_demand(books, name))
+    if before is None:
+        _note_first_interval(books, name)
+    elif before != resource:
+        _prepare_change(books, name, before, resource)
     books.records.put(RESOURCE_KEY + name.encode(), resource.encode())
-    if before is None and books.gate is not None and Rule.BILLS_WITHOUT_OFFERS.applies(books.context.view):
-        first = Interval(books.first_open_s, books.parameters.duration_s)
-        books.records.put(SINCE_KEY + name.encode(), first.encode())
-    if before is not None and before != resource:
-        _withdraw_offers(books, name)
-        _keep_for_opening(books, name, before)
-    if before is not None and _is_sold(books, before, resource):
+
+
+def _note_first_interval(books: RegionIntervals, name: str) -> None:
+    """Store from when on a new resource gets bills, also without an offer."""
+    if books.gate is None or not Rule.BILLS_WITHOUT_OFFERS.applies(books.context.view):
+        return
+    first = Interval(books.first_open_s, books.parameters.duration_s)
+    books.records.put(SINCE_KEY + name.encode(), first.encode())
+
+
+def _prepare_change(books: RegionIntervals, name: str, before: Resource, after: Resource) -> None:
+    """Keep what must outlast the change of a resource, withdraw its offers, and announce a new owner."""
+    if before.kind != after.kind:
+        keep_is_demand(books, name)
+    _keep_for_opening(books, name, before)
+    _withdraw_offers(books, name)
+    if _is_sold(books, before, after):
         books.context.emit(NEW_OWNER_EVENT, name.encode())
 
 
@@ -115,7 +127,9 @@ def resource_at_gate(books: RegionIntervals, interval: Interval, name: str) -> R
 
 
 def _keep_for_opening(books: RegionIntervals, name: str, before: Resource) -> None:
-    if books.gate is not None and is_opening(books) and Rule.OFFERS_BIND_AT_GATE.applies(books.context.view):
+    if not Rule.OFFERS_BIND_AT_GATE.applies(books.context.view):
+        return
+    if books.gate is not None and is_opening(books):
         key = AT_GATE + books.gate.encode() + name.encode()
         if _sealing(books).get(key) is None:
             _sealing(books).put(key, before.encode())

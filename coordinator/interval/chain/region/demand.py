@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from coordinator.interval.chain.region.books import RegionIntervals
 from coordinator.interval.statements.pools import KINDS_WITHOUT_DEMAND
+from coordinator.ledger.machine.versions import Rule
 
 _IS_DEMAND = b"is_demand/"
 
@@ -21,3 +22,9 @@ def is_demand(books: RegionIntervals, name: str) -> bool:
 
 def put_is_demand(books: RegionIntervals, name: str, counts: bool) -> None:
     books.records.put(_IS_DEMAND + name.encode(), bytes([counts]))
+
+
+def keep_is_demand(books: RegionIntervals, name: str) -> None:
+    """Store whether a resource counts as demand. Call this before its kind changes."""
+    if Rule.SHARED_BY_DEMAND.applies(books.context.view):
+        put_is_demand(books, name, is_demand(books, name))

@@ -16,7 +16,7 @@ Key             entry
 stray/<event>   Paid: what recent events have brought the neutral account, and the interval of the last one
 
 Event: `feeder_mismatch`, with a `Paid`: what a feeder's neutral account got, because one chain had dropped blocks.
-From protocol version 9 on, these are only bills and charges. Payments go to the suspense account.
+It covers only bills and charges. Payments go to the suspense account.
 """
 
 from __future__ import annotations

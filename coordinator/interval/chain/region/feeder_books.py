@@ -142,8 +142,9 @@ class Mail:
             self.books.records.put(self.prefix + _BOOKED, amount.to_bytes(_BOOKED_BYTES, signed=True))
 
     def count_booked(self, shipment: Shipment) -> None:
-        is_counted = shipment.cargo is Cargo.BOOKED and Rule.SUSPENSE_ACCOUNT.applies(self.books.context.view)
-        if is_counted and (before := self.booked_micro) is not None:
+        if not Rule.SUSPENSE_ACCOUNT.applies(self.books.context.view):
+            return
+        if shipment.cargo is Cargo.BOOKED and (before := self.booked_micro) is not None:
             self.put_booked(before + shipment.amount)
 
     def note_version(self, version: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from coordinator.interval.chain.region.books import DELIVERED_EVENT, Paid
+from coordinator.interval.chain.region.books import DELIVERED_EVENT, Paid, RegionIntervals
 from coordinator.interval.chain.region.charges import settle
 from coordinator.interval.chain.region.feeder_accounts import MISMATCH_EVENT, note_stray, present_interval, take_settled
 from coordinator.interval.chain.region.feeder_books import Mail
@@ -58,11 +58,15 @@ def take_shipments(mail: Mail, letter: Letter) -> None:
     elif letter.asks_journal != (mail.sent.journal is not None):
         mail.send()
     # More shipments may wait behind a full batch. A chain that has dropped blocks must learn the right numbers.
-    # A parent confirms payments at once, so that its last letter shows them to a feeder that has lost them.
-    confirms = bool(new) and not mail.is_with_parent and Rule.SUSPENSE_ACCOUNT.applies(mail.books.context.view)
+    is_urgent = is_full or not is_in_step or (bool(new) and _confirms_at_once(mail))
     sent = mail.sent.shipments
-    if (is_full or not is_in_step or confirms) and (sent.first, sent.received) != (counts.confirmed, counts.received):
+    if is_urgent and (sent.first, sent.received) != (counts.confirmed, counts.received):
         mail.send()
+
+
+def _confirms_at_once(mail: Mail) -> bool:
+    """Return True for a parent. Its last letter must show all payments to a feeder that has lost them."""
+    return not mail.is_with_parent and Rule.SUSPENSE_ACCOUNT.applies(mail.books.context.view)
 
 
 def _compare_with_parent(mail: Mail, letter: Letter, is_comparable: bool, *, has_dropped: bool) -> None:
@@ -91,11 +95,21 @@ def _follow_parent(mail: Mail, letter: Letter, income: int) -> None:
     if income:
         settle(books, mail.account, -income)
         mail.report(-income)
-    of_market = income
-    if Rule.SUSPENSE_ACCOUNT.applies(books.context.view):
-        own = mail.booked_micro
-        of_market = 0 if own is None or letter.booked_micro is None else within_int64(letter.booked_micro - own)
-        book_differences(mail, letter, income - of_market)
-    if of_market:
-        books.context.emit(MISMATCH_EVENT, Paid(present_interval(books), of_market).encode())
-        note_stray(books, MISMATCH_EVENT, of_market)
+    if not Rule.SUSPENSE_ACCOUNT.applies(books.context.view):
+        _book_difference_before_v9(books, income)
+        return
+    own = mail.booked_micro
+    of_market = 0 if own is None or letter.booked_micro is None else within_int64(letter.booked_micro - own)
+    book_differences(mail, letter, income - of_market)
+    _book_mismatch(books, of_market)
+
+
+def _book_mismatch(books: RegionIntervals, amount: int) -> None:
+    if amount:
+        books.context.emit(MISMATCH_EVENT, Paid(present_interval(books), amount).encode())
+        note_stray(books, MISMATCH_EVENT, amount)
+
+
+def _book_difference_before_v9(books: RegionIntervals, income: int) -> None:
+    """Let the neutral account also bear the lost payments, because the chain has no suspense account."""
+    _book_mismatch(books, income)

@@ -73,16 +73,24 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
         books.records.delete(key)
     carry_taps(books, interval)
     books.records.put(GATE_KEY, interval.encode())
-    view, block = books.context.view, books.context.block
-    if Rule.BILLS_COVER_GAPS.applies(view):
-        from_s = _unbilled_from_s(books, interval)
-        period = Period(from_s, reading_rules(view).late_limit_s, block.height, block.time_ms // 1000)
-        books.records.put(PERIOD_KEY + interval.encode(), period.encode())
+    _put_period(books, interval)
     books.note_versions(interval)
+
+
+def _put_period(books: RegionIntervals, interval: Interval) -> None:
+    view = books.context.view
+    if not Rule.BILLS_COVER_GAPS.applies(view):
+        return
+    block = books.context.block
+    from_s = _unbilled_from_s(books, interval)
+    period = Period(from_s, reading_rules(view).late_limit_s, block.height, block.time_ms // 1000)
+    books.records.put(PERIOD_KEY + interval.encode(), period.encode())
 
 
 def close_missed_gate(books: RegionIntervals, interval: Interval) -> None:
     """Close the gate of an interval that the chain has missed. Its offers lapse, and sealed ones cost no penalty."""
+    if not Rule.SUSPENSION.applies(books.context.view):
+        return
     if interval != books.gate:
         check_open(books, interval)
         close_gate(books, interval)

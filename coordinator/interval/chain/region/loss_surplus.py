@@ -4,7 +4,7 @@ Losses grow with the square of the flow, so prices for marginal losses collect a
 schedule states the difference. With the interval's first bill, it goes to the owners in proportion to their electric
 demand. Later versions of the bill change the shares (`charges`), but not their sum.
 
-From protocol version 6 on, the sum covers both stages, can have either sign, and is pooled with the coupled regions.
+The sum covers the day-ahead market and real time, can have either sign, and is pooled with the coupled regions.
 
 Key                    entry
 sold_losses            SoldInterval of the last gate whose positions have paid for losses
@@ -57,7 +57,7 @@ def keep_loss_surplus(
 ) -> None:
     """Note an interval's surplus until its first bill."""
     if not books.applies(Rule.SHARED_BY_DEMAND, interval):
-        surplus_micro = max(0, surplus_micro)
+        surplus_micro = _surplus_before_v6(surplus_micro)
     set_sum(books.records, LOSS_SURPLUS_KEY + interval.encode(), within_int64(surplus_micro))
     if shared_among:
         books.records.put(LOSS_POOL_KEY + interval.encode(), Contribution(Pool.LOSSES, shared_among, ()).encode())
@@ -95,3 +95,8 @@ def refund_loss_surplus(books: RegionIntervals, interval: Interval, withdrawn_wh
     owners = sorted(+withdrawn_wh)
     refunds_micro = signed_shares_micro(surplus_micro, [withdrawn_wh[owner] for owner in owners])
     return dict(zip(owners, refunds_micro, strict=True))
+
+
+def _surplus_before_v6(surplus_micro: int) -> int:
+    """Return only a positive sum. A negative one stays with the neutral account."""
+    return max(0, surplus_micro)

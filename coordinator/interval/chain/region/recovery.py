@@ -8,11 +8,11 @@ paid yet.
 The module checks the balance after the first bill of each interval. If the deficit exceeds `threshold`, the owners pay
 all of it. Each owner's share is proportional to the energy that its resources injected or withdrew in that interval.
 
-From protocol version 3 on, corrections of a bill settle this again. The interval's shares follow the corrected energy.
+Corrections of a bill settle this again. The interval's shares follow the corrected energy.
 What a correction brings in goes back to those who covered a deficit: first in that interval, then in later ones, then
 in earlier ones. What it costs is charged to the owners of its own interval, if the deficit then exceeds `threshold`.
 
-From protocol version 6 on, a surplus that lasts until the next first bill repays covered deficits, the newest first.
+A surplus that lasts until the next first bill repays covered deficits, the newest first.
 Missing energy may turn up in a later bill. The wait lets other regions claim their part of that bill.
 
 Any other surplus covers later deficits, unless it is paid out. It is mostly the congestion rent of the region's lines.
@@ -94,14 +94,29 @@ def _on_exchanged(context: Context, payload: bytes) -> None:
     """Book what other regions pay or get later. The bill usually comes first, so the interval's deficit follows."""
     income = Paid.decode(payload)
     _add_to_position(context, income.amount)
-    books = RegionIntervals(context)
-    if not any(position.version for position in books.positions(income.interval).values()):
+    positions = RegionIntervals(context).positions(income.interval)
+    if not any(position.version for position in positions.values()):
         return
-    balance = money(context.records, _POSITION)
-    if income.amount > 0 and Rule.EXCHANGE_REFUNDS.applies(context.view):
-        _give_back(context, income.interval, min(income.amount, max(0, balance)))
-    elif -balance > money(context.records, _THRESHOLD) and books.applies(Rule.DEVIATIONS, income.interval):
-        _charge(context, income.interval, min(-balance, -income.amount))
+    if income.amount > 0:
+        _refund_exchange(context, income)
+    else:
+        _charge_exchange(context, income)
+
+
+def _refund_exchange(context: Context, income: Paid) -> None:
+    """Return late income to those who covered a deficit, as far as the account now has a surplus."""
+    if not Rule.EXCHANGE_REFUNDS.applies(context.view):
+        return
+    surplus = max(0, money(context.records, _POSITION))
+    _give_back(context, income.interval, min(income.amount, surplus))
+
+
+def _charge_exchange(context: Context, income: Paid) -> None:
+    """Charge a late payment to the owners of its interval, if the deficit now exceeds the threshold."""
+    if not RegionIntervals(context).applies(Rule.DEVIATIONS, income.interval):
+        return
+    if deficit := _due_deficit(context):
+        _charge(context, income.interval, min(deficit, -income.amount))
 
 
 def _on_billed(context: Context, payload: bytes) -> None:
@@ -110,21 +125,26 @@ def _on_billed(context: Context, payload: bytes) -> None:
     cost = billed.paid - money(context.records, received)
     _add_to_position(context, -cost)
     set_sum(context.records, received, 0)
-    deficit = -money(context.records, _POSITION)
-    is_due = deficit > money(context.records, _THRESHOLD)
     if not Rule.SHARES_FOLLOW_CORRECTIONS.applies(context.view):
-        if billed.version == 1 and is_due:
-            _recover(context, billed.interval, deficit)
-    elif billed.version == 1:
-        if is_due:
+        _recover_before_v3(context, billed)
+        return
+    deficit = _due_deficit(context)
+    gain = max(0, -cost)
+    if billed.version == 1:
+        if deficit:
             _charge(context, billed.interval, deficit)
         _give_back(context, billed.interval, 0)
-        if RegionIntervals(context).applies(Rule.SURPLUS_REPAYS, billed.interval):
-            _repay(context, billed.interval, earned_micro(context.view) - max(0, -cost))
+        _repay(context, billed.interval, earned_micro(context.view) - gain)
     else:
-        back = min(_covered(context, billed.interval), max(0, -cost))
-        _charge(context, billed.interval, min(deficit, cost) if is_due and cost > 0 else -back)
-        _give_back(context, billed.interval, max(0, -cost) - back)
+        back = min(_covered(context, billed.interval), gain)
+        _charge(context, billed.interval, min(deficit, cost) if deficit and cost > 0 else -back)
+        _give_back(context, billed.interval, gain - back)
+
+
+def _due_deficit(context: Context) -> int:
+    """Return the account's deficit if it exceeds the threshold, and else 0."""
+    deficit = -money(context.records, _POSITION)
+    return deficit if deficit > money(context.records, _THRESHOLD) else 0
 
 
 def _covered(context: Context, interval: Interval) -> int:
@@ -161,7 +181,10 @@ def _give_back(context: Context, interval: Interval, more: int) -> None:
 
 def _repay(context: Context, interval: Interval, surplus: int) -> None:
     """Repay the deficits before an interval from a surplus. A long list is continued with the next bills."""
-    oldest = next(charged_intervals(RegionIntervals(context), Reason.DEFICIT), None)
+    books = RegionIntervals(context)
+    if not books.applies(Rule.SURPLUS_REPAYS, interval):
+        return
+    oldest = next(charged_intervals(books, Reason.DEFICIT), None)
     if oldest is None or surplus <= 0:
         return
     starts_s = reversed(range(oldest.start_s, interval.start_s, interval.duration_s))
@@ -172,23 +195,6 @@ def _repay(context: Context, interval: Interval, surplus: int) -> None:
         surplus -= back
         if not surplus:
             return
-
-
-def _recover(context: Context, interval: Interval, deficit: int) -> None:
-    """Charge each owner a share, as versions 1 and 2 do. If an owner cannot pay, its share stays in the deficit."""
-    books = RegionIntervals.of(context.view)
-    rows, asset = books.positions(interval), books.parameters.asset
-    weights = [abs(position.metered_wh) for position in rows.values()]
-    if not any(weights):
-        return
-    shares = Counter[str]()
-    for position, part in zip(rows.values(), recovery_shares(deficit, weights)[0], strict=True):
-        shares[present_name(context.view, position.owner)] += part
-    paying = {o: due for o, due in sorted(shares.items()) if 0 < due <= accounts.available(context.view, o, asset)}
-    for owner, due in paying.items():
-        accounts.transfer(context.view, asset, owner, NEUTRAL.decode(), due)
-    _add_to_position(context, sum(paying.values()))
-    context.emit(RECOVERED_EVENT, Paid(interval, sum(paying.values())).encode())
 
 
 def earned_micro(view: View) -> int:
@@ -208,6 +214,27 @@ def _add_to_position(context: Context, amount: int) -> None:
 
 def _genesis(context: Context, section: Mapping[str, object]) -> None:
     set_sum(context.records, _THRESHOLD, number_of(section, "threshold", NAME, least=0))
+
+
+def _recover_before_v3(context: Context, billed: Billed) -> None:
+    """Charge the owners only after a first bill. If an owner cannot pay, its share stays in the deficit."""
+    deficit = _due_deficit(context)
+    if billed.version != 1 or not deficit:
+        return
+    interval = billed.interval
+    books = RegionIntervals.of(context.view)
+    rows, asset = books.positions(interval), books.parameters.asset
+    weights = [abs(position.metered_wh) for position in rows.values()]
+    if not any(weights):
+        return
+    shares = Counter[str]()
+    for position, part in zip(rows.values(), recovery_shares(deficit, weights)[0], strict=True):
+        shares[present_name(context.view, position.owner)] += part
+    paying = {o: due for o, due in sorted(shares.items()) if 0 < due <= accounts.available(context.view, o, asset)}
+    for owner, due in paying.items():
+        accounts.transfer(context.view, asset, owner, NEUTRAL.decode(), due)
+    _add_to_position(context, sum(paying.values()))
+    context.emit(RECOVERED_EVENT, Paid(interval, sum(paying.values())).encode())
 
 
 RECOVERY = Module(

@@ -5,7 +5,7 @@ sender's region, over the hub if necessary, and down to its address. On each cha
 account. Each parent writes the feeder from which a shipment came into its route, so no feeder can speak for another.
 
 Money that cannot go on returns in full. If a return fails too, the money tries its first address once more. After that,
-the suspense account of the chain on which it is stuck keeps it. Before protocol version 9, the neutral account does.
+the suspense account of the chain on which it is stuck keeps it.
 
 Events
 remitted   `Remitted`: the net amount that shipments have added to the neutral account
@@ -15,7 +15,7 @@ unclaimed  a `Batch` of the shipments whose money the chain has kept
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from coordinator.consensus.errors import DecodeError
@@ -51,6 +51,19 @@ def is_congested(books: RegionIntervals) -> bool:
     return books.shipments.waiting + books.shipments.held.waiting >= QUEUED_MAX
 
 
+def _stays_in_region(books: RegionIntervals, shipment: Shipment) -> bool:
+    """Return whether a shipment can reach its address without the hub."""
+    return shipment.region == books.escrow.region and Rule.BIDDING_FEEDERS.applies(books.context.view)
+
+
+def _keep_unclaimed(books: RegionIntervals, shipments: Sequence[Shipment]) -> None:
+    if not Rule.SUSPENSE_ACCOUNT.applies(books.context.view):
+        _keep_unclaimed_before_v9(books, shipments)
+        return
+    for shipment in shipments:
+        book_stray(books, shipment.amount, StrayCause.UNCLAIMED, *parties_of(shipment, is_sent=False))
+
+
 @dataclass(slots=True)
 class Router:
     """Routes the shipments of one transaction. Call `report` at the end."""
@@ -68,11 +81,8 @@ class Router:
         for kind, shipments in ((RETURNED_EVENT, self.returned), (UNCLAIMED_EVENT, self.unclaimed)):
             for first in range(0, len(shipments), BATCH_MAX):
                 self.books.context.emit(kind, Batch(0, 0, tuple(shipments[first : first + BATCH_MAX])).encode())
-        if Rule.SUSPENSE_ACCOUNT.applies(self.books.context.view):
-            for shipment in self.unclaimed:
-                book_stray(self.books, shipment.amount, StrayCause.UNCLAIMED, *parties_of(shipment, is_sent=False))
-        elif self.unclaimed:
-            note_stray(self.books, UNCLAIMED_EVENT, sum(one.amount for one in self.unclaimed))
+        if self.unclaimed:
+            _keep_unclaimed(self.books, self.unclaimed)
         if self.received_micro:
             self.books.context.emit(REMITTED_EVENT, Remitted(self.received_micro).encode())
 
@@ -91,7 +101,7 @@ class Router:
         books = self.books
         if parent_of(books) is not None:
             self._ship(parent_mail(books), shipment)
-        elif shipment.region == books.escrow.region and Rule.BIDDING_FEEDERS.applies(books.context.view):
+        elif _stays_in_region(books, shipment):
             self._deliver(shipment)
         elif books.shipments.can_carry(shipment):
             books.shipments.send(shipment)
@@ -153,3 +163,8 @@ class Router:
             self.received_micro = received_micro
             return False
         return True
+
+
+def _keep_unclaimed_before_v9(books: RegionIntervals, shipments: Sequence[Shipment]) -> None:
+    """Count the money as income of the neutral account, because the chain has no suspense account."""
+    note_stray(books, UNCLAIMED_EVENT, sum(shipment.amount for shipment in shipments))

@@ -44,6 +44,7 @@ from coordinator.interval.statements.schedules import (
     Dispatch,
     Schedule,
     Scheduled,
+    ScheduledLosses,
     setpoints,
 )
 from coordinator.interval.statements.topics import (
@@ -61,7 +62,7 @@ from coordinator.market.offers import sheddable_w
 
 def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     interval, last = topic.interval, books.scheduled_topic
-    if (topic.attempt, topic.round) == (ALONE, MISSED) and Rule.SUSPENSION.applies(books.context.view):
+    if (topic.attempt, topic.round) == (ALONE, MISSED):
         close_missed_gate(books, interval)
     if interval != books.gate or (last is not None and last.interval == interval):
         rule = "only the interval whose gate closed last can get a schedule, and only once"
@@ -114,12 +115,18 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if schedule.limits is not None:
         _set_limits(books, interval, schedule.limits)
     if (losses := schedule.losses) is not None:
-        if schedule.division is None and Rule.CURVED_LOSSES.applies(books.context.view):
-            books.records.put(LAST_LOSSES_KEY, losses.encode())
+        if schedule.division is None:
+            _keep_last_losses(books, losses)
         keep_loss_surplus(books, interval, losses.surplus + losses.of_positions, losses.shared_among)
         if not (schedule.rows or schedule.unoffered):
             pool_loss_surplus(books, interval, {})  # No bill will follow.
     _prune(books, interval)
+
+
+def _keep_last_losses(books: RegionIntervals, losses: ScheduledLosses) -> None:
+    """Store the losses, because the next coupling begins with their flows."""
+    if Rule.CURVED_LOSSES.applies(books.context.view):
+        books.records.put(LAST_LOSSES_KEY, losses.encode())
 
 
 def _note_shedding(books: RegionIntervals, rows: Sequence[Scheduled], offers: Mapping[str, Curve]) -> None:

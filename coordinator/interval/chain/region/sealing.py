@@ -30,8 +30,8 @@ Without the penalty, an owner could read the offers of others and then withdraw 
 Likewise, only the first opened offer for a resource counts, so an owner cannot switch offers after reading those of
 competitors. A penalty that the owner cannot pay remains as a debt.
 
-From protocol version 4 on, the default penalty is in proportion to the signer's resources, and `DEFAULT_PENALTY` is its
-cap. A resource counts with the limit of its connection, or else with its largest offer, as of the last schedule.
+The default penalty is in proportion to the signer's resources, and `DEFAULT_PENALTY` is its cap. A resource counts with
+the limit of its connection, or else with its largest offer, as of the last schedule.
 
 The chain ignores an offer unless the resource's owner or agent has signed it. The chain also ignores an offer to sell
 if the owner's score is too low.
@@ -117,8 +117,9 @@ def _fix_penalty(context: Context) -> None:
 
 
 def _is_by_size(context: Context, rules: Rules) -> bool:
-    is_default = rules.unopened_penalty == DEFAULT_PENALTY and context.records.get(_FIXED) is None
-    return is_default and Rule.PENALTY_BY_SIZE.applies(context.view)
+    if not Rule.PENALTY_BY_SIZE.applies(context.view):
+        return False
+    return rules.unopened_penalty == DEFAULT_PENALTY and context.records.get(_FIXED) is None
 
 
 def _penalty_micro(context: Context, rules: Rules, signer: str) -> int:
@@ -270,8 +271,10 @@ def _end_of_block(context: Context) -> None:
 
 def _is_missed(context: Context, closing: Closing) -> bool:
     """Return whether the chain has stood still from a gate until its interval was over. No owner is to blame."""
+    if not Rule.SUSPENSION.applies(context.view):
+        return False
     due_ms = closing.since.time_ms + 1000 * closing.rules.opening_s
-    return due_ms < 1000 * closing.interval.end_s <= context.block.time_ms and Rule.SUSPENSION.applies(context.view)
+    return due_ms < 1000 * closing.interval.end_s <= context.block.time_ms
 
 
 def _forget_before(context: Context, gate: Interval) -> None:

@@ -57,13 +57,10 @@ def note_silent(books: RegionIntervals, gate: Interval) -> None:
 
 
 def _last_offers(books: RegionIntervals, gate: Interval) -> dict[str, LastOffer]:
+    if not Rule.SUSPENSION.applies(books.context.view):
+        return {}
     last = books.scheduled_topic
-    if (
-        last is None
-        or last.interval == gate
-        or books.parameters.stepper
-        or not Rule.SUSPENSION.applies(books.context.view)
-    ):
+    if last is None or last.interval == gate or books.parameters.stepper:
         return {}
     offers = {}
     for name in books.unoffered(gate):

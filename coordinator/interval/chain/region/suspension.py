@@ -129,8 +129,7 @@ def ship_bill(books: RegionIntervals, topic: Topic, by_resource: Mapping[str, Po
     interval = topic.interval
     before = unsettled(books, interval)
     fills_gap = topic.attempt == FILLS_GAP
-    rule = _RULE_OF_MARK.get(topic.attempt)
-    if before is None and rule is not None and rule.applies(books.context.view):
+    if before is None and _is_marked(books, topic):
         before = Unsettled(0, was_fully_coupled=True)
     if before is None:
         return
@@ -164,6 +163,12 @@ def ship_bill(books: RegionIntervals, topic: Topic, by_resource: Mapping[str, Po
         books.context.emit(UNSETTLED_EVENT, Paid(interval, within_int64(uncovered)).encode())
 
 
+def _is_marked(books: RegionIntervals, topic: Topic) -> bool:
+    """Return whether a bill has a mark that the chain knows: `FILLS_GAP` or `DEVIATES`."""
+    rule = _RULE_OF_MARK.get(topic.attempt)
+    return rule is not None and rule.applies(books.context.view)
+
+
 def _imports_micro(books: RegionIntervals, interval: Interval, positions: Mapping[str, Position]) -> int:
     """Return the worth of the net imports at the suspension prices, or 0 if the bills give the region's sum."""
     stored = books.records.get(SUSPENDED_KEY + interval.encode())
@@ -183,12 +188,18 @@ def book_exchange(books: RegionIntervals, interval: Interval, amount: int) -> No
     before = unsettled(books, interval)
     if before is not None and not before.was_fully_coupled:
         return  # The hub's award includes this amount.
-    if Rule.SUSPENSION.applies(books.context.view) and not books.parameters.stepper:
-        set_sum(books.records, EXCHANGED_KEY + interval.encode(), amount)
+    _keep_exchanged(books, interval, amount)
     if before is None or before.is_ordinary:
         books.context.emit(EXCHANGED_EVENT, Paid(interval, amount).encode())
     else:
         _state(books, interval, before, replace(before, stated=(before.stated or 0) - amount))
+
+
+def _keep_exchanged(books: RegionIntervals, interval: Interval, amount: int) -> None:
+    """Store the amount for metered exchange, in case a later bill fills a gap."""
+    if books.parameters.stepper or not Rule.SUSPENSION.applies(books.context.view):
+        return
+    set_sum(books.records, EXCHANGED_KEY + interval.encode(), amount)
 
 
 def _state(books: RegionIntervals, interval: Interval, before: Unsettled, after: Unsettled) -> None:

@@ -53,9 +53,9 @@ def find_account(books: HubIntervals, interval: Interval) -> Account | None:
 
 
 def add_transfers(books: HubIntervals, interval: Interval, agreed: Agreed, coupled: Collection[int]) -> None:
-    """Note the transfers of a coupling. Before protocol version 5, do so only if some region is not `coupled`."""
+    """Note the transfers of a coupling."""
     is_full = len(coupled) == len(books.members(interval.start_s))
-    if not (Rule.DEVIATIONS if is_full else Rule.SUSPENSION).applies(books.context.view):
+    if not Rule.DEVIATIONS.applies(books.context.view) and not _has_account_before_v5(books, is_full=is_full):
         return
     stakes = list(_account(books, interval).stakes)
     for number, transfer in enumerate(agreed.regions):
@@ -105,14 +105,6 @@ def on_interval_end(context: Context, payload: bytes) -> None:
     books = HubIntervals(context)
     _forget_old(books)
     collect_debts(books, Ended.decode(payload).interval)
-
-
-def all_accounts(books: HubIntervals) -> dict[Interval, Account]:
-    """Return the accounts in order of time."""
-    return {
-        Interval.of_key(key[len(ACCOUNT_KEY) :]): Account.decode(value)
-        for key, value in books.records.items(ACCOUNT_KEY)
-    }
 
 
 def accounts_around(books: HubIntervals, interval: Interval) -> dict[Interval, Account]:
@@ -195,3 +187,8 @@ def _ship_results(books: HubIntervals, interval: Interval, before: Stakes, after
         for cargo, amount in changes.items():
             if amount:
                 channel(books, number).send(Shipment.of_suspension(cargo, region, amount, interval))
+
+
+def _has_account_before_v5(books: HubIntervals, *, is_full: bool) -> bool:
+    """Return whether a coupling gets an account: in version 4 if it lacks a region, and before that never."""
+    return not is_full and Rule.SUSPENSION.applies(books.context.view)
