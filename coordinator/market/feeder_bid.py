@@ -62,7 +62,6 @@ class FeederMarket:
 
     Prices are in 2**-20 micro-units per MWh, as in schedules. The methods raise SolverError and CertificateError.
     Unless it `certifies`, a radial feeder without losses and voltages skips its certificate. Its results are the same.
-    `is_guided` is as in `PointsFeeder`.
     """
 
     def __init__(

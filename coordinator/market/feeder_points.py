@@ -19,10 +19,8 @@ import numpy as np
 from coordinator.market.central import CentralSolution
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.feeder_chords import Point, chord_price, convex_hull
-from coordinator.market.feeder_guide import GuidedCurve
-from coordinator.market.feeder_guide import anchor_prices as anchor_prices
+from coordinator.market.feeder_guide import GuidedCurve, anchor_prices
 from coordinator.market.feeder_program import FeederProgram
-from coordinator.market.feeder_program import exporting as exporting
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
@@ -32,8 +30,6 @@ from coordinator.market.sites import price_at_sites
 from topology.dc import DcNetwork
 
 _MOST_SOLVES = 1024
-_MOST_SOLVES_WITH_AC = 16
-"""Each point with losses or voltages takes several passes. The feeder's gap states what further points would gain."""
 _NOISE_W = 0.01
 _ANCHOR_PROBE_MICRO = 2
 
@@ -53,17 +49,13 @@ def has_ac_rows(network: DcNetwork) -> bool:
 
 
 class PointsFeeder:
-    """Clears a feeder with any kinds of limits. Its methods raise SolverError.
-
-    `is_guided` is False on chains without `Rule.GUIDED_CURVES`.
-    """
+    """Clears a feeder with any kinds of limits. Its methods raise SolverError."""
 
     def __init__(self, network: DcNetwork, head: int, steps: StepTable, rules: MarketRules) -> None:
         self._problem = Problem(network, steps, rules)
         self.has_ac_rows = has_ac_rows(network)
-        # Older chains must find the points of their release, and a first basis changes the choice among equal optima.
-        self._program = FeederProgram(self._problem, head, guesses_basis=True)
-        self._guide = GuidedCurve(self._program)
+        self._program = FeederProgram(self._problem, head, guesses_basis=self.has_ac_rows)
+        self._guide = GuidedCurve(self._program) if self.has_ac_rows else None
 
     def _doubt(self, low: Point, high: Point) -> float:
         """Return roughly how much a point between these two might gain, or 0 if their chord is exact."""
@@ -90,7 +82,7 @@ class PointsFeeder:
             return self._guide.points(ends)
         solved = set(ends)
         points = convex_hull([*map(self._program.at_price, ends)], ends)
-        for _ in range(_MOST_SOLVES_WITH_AC if self.has_ac_rows else _MOST_SOLVES):
+        for _ in range(_MOST_SOLVES):
             chords = (pair for pair in pairwise(points) if round(chord_price(*pair)) not in solved)
             doubt, chord = max(((self._doubt(*pair), pair) for pair in chords), key=itemgetter(0), default=(0, None))
             if not doubt or chord is None:
@@ -153,8 +145,8 @@ class PointsFeeder:
         # Another solve would find slightly other losses, and could shed demand for them at the end of the curve.
         if nearest and round(nearest.export_w) == export_w:
             return self._priced(nearest, price)
-        near = nearest if self._guide else None
-        return self._priced(self._program.at_export(export_w, near, divide_half_even(price, 1 << PRICE_BITS)), price)
+        point = self._program.at_export(export_w, nearest, divide_half_even(price, 1 << PRICE_BITS))
+        return self._priced(point, price)
 
     def best_response(
         self, price: int, losses: Losses | None, others: tuple[Limits, ...], outages: OutageLimits = NO_OUTAGE_LIMITS

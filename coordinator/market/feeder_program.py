@@ -36,7 +36,8 @@ def exporting(problem: Problem, head: int, export_w: int) -> Problem:
 class FeederProgram:
     """A feeder's `problem`, whose bus `head` trades with the parent. Its methods raise SolverError.
 
-    If it `guesses_basis`, the solver begins with the parent as the marginal party.
+    If it `guesses_basis`, the solver begins with the parent as the marginal party. That can change its choice
+    among equal optima.
     """
 
     def __init__(self, problem: Problem, head: int, *, guesses_basis: bool = False) -> None:

@@ -58,7 +58,6 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record, Uint32
 from coordinator.ledger.machine.registry import CURRENT, validator_set
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 OUTAGE_EVENT = "tie_outage"
@@ -100,8 +99,7 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
     if books.tree is not None:
         in_tree.check_member_message(books, topic, message)
     if topic.step is Step.OUTAGE:
-        is_summary = topic.attempt == NEW_GRID and Rule.GRID_CHANGES.applies(books.context.view)
-        (_on_summary if is_summary else _on_outage)(books, topic, number, message)
+        (_on_summary if topic.attempt == NEW_GRID else _on_outage)(books, topic, number, message)
         return
     if topic.step is Step.SHIPMENTS:
         hub_shipments.forward(books, number, message)
@@ -399,8 +397,7 @@ def _on_interval_end(context: Context, payload: bytes) -> None:
 
 def _change_rules(context: Context, content: bytes) -> None:
     books = HubIntervals(context)
-    change = CouplingChange.decode(content)
-    books.put_parameters(changed(books.parameters, change))
+    books.put_parameters(changed(books.parameters, CouplingChange.decode(content)))
 
 
 INTERVAL_HUB = Module(

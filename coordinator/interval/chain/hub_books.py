@@ -317,7 +317,7 @@ class HubIntervals:
     def takes_summary(self, number: int, interval: Interval) -> bool:
         """Return whether a region may state its grid for an interval. It may until the first COMMIT step is over."""
         running = self.running
-        if not Rule.GRID_CHANGES.applies(self.context.view) or number not in self.members(interval.start_s):
+        if number not in self.members(interval.start_s):
             return False
         if running is None or running.interval != interval:
             return interval.start_s >= self.first_open_s

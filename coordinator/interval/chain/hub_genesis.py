@@ -43,7 +43,7 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
         **numbers,
         holds=_fallback(section) == HELD,
         price_seed=hash_of(section["price_seed"], "price_seed", NAME) if "price_seed" in section else b"",
-        suspension_price=_suspension_price(context, section),
+        suspension_price=_suspension_price(section),
     )
     books = HubIntervals(context)
     books.put_parameters(parameters)
@@ -67,7 +67,7 @@ def read_penalties(section: Mapping[str, object]) -> Penalties:
     return Penalties(**{key: number_of(section, key, NAME, least=least[key], most=most) for key in stated})
 
 
-def _suspension_price(context: Context, section: Mapping[str, object]) -> int:
+def _suspension_price(section: Mapping[str, object]) -> int:
     if "suspension_price" not in section:
         return 0
     return number_of(section, "suspension_price", NAME, most=SUSPENSION_PRICE_MAX)

@@ -11,7 +11,6 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.deviation import deviation_of
 from coordinator.interval.chain.region.silence import silent_power
-from coordinator.interval.party.suspension_terms import can_suspend
 from coordinator.interval.statements.schedules import Metered, scheduled_wh
 from coordinator.interval.statements.suspension import NOBODY_SILENT
 from coordinator.interval.statements.topics import DEVIATES, FILLS_GAP, Interval
@@ -24,12 +23,12 @@ _DAY_S = 86_400
 def prices_every_interval(on_hub: HubIntervals, here: RegionIntervals) -> bool:
     """Return whether a region needs prices even before its first offer, because it trades by the clock."""
     has_neighbours = on_hub.tree is None and bool(here.ties.owners())
-    return can_suspend(on_hub, here) and not here.parameters.stepper and has_neighbours
+    return not here.parameters.stepper and has_neighbours
 
 
 def can_price_without_offers(on_hub: HubIntervals, here: RegionIntervals) -> bool:
     """Return whether an interval without offers gets the suspension price."""
-    return (can_suspend(on_hub, here) and here.has_prices()) or prices_every_interval(on_hub, here)
+    return here.has_prices() or prices_every_interval(on_hub, here)
 
 
 def last_as_member(on_hub: HubIntervals, number: int, interval: Interval | None) -> Interval | None:
@@ -78,8 +77,9 @@ def mark_of_bill(on_hub: HubIntervals, here: RegionIntervals, interval: Interval
     """Return the attempt of a bill's topic. It tells the region's chain which sums the hub can settle."""
     if fills_gap(on_hub, here, interval, rows):
         return FILLS_GAP
-    has_rule = Rule.DEVIATIONS.applies(on_hub.context.view) and here.applies(Rule.DEVIATIONS, interval)
-    if not has_rule or not here.ties.owners() or Exchanges(on_hub).rules_in(interval) is not None:
+    if not here.applies(Rule.DEVIATIONS, interval):
+        return 0
+    if not here.ties.owners() or Exchanges(on_hub).rules_in(interval) is not None:
         return 0
     positions = here.positions(interval)
     positions |= {row.resource: replace(positions[row.resource], version=1, metered_wh=row.energy_wh) for row in rows}

@@ -62,7 +62,7 @@ class FeederDuty:
         self._grid = OwnGrid(self.known)
         self._computed: dict[object, bytes | None] = {}
         """The messages about the last gate, by all that they depend on."""
-        self._market: tuple[tuple[Interval, bool], Offered, FeederMarket] | None = None
+        self._market: tuple[Interval, Offered, FeederMarket] | None = None
         self.skipped: tuple[str, ...] = ()
         """Why changes of the grid were left out in the latest interval."""
         self.fault = ""
@@ -128,16 +128,12 @@ class FeederDuty:
 
     def _market_in(self, here: RegionIntervals, gate: Interval) -> tuple[Offered, FeederMarket]:
         """Return the market of the last gate. Its offers and its grid are final, so curve and division share it."""
-        if self._market is None or self._market[0] != (gate, True):
+        if self._market is None or self._market[0] != gate:
             network = self._known_at_gate(here, gate).grid.network
             rules = self.known.rules
             own = offered(here.offers(gate), here.resources(), network, rules)
             head = network.bus_ids.index(self._parent.head)
-            self._market = (
-                (gate, True),
-                own,
-                FeederMarket(network, head, own.table.steps, rules),
-            )
+            self._market = gate, own, FeederMarket(network, head, own.table.steps, rules)
         return self._market[1:]
 
     def _schedule(self, here: RegionIntervals, gate: Interval, instruction: Instruction, *, follows: bool) -> bytes:

@@ -10,7 +10,6 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.registry import parameter
-from coordinator.ledger.machine.versions import Rule
 
 HUB_SILENCE = "hub_silence_s"
 """A parameter for a region with a stepper, to which no delivery is ever near. Such a region gives up if it gets no
@@ -42,7 +41,7 @@ class Patience:
 
     def has_run_out(self, on_hub: HubIntervals, here: RegionIntervals, gate: Interval, now_s: int) -> bool:
         """Return whether to clear the interval `gate` alone. Call this after each block, once the offers are final."""
-        if here.parameters.stepper or not Rule.CLEARING_WITHOUT_HUB.applies(here.context.view):
+        if here.parameters.stepper:
             return False
         running = on_hub.running
         seen = gate, None if running is None else running.topic

@@ -32,7 +32,7 @@ from coordinator.interval.party.patience import Patience
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.party.rounding import is_same
 from coordinator.interval.party.suspended_market import schedule_without_offers
-from coordinator.interval.party.suspension_terms import can_suspend, open_ties, suspension_prices
+from coordinator.interval.party.suspension_terms import open_ties, suspension_prices
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.verdicts import Verdicts
 from coordinator.interval.statements.changes import WAIT_MAX_S
@@ -46,10 +46,10 @@ from gridaccord_base.errors import GridAccordError
 from topology.dc import PER_POSITION
 from topology.regions import RegionGrid
 
-_AloneKey = tuple[Interval, bytes | None, tuple[str, ...], Suspension | None]
+_AloneKey = tuple[Interval, bytes | None, tuple[str, ...], Suspension]
 """The cache key for a schedule that the region cleared alone: (interval, held exchange, tie-line outages, prices)."""
-_UNCHANGED_GRID: tuple[Summaries, list[GridChange], list[int], bool, bool] = (), [], [], True, True
-"""The key of a grid as its files have it: (summaries, changes of feeders, initial notches, settled taps, AC losses)."""
+_UNCHANGED_GRID: tuple[Summaries, list[GridChange], list[int]] = (), [], []
+"""The key of a grid as its files have it: (summaries, changes of feeders, initial notches)."""
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
 """A function that returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
@@ -185,14 +185,12 @@ class RegionDuty:
         summaries, known, self.skipped = self._grid.summaries(on_hub, version, interval), version.known, version.skipped
         if self._terms_fault:
             summaries = tuple((number, summary) for number, summary in summaries if number == self._number)
-        network = known.grid.network
-        network = network.with_taps({branch: at / PER_POSITION for branch, at in taps_at_gate(here).items()})
-        notches = [tap.initial for feeder in network.feeders for tap in feeder.taps if tap.initial is not None]
-        key = summaries, feeder_changes, notches, True, True
+        positions = {branch: at / PER_POSITION for branch, at in taps_at_gate(here).items()}
+        feeders = known.grid.network.with_taps(positions).feeders
+        notches = [tap.initial for feeder in feeders for tap in feeder.taps if tap.initial is not None]
+        key = summaries, feeder_changes, notches
         if key != self._grid_key:
-            feeders = network.feeders
-            grid = with_feeders(known.grid, feeders)
-            known = replace(known, grid=grid)
+            known = replace(known, grid=with_feeders(known.grid, feeders))
             public = changed_public(known.public, summaries)
             if self._number in public.unusable:
                 public = changed_public(known.public, ((self._number, version.summary),))
@@ -220,7 +218,7 @@ class RegionDuty:
             return  # The region already has its schedule, so no further statements about this interval are due.
         before = here.positions(replace(interval, start_s=interval.start_s - interval.duration_s))
         last_prices = {name: position.price for name, position in before.items()}
-        silent = silent_power(here, interval) if can_suspend(on_hub, here) and on_hub.tree is None else NOBODY_SILENT
+        silent = silent_power(here, interval) if on_hub.tree is None else NOBODY_SILENT
         window = self.known.window.within(on_hub.parameters.round_limit)
         self._party.begin(
             attempt,
@@ -330,14 +328,14 @@ class RegionDuty:
         has_losses = self.known.grid.network.resistance is not None
         if message is not None and has_losses:
             message = self._with_shared_losses(Schedule.decode(message), topic.interval, on_hub, here).encode()
-        if message is None or running is None or not on_hub.missing(running) or not can_suspend(on_hub, here):
+        if message is None or running is None or not on_hub.missing(running):
             return message
         return replace(Schedule.decode(message), suspension=Suspension()).encode()
 
     def _with_shared_losses(
         self, schedule: Schedule, interval: Interval, on_hub: HubIntervals, here: RegionIntervals
     ) -> Schedule:
-        """Add the surplus of the positions, and the coupled regions if the hub can pool their sums."""
+        """Add the surplus of the positions, and the coupled regions, whose sums the hub pools."""
         losses = schedule.losses
         if losses is None:
             return schedule
@@ -364,20 +362,11 @@ class RegionDuty:
         if not offers:
             return self._only_prices(here, interval, on_hub) if can_price_without_offers(on_hub, here) else None
         held = None if on_hub.has_new_terms(interval) else on_hub.held_injections().get(self._number)
-        ties_out = on_hub.ties_out(interval)
-        prices = None
-        if can_suspend(on_hub, here):
-            ties_out = open_ties(on_hub, here, self._number, interval)
-            prices = suspension_prices(on_hub, here, self.grid_in(here.context.view, interval).network, self._rules)
-            prices = replace(
-                prices,
-                silent=silent_power(here, interval),
-                has_own_compensation=True,
-                has_paying_bids=True,
-                has_feeder_ties=bool(self.known.grid.network.feeders),
-                avoids_transit=True,
-                prices_all_carriers=True,
-            )
+        ties_out = open_ties(on_hub, here, self._number, interval)
+        network = self.grid_in(here.context.view, interval).network
+        prices = suspension_prices(on_hub, here, network, self._rules).for_clearing(
+            silent_power(here, interval), has_feeders=bool(self.known.grid.network.feeders)
+        )
         known = self.known.public.interconnection
         ties_out = tuple(name for name in ties_out if name in (*known.tie_names, *known.joining_links))
         key = interval, held, ties_out, prices
@@ -511,7 +500,6 @@ def _can_accept(here: RegionIntervals, topic: Topic, amount: int) -> bool:
     interval's schedule, which decides how it is booked.
     """
     last = here.scheduled_topic
-    is_early = topic.step is Step.ACCEPT and last is not None and last.interval < topic.interval
-    if is_early:
+    if topic.step is Step.ACCEPT and last is not None and last.interval < topic.interval:
         return False
     return here.escrow.can_take(NEUTRAL, here.parameters.asset, amount) and here.accepted(topic) is None

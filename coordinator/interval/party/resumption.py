@@ -53,8 +53,7 @@ def next_resumption(on_hub: HubIntervals, here: RegionIntervals, lost_micro: Map
         if count == _EXAMINED_MAX or len(found) == INTERVALS_MAX:
             until = interval
             break
-    has_payments = before.until is None
-    payments = _lost_payments(at_hub, here.shipments) if has_payments else ((), ())
+    payments = _lost_payments(at_hub, here.shipments) if before.until is None else ((), ())
     return Resumption(before, here.shipments.counts, counts.received, counts.confirmed, tuple(found), until, *payments)
 
 

@@ -26,11 +26,6 @@ _DAY_S = 86_400
 _SAMPLES = 24
 
 
-def can_suspend(on_hub: HubIntervals, here: RegionIntervals) -> bool:
-    """Return whether both chains know suspensions. An older hub could not settle them."""
-    return True
-
-
 def suspension_prices(
     on_hub: HubIntervals, here: RegionIntervals, network: DcNetwork, rules: MarketRules
 ) -> Suspension:

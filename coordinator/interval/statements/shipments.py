@@ -367,11 +367,6 @@ class Channel:
         Raises Rejected.
         """
         batch, counts = Batch.decode(message), self.counts
-        any(shipment.cargo.is_of_suspension for shipment in batch.shipments)
-        any(shipment.cargo.is_of_deviation for shipment in batch.shipments)
-        any(shipment.cargo is Cargo.ASSUMED_WH for shipment in batch.shipments)
-        any(shipment.cargo.is_of_pool for shipment in batch.shipments)
-        has_routes = any(shipment.has_route for shipment in batch.shipments)
         if any(shipment.cargo.is_of_account for shipment in batch.shipments):
             raise DecodeError("only letters carry the sums between a feeder and its parent")
         if batch.first != counts.received or batch.received < counts.confirmed:
@@ -383,6 +378,7 @@ class Channel:
             self.records.delete(self._key(number))
         after = Counts(counts.sent, batch.received, counts.received + len(batch.shipments))
         self.records.put(self.prefix + _COUNTS, after.encode())
+        has_routes = any(shipment.has_route for shipment in batch.shipments)
         if has_routes or batch.version >= Rule.BIDDING_FEEDERS.since:
             self.records.put(self.prefix + _READS_ROUTES, b"\x01")
         self._note(False, counts.received, batch.shipments)

@@ -19,13 +19,12 @@ from typing import Annotated
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme
 from coordinator.consensus.validators import MAX_VALIDATORS, ValidatorSet
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.codec import Hash, Height, Long, Record, Signature, Size, Uint32, check_ascending
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.sizes import LARGE, sizes_of
-from coordinator.ledger.machine.versions import Rule
 
 STATEMENT = "statement"
 """Kind of the transaction that carries a statement."""
@@ -77,8 +76,6 @@ def read_statement(content: bytes, version: int) -> Statement:
     statement = Statement.decode(content)
     if len(statement.message) > (most_bytes := sizes_of(version).statement_bytes):
         raise DecodeError(f"the message has {len(statement.message)} bytes; send at most {most_bytes}")
-    if statement.topic.step is Step.CURVE and version < Rule.BIDDING_FEEDERS.since:
-        raise DecodeError(f"the curve of a feeder needs protocol version {Rule.BIDDING_FEEDERS.since}")
     return statement
 
 

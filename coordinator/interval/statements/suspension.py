@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from coordinator.ledger.formats.codec import Int64, Record
@@ -47,7 +47,9 @@ class Suspension(Record):
 
     `usual_prices` has the usual price of each carrier before the suspension. Unless `fixed_price` is 0, the consortium
     has chosen it for electricity instead. Both are in micro-units per MWh. A schedule without offers has no `exports`.
-    With `has_own_compensation`, its net imports are worth these prices, whatever its resources pay each other.
+
+    The flags tell a reader by which rules the offers were cleared, because stored schedules may lack some of them.
+    With `has_own_compensation`, the region's net imports are worth these prices, whatever its resources pay each other.
     With `has_paying_bids`, flexible demand pays the compensation that firm demand does not cover.
     With `has_feeder_ties`, the voltages of feeders follow the whole flow on their tie-lines.
     With `avoids_transit`, no power passes from one tie-line to another only to lower the linear losses.
@@ -65,6 +67,18 @@ class Suspension(Record):
     has_feeder_ties: bool = False
     avoids_transit: bool = False
     prices_all_carriers: bool = False
+
+    def for_clearing(self, silent: SilentPower, *, has_feeders: bool) -> Suspension:
+        """Return these prices as the terms on which a region clears its offers, with the flag of each rule."""
+        return replace(
+            self,
+            silent=silent,
+            has_own_compensation=True,
+            has_paying_bids=True,
+            has_feeder_ties=has_feeders,
+            avoids_transit=True,
+            prices_all_carriers=True,
+        )
 
     @property
     def prices_micro_per_mwh(self) -> dict[str, int]:

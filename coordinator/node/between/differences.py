@@ -29,7 +29,6 @@ from coordinator.interval.metering.billing import DueBill
 from coordinator.interval.statements.schedules import credit
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.state import LedgerState
-from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from coordinator.node.between.escrow_history import CLOCKS_MS, EscrowHistory, Settled
 
@@ -146,9 +145,7 @@ def market_differences(hub: LedgerState, region: LedgerState) -> Iterator[Differ
         if channel(on_hub, number).is_outdated(here.shipments) or here.shipments.is_outdated(channel(on_hub, number)):
             amount_micro = open_micro(here)
             problem = f"region {name} and the hub disagree on their shipments, while {_money(amount_micro, asset)} wait"
-            remedy = (
-                f"under protocol version {Rule.REPLAY.since}, its validators run `gridaccord recover --accept-loss`"
-            )
+            remedy = "its validators run `gridaccord recover --accept-loss`"
             yield Difference(
                 Cause.SETTLEMENTS, name, "shipments", amount_micro, asset, ("hub",), f"{problem}: {remedy}"
             )

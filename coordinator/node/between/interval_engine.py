@@ -23,8 +23,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import CURRENT, committee, holder_of, participant_of
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.hub_blocks import HubBlocks
-from coordinator.node.between.mailbox import Mailbox as Mailbox
-from coordinator.node.between.region_seat import RegionSeat as RegionSeat
+from coordinator.node.between.region_seat import RegionSeat
 from coordinator.node.between.relay import Side
 from coordinator.node.between.signing_engine import Post, SigningEngine
 from coordinator.node.between.statement_signer import Agenda
@@ -135,7 +134,8 @@ class IntervalEngine(SigningEngine):
         topic = duty.topic(state.view)
         validators, _ = state.epoch_configs()
         names = committee(state.view, CURRENT).names
-        self._follow(hub_id, hub_id, Agenda(duty, () if topic is None else (topic,), validators.validators, names))
+        due = () if topic is None else (topic,)
+        self._follow(hub_id, hub_id, Agenda(duty, due, validators.validators, names, shares_turns=False))
 
     def _follow_group(self, duty: GroupDuty, has_own_blocks: bool) -> None:
         above = self._above
@@ -184,7 +184,7 @@ class IntervalEngine(SigningEngine):
         signing = [name for name in committee(own, CURRENT).names if name in holders]
         seated, known = committee(there, CURRENT).names, [name for name in signing if participant_of(there, name)]
         ring, others = ([name for name in known if (name in seated) is is_seated] for is_seated in (True, False))
-        agenda = Agenda(drafts, drafts.messages.keys(), validators, ring, others, True)
+        agenda = Agenda(drafts, drafts.messages.keys(), validators, ring, others)
         self._follow(chain_id, hub.chain_id, agenda)
 
     def _faults(self) -> list[str]:

@@ -157,7 +157,7 @@ class SigningEngine(ABC):
         drafts = drafts | home.drafts
         for interval, misfit in seat.witness.new_misfits(region, seat.billing.increases_wh, seat.billing.meters):
             self._log.warning("meters do not fit", region=name, start_s=interval.start_s, **asdict(misfit))
-        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names, (), True)
+        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names)
         self._follow(seat.chain_id, seat.chain_id, agenda)
 
     def _faults(self) -> list[str]:

@@ -19,6 +19,7 @@ class Agenda:
     The validators in `ring` take turns submitting statements. `others` lists a region's validators that have no seat on
     the hub. A validator in `others` submits a statement to the hub only after everyone in `ring` has had a turn.
     If the agenda `shares_turns`, the order of turns is the same for all chains with this topic and this ring.
+    One validator then gathers the signatures of a step for all its regions, which saves messages.
     """
 
     author: Author
@@ -26,7 +27,7 @@ class Agenda:
     validators: ValidatorSet
     ring: Sequence[str]
     others: Sequence[str] = ()
-    shares_turns: bool = False
+    shares_turns: bool = True
 
 
 @dataclass(frozen=True, slots=True)

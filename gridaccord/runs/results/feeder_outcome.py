@@ -19,7 +19,8 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.clearing import Clearing, Problem, first_limits, loss_and_voltage_prices
 from coordinator.market.errors import SolverError
 from coordinator.market.feeder_bid import Division, without_idle_outages
-from coordinator.market.feeder_points import PointsFeeder, exporting
+from coordinator.market.feeder_points import PointsFeeder
+from coordinator.market.feeder_program import exporting
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses

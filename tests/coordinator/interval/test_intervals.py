@@ -294,17 +294,6 @@ def test_with_the_rule_held_an_excluded_region_keeps_its_last_exchange() -> None
         check_books(chain.state.tree)
 
 
-def test_under_version_3_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
-    net, (empty, following) = net_of(2)
-    net = IntervalNet(net.cut, net.resources, net.opens_s, version=3)
-    net.run(empty[0])
-    books = RegionIntervals.of(net.regions[0].state.view)
-    assert (books.scheduled_topic.interval, books.positions(empty[0])) == (empty[0], {})
-    offer_all(net, following)
-    net.run(following[0])
-    assert RegionIntervals.of(net.regions[0].state.view).period(following[0]).from_s == empty[0].start_s
-
-
 @pytest.mark.parametrize("seed", [1, 2])
 def test_regions_agree_while_demand_is_shed_behind_congested_lines(seed: int) -> None:
     """Regression: at 10,000 per MWh, half a watt on a tie-line is worth more than the hub allows for rounding."""

@@ -16,7 +16,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import ACCOUNT
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.state import Change
-from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, signal
+from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells
 from tests.coordinator.interval.test_intervals import TIE_METERS
 
 
@@ -148,9 +148,3 @@ def test_only_a_quorum_sets_new_terms_and_these_move_no_money(tmp_path):
     assert hub.block(request, signer="v2") == [""]
     assert valley.hub.members(hour(1).start_s) == (0, 1, 2)
     assert (valley.hub.escrow.positions(), [*hub.state.view.items(ACCOUNT)]) == money
-
-
-def test_chains_of_protocol_version_3_know_no_new_terms(tmp_path, prepared):
-    valley = Valley(tmp_path, version=3)
-    assert signal(valley.net.hub, "terms", prepared[1].encode()) == ["unknown_kind"] * 3
-    assert signal(valley.chain("town"), "ties", b"") == ["unknown_kind"] * 3

@@ -209,11 +209,10 @@ def lossy_cable():
     return network_of(Grid("lane", 1.0, buses, (Branch("tie", "head", "a", 0.1, 0.1),), (), losses=True))
 
 
-@pytest.mark.parametrize("is_guided", [True, False])
-def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor(is_guided):
+def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor():
     network = lossy_cable()
     steps = steps_of(network, [unit("chp", "a", (200 * KW, 50))], {})
-    curve = FeederMarket(network, 0, steps, RULES, is_guided=is_guided).curve()
+    curve = FeederMarket(network, 0, steps, RULES).curve()
     # A flow f takes f + r f**2 / 2 from the plant, and delivers f - r f**2 / 2. The plant's 200 kW make f 198.04 kW.
     assert sum(step.width_w for step in curve.steps) == pytest.approx(196_078, abs=40)
     begin_w = 0
@@ -221,7 +220,7 @@ def test_a_step_behind_a_lossy_cable_costs_its_price_over_its_loss_factor(is_gui
         lost = 1e-7 * (begin_w + width_w / 2)
         assert price / MICRO == pytest.approx(50 * (1 + lost) / (1 - lost), abs=0.03)
         begin_w += width_w
-    assert len(curve.steps) == (20 if is_guided else 1)
+    assert len(curve.steps) == 20
 
 
 def test_a_guided_curve_has_a_corner_at_the_plan_of_a_store_after_few_solves(monkeypatch):

@@ -24,7 +24,7 @@ _FORGERIES: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "usual prices": ("party.suspension_terms._median_prices", lambda prices: dict.fromkeys(prices, 49 * MICRO)),
     "has not fixed": ("party.region_duty.suspension_prices", lambda terms: replace(terms, fixed_price=MICRO)),
     "square: off by": ("party.suspended_market._loss", lambda loss: 2 * loss),
-    "no suspension price": ("party.region_duty.can_suspend", lambda _: False),
+    "no suspension price": ("statements.suspension.Suspension.for_clearing", lambda _: None),
     "other limits": ("party.region_party.boundary_exports", lambda ends: (replace(ends[0], lowest_w=-1),)),
     "but its bill gives": ("chain.region.suspension.divide_half_even", lambda amount: amount // 2),
     "award: off by": ("chain.suspension.matching._adjustment_limit", lambda limit: limit // 100),
@@ -39,7 +39,7 @@ def test_a_forgery_is_caught(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fi
     """The forged code also runs during the report, so only an independent check can notice it."""
     name, forge = _FORGERIES[finding]
     honest = resolve_name(f"coordinator.interval.{name}")
-    monkeypatch.setattr(f"coordinator.interval.{name}", lambda *arguments: forge(honest(*arguments)))
+    monkeypatch.setattr(f"coordinator.interval.{name}", lambda *arguments, **keys: forge(honest(*arguments, **keys)))
     valley = Valley(tmp_path)
     valley.trade(0)
     valley.trade(1, cut_off=["town"], engine=sells(100, 200))
