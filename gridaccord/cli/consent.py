@@ -17,7 +17,6 @@ from typing import Annotated, Any
 
 import typer
 
-from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.consent import Fetch, Grant, Permission, Revoke
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
@@ -116,7 +115,7 @@ def read(
     lines, readings, events = [], dict[tuple[str, int], Reading](), list[Eventful]()
     for evidence, more_events in reader.series(Series(permission.grant.meter, from_s, until_s)):
         events += more_events
-        for proof, found in (completed_readings(one, Ed25519Scheme(), reader.checkpoint) for one in evidence):
+        for proof, found in (completed_readings(one, reader.checkpoint) for one in evidence):
             if not all(one.device.startswith(f"{permission.grant.meter}.") for one in found):
                 raise InvalidProof("the answer has readings of another meter; tell the supplier")
             lines.append(json_text(json.loads(proof.to_json()), separators=(",", ":")) + "\n")

@@ -12,4 +12,5 @@ reconciliation  compares the ledgers of a region and its hub
 orders          an order for approvers as text, and the orders that wait
 meter_keys      the keys of meters that cannot sign
 verify          checks a proof file. It imports nothing of GridAccord, and visitors download it
+proofs          calls `verify` for the commands and servers that make or check proofs
 """

@@ -96,7 +96,7 @@ const Proof = (() => {
     while (at < data.length) {
       const tag = varint(), value = varint();
       need((tag & 7n) === 0n || (tag & 7n) === 2n, "transaction: a field has an unknown type");
-      fields[tag >> 3n] = tag & 7n ? data.subarray(at, (at += Number(value))) : value;
+      fields[tag >> 3n] = tag & 7n ? data.subarray(at, (at += Number(value))) : BigInt.asUintN(64, value); // Nodes drop further bits.
     }
     return fields;
   }

@@ -12,12 +12,13 @@ import json
 import re
 import struct
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, date, datetime
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cryptography.exceptions import InvalidSignature
@@ -30,7 +31,21 @@ FINALITY = {"new_validators": [CHANGE], "certificate": bytes, "certified": bytes
 ENTRY = {"key": bytes, "value": bytes, "salt": bytes, "bits": [int], "siblings": [bytes]}
 OUTCOME = {"receipt": bytes, "path": [(str, bytes)], "content": bytes, "content_path": [(str, bytes)]}
 FILE = {"format": str, "statement": str, "kind": str, "subject": [str], "finality": FINALITY, "entries": [ENTRY]}
-CHECKPOINT = r"gridaccord/([0-9a-f]{64}) \d+ \S{44} validators ([0-9a-f]{64}) in epoch (\d{1,19}) at (\S{20})"
+TRANSACTION = {1: bytes, 2: int, 3: int, 4: bytes, 5: bytes}
+TRANSFER = {1: bytes, 2: bytes, 3: int}
+OLD_KINDS = ("account", "transaction", "bill", "reading")
+OLD_GENESIS = (
+    "format name time_ms version epoch_length validators participants devices assets accounts parameters modules"
+)
+CHECKPOINT = r"gridaccord/([0-9a-f]{64}) [1-9]\d{0,18} [A-Za-z0-9+/]{43}="
+CHECKPOINT += r" validators ([0-9a-f]{64}) in epoch (\d{1,19}) at ([\dT:-]{19}Z)"
+WRONG_PATH = "content: its path does not lead to the root in the receipt"
+NEW_COPY = "ask its sender for a new copy"
+
+# Anybody can sign for an Ed25519 key of small order. These are the y coordinates of all eight such points.
+PRIME = 2**255 - 19
+ORDER_8 = 0x05FC536D880238B13933C6D305ACDFD5F098EFF289F4C345B027B2C28F95E826
+SMALL_ORDER = (0, 1, PRIME - 1, ORDER_8, PRIME - ORDER_8)
 
 # Records. A type is a code of `struct`; t is text, y is bytes, W has 128 bits, and [...] is a list of such items.
 # o makes a type optional. + marks a field that a later release has added, and that a record may leave out.
@@ -74,30 +89,55 @@ def need(condition: object, problem: str) -> None:
         raise Invalid(problem)
 
 
+@contextmanager
+def refusing(problem: str = f"file: it is damaged, or it is not a proof; {NEW_COPY}") -> Iterator[None]:
+    """Raise Invalid in place of any error that malformed data can cause."""
+    try:
+        yield
+    except MALFORMED:
+        raise Invalid(problem) from None
+
+
+def printable(text: str) -> str:
+    return "".join(character if character.isprintable() else "?" for character in text)
+
+
 def digest(*parts: bytes) -> bytes:
     return sha256(b"".join(parts)).digest()
 
 
-def shaped(value: Any, shape: Any) -> Any:
-    """Return a JSON value with its bytes decoded, if it has exactly this shape."""
+def shaped(value: Any, shape: Any, place: str) -> Any:
+    """Return a JSON value with its bytes decoded, if it has exactly this shape. Errors name its `place`."""
     if isinstance(shape, dict):
-        need(type(value) is dict and value.keys() == shape.keys(), f"file: expected the keys {', '.join(shape)}")
-        return SimpleNamespace(**{key: shaped(value[key], shape[key]) for key in shape})
+        need(type(value) is dict and value.keys() == shape.keys(), f"{place}: expected the keys {', '.join(shape)}")
+        return SimpleNamespace(**{key: shaped(value[key], shape[key], f"{place}.{key}") for key in shape})
     if isinstance(shape, list | tuple):
-        need(type(value) is list, "file: expected a list")
-        return [shaped(*pair) for pair in zip(value, shape * len(value) if type(shape) is list else shape, strict=True)]
-    need(type(value) is (str if shape is bytes else shape), "file: a value has the wrong type")
-    need(shape is not bytes or re.fullmatch("[0-9a-fA-F]*", value), "file: bytes must be hexadecimal")
+        need(type(value) is list, f"{place}: expected a list")
+        shapes = shape * len(value) if type(shape) is list else shape
+        return [shaped(*pair, place) for pair in zip(value, shapes, strict=True)]
+    need(type(value) is (str if shape is bytes else shape), f"{place}: a value has the wrong type")
+    need(shape is not bytes or re.fullmatch("[0-9a-fA-F]*", value), f"{place}: bytes must be hexadecimal")
     return bytes.fromhex(value) if shape is bytes else value
 
 
-def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    need(len(dict(pairs)) == len(pairs), "file: a key is repeated")
-    return dict(pairs)
+def parsed(data: bytes) -> Any:
+    """Return the value of JSON that has only whole numbers, and repeats no key."""
+
+    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        need(len(dict(pairs)) == len(pairs), "file: a key is repeated")
+        return dict(pairs)
+
+    def not_whole(number: str) -> NoReturn:
+        raise Invalid(f"file: {number[:40]} is not a whole number")
+
+    try:
+        return json.loads(data.decode(), object_pairs_hook=unique, parse_float=not_whole, parse_constant=not_whole)
+    except (UnicodeDecodeError, json.JSONDecodeError) as error:
+        raise Invalid(f"file: it is not JSON in UTF-8 ({error}); {NEW_COPY}") from None
 
 
 def record(data: bytes, layout: str) -> Any:
-    """Decode a record. No byte may be missing or left over."""
+    """Decode a record, which has only one valid encoding. No byte may be missing or left over."""
     at = 0
 
     def read(kind: str) -> Any:
@@ -109,6 +149,8 @@ def record(data: bytes, layout: str) -> Any:
         if kind in ("t", "y"):
             value = read(f"{read('H')}s")
             return value.decode() if kind == "t" else value
+        if kind == "?":
+            return (False, True)[read("B")]
         if kind == "W":
             return int.from_bytes(read("16s"), signed=True)
         (value,), at = struct.unpack_from(">" + kind, data, at), at + struct.calcsize(">" + kind)
@@ -116,11 +158,19 @@ def record(data: bytes, layout: str) -> Any:
 
     def read_all(kinds: list[str]) -> list[Any]:
         added = [place for place, kind in enumerate(kinds) if kind[0] == "+"]
-        count = read("9s")[-1] if added and data.startswith(WITH_ADDED, at) else 0
+        is_marked = added and data.startswith(WITH_ADDED, at)
+        count = read("9s")[-1] if is_marked else 0
         need(count <= len(added), "record: it has fields of a later release")
+        need(count or not is_marked or data.startswith(WITH_ADDED, at), "record: it has a needless mark")
         unused = added[count:]
-        absent: dict[str, Any] = {"t": "", "o": None, "[": []}
-        return [absent.get(kind[1], 0) if i in unused else read(kind.lstrip("+")) for i, kind in enumerate(kinds)]
+        values = [absent(kind) if i in unused else read(kind.lstrip("+")) for i, kind in enumerate(kinds)]
+        if count:
+            last = added[count - 1]
+            need(values[last] != absent(kinds[last]), "record: its last added field is empty")
+        return values
+
+    def absent(kind: str) -> Any:
+        return {"t": "", "o": None, "[": []}.get(kind[1], 0)
 
     names, kinds = zip(*(field.split(":") for field in layout.split()), strict=True)
     fields = dict(zip(names, read_all(list(kinds)), strict=True))
@@ -128,8 +178,8 @@ def record(data: bytes, layout: str) -> Any:
     return SimpleNamespace(**fields)
 
 
-def protobuf(data: bytes) -> dict[int, Any]:
-    """Return the numbers and bytes in a protobuf message, by field number."""
+def protobuf(data: bytes, types: dict[int, type]) -> dict[int, Any]:
+    """Return the numbers and bytes in a protobuf message, by field number. Each field must be one of `types`."""
     stream, fields = iter(data), dict[int, Any]()
 
     def varint() -> int:
@@ -138,8 +188,9 @@ def protobuf(data: bytes) -> dict[int, Any]:
 
     while stream.__length_hint__():  # type: ignore[attr-defined]
         number, wire = divmod(varint(), 8)
-        need(wire in (0, 2), "transaction: a field has an unknown type")
-        fields[number] = bytes([next(stream) for _ in range(varint())]) if wire else varint()
+        need(types.get(number) is {0: int, 2: bytes}.get(wire, object), "transaction: a field is unknown")
+        # A signer can write a number with more than 64 bits. Nodes drop the surplus bits.
+        fields[number] = bytes([next(stream) for _ in range(varint())]) if wire else varint() % 2**64
     return fields
 
 
@@ -155,6 +206,19 @@ def root_of(keys: list[bytes]) -> bytes:
     return digest(b"gridaccord/consensus/v1/validators", struct.pack(">H", len(keys)), *keys)
 
 
+def is_signed(key: bytes, signature: bytes, message: bytes) -> bool:
+    """Check a signature as nodes do, which refuse points of small order and second encodings of a point."""
+    for point in (key, signature[:32]):
+        y = int.from_bytes(point, "little") % 2**255
+        if y >= PRIME or y in SMALL_ORDER:
+            return False
+    try:
+        Ed25519PublicKey.from_public_bytes(key).verify(signature, message)
+    except InvalidSignature:
+        return False
+    return True
+
+
 def certified(data: bytes, certificate: bytes, keys: list[bytes], chain: Any) -> Any:
     """Return a header, if a quorum of these validators has finalized it."""
     header, count, views = header_of(data), len(keys), certificate[42:58]
@@ -168,10 +232,8 @@ def certified(data: bytes, certificate: bytes, keys: list[bytes], chain: Any) ->
     need(is_whole and len(signers) >= count - (count - 1) // 3, "finality: the certificate has no quorum")
     message = b"gridaccord/consensus/v1/finalize".ljust(40, b"\0") + vote
     for place, key in enumerate(signers):
-        try:
-            Ed25519PublicKey.from_public_bytes(key).verify(certificate[start + 64 * place :][:64], message)
-        except InvalidSignature:
-            raise Invalid(f"finality: the signature of validator {keys.index(key)} is not valid") from None
+        signature = certificate[start + 64 * place :][:64]
+        need(is_signed(key, signature, message), f"finality: the signature of validator {keys.index(key)} is not valid")
     return header
 
 
@@ -208,8 +270,11 @@ def final_header(chain: Any, finality: Any, checkpoint: re.Match[str] | None) ->
     if checkpoint:
         need(checkpoint[1] == chain.id.hex(), "checkpoint: it belongs to another chain")
         signed = [one.validators.hex() for one in changes if one.epoch >= int(checkpoint[3])]
-        problem = "checkpoint: its validators have not signed this proof, so the proof is forged or outdated"
-        need(checkpoint[2] in (*signed, last.validators.hex()), problem)
+        need(
+            checkpoint[2] in (*signed, last.validators.hex()),
+            f"checkpoint: the validators of {checkpoint[4]} have not signed this proof, so it is forged or outdated;"
+            " `gridaccord recertify` on a node updates a true proof",
+        )
     if header != last or finality.history:
         place, end, levels = header.height, last.height - 1, range((last.height - 1).bit_length())
         sides = ["left" if place >> up & 1 else "right" for up in levels if (place >> up) ^ 1 <= end >> up]
@@ -220,13 +285,15 @@ def final_header(chain: Any, finality: Any, checkpoint: re.Match[str] | None) ->
 
 def check_entry(entry: Any, root: bytes, salt_size: int) -> None:
     key, bits = entry.key, entry.bits
+    name = f"entry {printable(key.decode('ascii', 'backslashreplace'))}"
     is_path = bits == sorted(set(bits)) and all(0 <= bit <= 1152 for bit in bits) and len(bits) == len(entry.siblings)
-    need(is_path and len(entry.salt) == salt_size and {*map(len, entry.siblings)} <= {32}, "entry: malformed path")
+    need(is_path and {*map(len, entry.siblings)} <= {32}, f"{name}: its path is malformed")
+    need(len(entry.salt) == salt_size, f"{name}: the salt must have {salt_size} bytes")
     current = digest(b"\2", struct.pack(">H", len(key)), key, digest(entry.salt, entry.value))
     for bit, sibling in zip(bits[::-1], entry.siblings[::-1], strict=True):
         is_one = bit // 9 < len(key) and (key[bit // 9] + 256) >> (8 - bit % 9) & 1
         current = digest(b"\3", struct.pack(">H", bit), *((sibling, current) if is_one else (current, sibling)))
-    need(current == root, "entry: its path does not lead to the state's root")
+    need(current == root, f"{name}: a state path does not lead to the root")
 
 
 # Sentences.
@@ -237,8 +304,12 @@ def decimal(millionths: int, places: int = 0) -> str:
     return f"{whole:,}.{f'{part:06}'.rstrip('0').ljust(places, '0')}".removesuffix(".")
 
 
+def signed_decimal(millionths: int, places: int = 0) -> str:
+    return "-" * (millionths < 0) + decimal(millionths, places)
+
+
 def money(amount: int, asset: str) -> str:
-    return f"{'-' * (amount < 0)}{decimal(amount, 2)} {asset}"
+    return f"{signed_decimal(amount, 2)} {asset}"
 
 
 def iso(at_s: int) -> str:
@@ -262,7 +333,7 @@ def during(start_s: int, length_s: int) -> str:
 
 def register(one: Any) -> str:
     kind, wh = ("a running sum of ", one.register - 2 * 10**15) if one.register >= 10**15 else ("", one.register)
-    return f"{kind}{'-' * (wh < 0)}{decimal(wh)} MWh at {time(one.start + one.duration)}"
+    return f"{kind}{signed_decimal(wh)} MWh at {time(one.start + one.duration)}"
 
 
 def described(one: Any) -> str:
@@ -484,12 +555,16 @@ def page_figures(one: Any, say: Wording = ENGLISH) -> dict[str, str]:
     return found
 
 
-def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_old: bool) -> str:
-    """Return the sentence that entries prove. Each entry that it needs is removed from `entries`."""
+def about_state(kind: str, subject: list[str], find: Callable[[bytes], bytes | None], is_old: bool) -> str:
+    """Return the fact that entries prove. `find` returns the value of a key, and is asked once for each needed one."""
 
     def get(key: bytes, layout: str) -> Any:
-        need(key in entries, "entries: the file lacks an entry that its statement needs")
-        return record(entries.pop(key), layout)
+        if (value := find(key)) is None:
+            raise Invalid(f"entries: the file does not show {printable(key.decode('ascii', 'backslashreplace'))}")
+        return record(value, layout)
+
+    def contract(number: str) -> Any:
+        return get(b"contracts/contract/" + shaped(number, bytes, "subject"), CONTRACT)
 
     def interval(text: str) -> tuple[bytes, str, str]:
         rules = get(REGION + b"parameters", "asset:t _:32s _:t _:Q duration:I _:16s" if is_old else PARAMETERS)
@@ -502,11 +577,14 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
     name = subject[0].encode()
     match kind, *subject:
         case "account", owner, asset:
+            # A proof cannot show that an entry is absent. So it may lack the debt, or the account if that is empty.
             key = name + b"\0" + asset.encode()
-            owed = 0 if is_old else int.from_bytes(entries.pop(REGION + b"owed/" + key, b""), "big", signed=True)
+            owed = 0 if is_old else int.from_bytes(find(REGION + b"owed/" + key) or b"", "big", signed=True)
+            account = find(b"account/" + key)
+            need(account or owed, printable(f"entries: the file does not show account/{owner} in {asset}"))
             facts = []
-            if not owed or b"account/" + key in entries:
-                one = get(b"account/" + key, "balance:q limit:q")
+            if account is not None:
+                one = record(account, "balance:q limit:q")
                 facts.append(f"a balance of {money(one.balance, asset)}")
                 facts += [f"a credit limit of {money(one.limit, asset)}"] if one.limit else []
             facts += [f"unpaid {'bills' if owed < 0 else 'earnings'} of {money(abs(owed), asset)}"] if owed else []
@@ -523,18 +601,19 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
             supplied = "" if is_old else one.supplier and f", on the account of {one.supplier},"
             return f"{resource} of {owner}{supplied} was {paid} for {energy}{estimated} {period}"
         case "score" | "resource_score", holder:
+            today = get(REGION + b"gate", "start:Q _:8s").start // 86_400
             lost = get(REGION + (b"lost/" if kind == "score" else b"lost/resource/") + name, "ppm:q day:Q")
-            for _ in range(min(get(REGION + b"gate", "start:Q _:8s").start // 86_400 - lost.day, 1000)):
+            for _ in range(min(today - lost.day, 1000)):
                 lost.ppm = lost.ppm * 9 // 10
             score = max(0, 1000 - lost.ppm // 1000)
             return f"{'the resource ' * (kind != 'score')}{holder} had a score of {score} out of 1000"
         case "contract", number:
-            return "this contract was agreed: " + described(
-                get(b"contracts/contract/" + shaped(number, bytes), CONTRACT)
-            )
+            return "this contract was agreed: " + described(contract(number))
         case "payment", number, when:
-            (at, period, asset), one = interval(when), get(b"contracts/contract/" + shaped(number, bytes), CONTRACT)
+            one = contract(number)
+            at, period, asset = interval(when)
             amount = get(b"contracts/paid/" + at + bytes.fromhex(number), "amount:q").amount
+            need(amount, "entries: the contract has paid nothing")
             payer, payee = (one.payer, one.payee) if amount > 0 else (one.payee, one.payer)
             return f"{payer} paid {payee} {money(abs(amount), asset)} under the contract {one.name!r} {period}"
         case "invoice", _, customer, number:
@@ -543,6 +622,7 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
             return invoice_fact(one)
         case "defaults", owner:
             count = get(b"reputation/" + name + b"\0defaults", "count:Q").count
+            need(count, "entries: there is no default")
             return f"{owner} had defaulted on {count} of its contracts"
         case "matching" | "matching_score", owner, when:
             if kind == "matching":
@@ -551,6 +631,7 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
                 start_of(f"{when}-01T00:00Z")
                 at, period = struct.pack(">I", int(when[:4]) * 12 + int(when[5:]) - 1), f"in the month {when} (UTC)"
             one = get((b"origin/matched/" if kind == "matching" else b"origin/month/") + at + name, "used:W claimed:W")
+            need(one.used, "entries: there is no consumption")
             part = min(one.used, one.claimed)
             covered = f"{decimal(part)} of {decimal(one.used)} MWh ({part * 1000 // one.used / 10} %)"
             return f"{owner} covered {covered} with time-matched certificates {period}"
@@ -558,33 +639,39 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
 
 
 def about_receipt(kind: str, subject: list[str], outcome: Any, header: Any) -> str:
-    """Return the sentence that a receipt and its content prove."""
+    """Return the fact that a receipt and its content prove."""
     need(climb(outcome.receipt, outcome.path) == header.receipts, "receipt: its path does not lead to the root")
     receipt, root = record(outcome.receipt, RECEIPT), climb(outcome.content, outcome.content_path)
     need((receipt.chain, receipt.height) == (header.chain, header.height), "receipt: it belongs to another block")
+    need(not (receipt.code and receipt.events), "receipt: a refused transaction has no events")
     events = dict(reversed(receipt.events))
     match kind, *subject:
         case "transaction", number:
             signed = digest(b"gridaccord/sign1", header.chain, b"\0\0\0\1", outcome.content)
-            need(number == signed.hex() == receipt.transaction.hex() and not outcome.content_path, "transaction: other")
-            fields = protobuf(outcome.content)
+            need(
+                signed == receipt.transaction and not outcome.content_path, "transaction: it does not match the receipt"
+            )
+            need(number == signed.hex(), "subject: the receipt belongs to another transaction")
+            fields = protobuf(outcome.content, TRANSACTION)
+            need(all(0 < len(fields[n].decode()) <= 48 for n in (1, 4)), "transaction: its signer or kind is no name")
             about = f"the transaction {number} of {fields[1].decode()}, {fields[4].decode()}"
             if receipt.code:
                 return f"{about}, was REFUSED and had no effect: {receipt.code}"
             if fields[4] == b"transfer":
-                transfer = protobuf(fields[5])
+                transfer = protobuf(fields[5], TRANSFER)
                 about += f" of {money(transfer.get(3, 0), transfer[2].decode())} to {transfer[1].decode()}"
             return f"{about}, was carried out"
         case "instruction", resource, when:
-            need(events.get("dispatch", b"")[16:48] == root, "content: its path does not lead to the receipt's root")
+            need("dispatch" in events and record(events["dispatch"], "_:16s root:32s _:I").root == root, WRONG_PATH)
             one = record(outcome.content, "start:Q duration:I run:I resource:t power:q _:24s reactive:+oq")
             need((one.resource, one.start, one.run) == (resource, start_of(when), 1), "subject: another instruction")
+            need(one.duration, "content: its interval has no length")
             power = f"{'withdraw' if one.power < 0 else 'inject'} {decimal(one.power)} MW"
             if one.reactive is not None:
                 power += f" and {'absorb' if one.reactive < 0 else 'supply'} {decimal(one.reactive)} Mvar"
             return f"{resource} was instructed to {power} {during(one.start, one.duration)}"
         case "reading", meter, when:
-            need(events.get("readings_committed") == root, "content: its path does not lead to the receipt's root")
+            need(events.get("readings_committed") == root, WRONG_PATH)
             one = record(outcome.content, READING)
             need((one.meter, one.start) == (meter, start_of(when)), "subject: another reading")
             correction = f" (correction {one.version})" if one.version else ""
@@ -599,64 +686,77 @@ def about_receipt(kind: str, subject: list[str], outcome: Any, header: Any) -> s
 
 
 def chain_id_of(chain: Any, is_old: bool) -> bytes:
+    need(len(chain.document) == 32, "chain: the hash of its document must have 32 bytes")
     if is_old:
-        genesis = json.loads(chain.genesis)
+        genesis = parsed(chain.genesis)
+        is_genesis = genesis["format"] == "gridaccord-genesis-1" and genesis.keys() == {*OLD_GENESIS.split()}
+        need(is_genesis and type(genesis["epoch_length"]) is int, "chain: its genesis document is malformed")
         keys = [bytes.fromhex(one["public_key"]) for one in genesis["validators"]]
-        stated = genesis["name"], genesis["epoch_length"], keys, digest(chain.genesis)
-        need(stated == (chain.name, chain.epoch_length, chain.validators, chain.document), "chain: another genesis")
+        need(
+            (chain.name, chain.epoch_length, chain.validators, chain.document)
+            == (genesis["name"], genesis["epoch_length"], keys, digest(chain.genesis)),
+            "chain: its id and validators do not follow from its genesis document",
+        )
         return digest(chain.genesis)
     name, numbers = chain.name.encode(), struct.pack(">QI", chain.epoch_length, len(chain.validators))
     return digest(b"gridaccord/chain1", struct.pack(">H", len(name)), name, numbers, *chain.validators, chain.document)
 
 
-def _verify(data: bytes, checkpoint: re.Match[str] | None, chain_id: str | None) -> str:
-    given = json.loads(data.decode(), object_pairs_hook=unique)
-    need(given["format"] in (FORMAT, OLD_FORMAT), f"file: the format is not {FORMAT}")
+@refusing()
+def evidence(data: bytes, checkpoint: str | None = None, chain_id: str | None = None) -> Any:
+    """Return the content of a proof file with its `header`, if that is final and all entries lead to it."""
+    trusted = None if checkpoint is None else re.fullmatch(CHECKPOINT, " ".join(checkpoint.split()), re.ASCII)
+    need(checkpoint is None or trusted, "checkpoint: give a file that `gridaccord checkpoint` wrote")
+    need(len(data) <= FILE_MAX, "file: a proof has at most 4 MiB")
+    given = parsed(data)
+    need(given["format"] in (FORMAT, OLD_FORMAT), f"file: it is not a proof of the format {FORMAT}")
     is_old, outcome = given["format"] == OLD_FORMAT, type(None) if given["outcome"] is None else OUTCOME
-    proof = shaped(given, FILE | {"chain": CHAIN | ({"genesis": bytes} if is_old else {}), "outcome": outcome})
-    need(not is_old or proof.kind in ("account", "transaction", "bill", "reading"), "kind: not in this format")
-    chain, entries = proof.chain, {entry.key: entry.value for entry in proof.entries}
-    chain.id = chain_id_of(chain, is_old)
-    need(chain_id is None or chain_id.lower() == chain.id.hex(), "chain: the proof is for another chain")
-    header = final_header(chain, proof.finality, checkpoint)
+    proof = shaped(given, FILE | {"chain": CHAIN | ({"genesis": bytes} if is_old else {}), "outcome": outcome}, "file")
+    proof.chain.id = chain_id_of(proof.chain, is_old)
+    need(
+        chain_id is None or chain_id.lower() == proof.chain.id.hex(),
+        f"chain: the proof is for chain {proof.chain.id.hex()}, but another one was expected",
+    )
+    proof.header = final_header(proof.chain, proof.finality, trusted)
     for entry in proof.entries:
-        check_entry(entry, header.state, 0 if is_old else 16)
-    need(len(entries) == len(proof.entries), "entries: an entry is repeated")
+        check_entry(entry, proof.header.state, 0 if is_old else 16)
+    return proof
+
+
+@refusing()
+def sentence(proof: Any) -> str:
+    """Return the sentence that the result of `evidence` proves about its subject, whatever its statement says."""
+    is_old = proof.format == OLD_FORMAT
+    need(not is_old or proof.kind in OLD_KINDS, "kind: not in this format")
+    unread = {entry.key: entry.value for entry in proof.entries}
+    need(len(unread) == len(proof.entries), "entries: an entry is repeated")
     if proof.outcome is None:
-        fact = about_state(proof.kind, proof.subject, entries, is_old)
+        fact = about_state(proof.kind, proof.subject, lambda key: unread.pop(key, None), is_old)
     else:
-        fact = about_receipt(proof.kind, proof.subject, proof.outcome, header)
-    need(not entries, "entries: the file shows more than its statement needs")
-    block = f"height {header.height}, {iso(header.time_ms // 1000)[:19].replace('T', ' ')} UTC"
-    text = f"{fact}, on chain {chain.name} (id {chain.id.hex()}) at {block}"
-    text = "".join(character if character.isprintable() else "?" for character in text)
-    need(text == proof.statement, f"statement: the file proves something else: {text}")
-    return text
+        fact = about_receipt(proof.kind, proof.subject, proof.outcome, proof.header)
+    need(not unread, "entries: the file shows more than its statement needs")
+    block = f"height {proof.header.height}, {iso(proof.header.time_ms // 1000)[:19].replace('T', ' ')} UTC"
+    return printable(f"{fact}, on chain {proof.chain.name} (id {proof.chain.id.hex()}) at {block}")
 
 
 def verify(data: bytes, checkpoint: str | None = None, chain_id: str | None = None) -> str:
     """Return the sentence that a proof file proves. `checkpoint` is the text of a checkpoint. Raises Invalid."""
-    trusted = None if checkpoint is None else re.fullmatch(CHECKPOINT, " ".join(checkpoint.split()), re.ASCII)
-    need(checkpoint is None or trusted, "checkpoint: give a file that `gridaccord checkpoint` wrote")
-    need(len(data) <= FILE_MAX, "file: a proof has at most 4 MiB")
-    try:
-        return _verify(data, trusted, chain_id)
-    except MALFORMED:
-        raise Invalid("file: it is damaged, or it is not a proof") from None
+    proof = evidence(data, checkpoint, chain_id)
+    text = sentence(proof)
+    need(text == proof.statement, f"statement: the file proves something else: {text}")
+    return text
 
 
 def proof_in(page: bytes) -> bytes:
     """Return the proof in the page of an invoice, if the page shows the figures of this proof. It is not verified."""
-    try:
+    with refusing(f"page: it is damaged, or it is not an invoice; {NEW_COPY}"):
         text = page.decode("utf-8-sig")
         (proof,) = re.findall(r'<script type="application/json" id="proof">([^<]*)</script>', text)
         (entry,) = json.loads(proof)["entries"]
         need(json.loads(proof)["kind"] == "invoice", "page: its proof is not that of an invoice")
         (words,) = re.findall(r'<script type="application/json" id="words">([^<]*)</script>', text) or ["[]"]
-        say = Wording(dict(shaped(json.loads(words), [(str, str)])))
+        say = Wording(dict(shaped(json.loads(words), [(str, str)], "page")))
         figures = page_figures(record(bytes.fromhex(entry["value"]), INVOICE), say)
-    except MALFORMED:
-        raise Invalid("page: it is damaged, or it is not an invoice") from None
     shown = re.findall(r' data-figure="([^"]*)"[^<>]*>([^<]*)(</)?', text)
     for name, content, is_closed in shown:
         is_same = re.findall(WORD, html.unescape(content)) == re.findall(WORD, figures.get(name, ""))
@@ -684,10 +784,11 @@ def main() -> None:
     parser.add_argument("--chain-id", help="the id that the chain must have")
     given = parser.parse_args()
     try:
-        data = given.checkpoint and given.checkpoint.read_bytes()
-        text = None if data is None else data.decode("utf-16" if data[:2] == b"\xff\xfe" else "utf-8-sig", "replace")
+        text = given.checkpoint and given.checkpoint.read_text("utf-8-sig")
         for proof in proofs_in(given.proof):
             print(verify(proof, text, given.chain_id))
+    except UnicodeDecodeError:
+        sys.exit(f"error: {given.checkpoint}: this checkpoint is not UTF-8; save it as UTF-8")
     except (Invalid, OSError) as error:
         sys.exit(f"error: {error}")
     print("valid" if text else "valid, unless former validators forged it; --checkpoint rules that out")

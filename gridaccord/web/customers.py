@@ -28,7 +28,7 @@ from coordinator.ledger.formats.records import DEVICE, Device, KeyHolder
 from coordinator.ledger.machine.registry import device_of, former_names
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.proof_file import Found, prove
+from coordinator.ledger.verification.proof_file import Found, proof_of_receipt
 from coordinator.node.network.access import Bucket
 from coordinator.node.parties.entries import linked_keys
 from coordinator.node.parties.excerpts import make_page
@@ -154,7 +154,7 @@ def _proven_reading(ledger: OpenLedger, party: str, content: bytes) -> Json:
         height, place, leaf = ledger.readings.place_of(reading)
         if batch := ledger.readings.batch(height, place):
             found = Found(ledger.receipts(height)[place], leaf, list(batch.leaves()))
-            return {"proof": json.loads(prove(ledger, "reading", (), lambda _: "", found, Ed25519Scheme()).to_json())}
+            return {"proof": json.loads(proof_of_receipt(ledger, "reading", (), found).to_json())}
     raise HTTPException(404, "this meter has no such reading, or the node has deleted it after its deadline")
 
 

@@ -26,7 +26,7 @@ from coordinator.ledger.formats.codec import Height, Record, Uint32
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.readings import DURATION_MAX_S
-from coordinator.ledger.verification.proof_file import prove
+from coordinator.ledger.verification.proof_file import proof_of_receipt
 from coordinator.node.parties.series import ranges_of
 from gridaccord.billing.documents.notes import checked_note, note_file, store_note
 from gridaccord.billing.documents.writing import page_file
@@ -138,7 +138,7 @@ class Visit:
             readings = [one for one in near if from_s <= one.end_s <= until_s]
             following = replace(wanted, start_s=end_s)
             for found, done in ranges_of(store, readings, _PAGE_S):
-                proofs.append(json.loads(prove(store, "readings", (), lambda _: "", found, Ed25519Scheme()).to_json()))
+                proofs.append(json.loads(proof_of_receipt(store, "readings", (), found).to_json()))
                 following = replace(wanted, start_s=readings[done].start_s if done < len(readings) else end_s)
         events = list(self._eventful(device, from_s, until_s)) if following.part > wanted.part else []
         return {"proofs": proofs, "events": events, "next": following.encode().hex()}

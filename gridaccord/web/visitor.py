@@ -13,17 +13,17 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, Field, ValidationError
 
-from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.consent import Act, Consents, Fetch, Grant, Holder, Permission, Revoke
 from coordinator.economy.supply.records import FOREVER_S
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.verification.proof_file import ProofFile, decode_proof_file, proven_header
+from coordinator.ledger.verification.proof_file import ProofFile, decode_proof_file
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.requests import Page, sign_request
 from gridaccord.billing.documents.links import TOKEN, signer_of
 from gridaccord.billing.documents.notes import Note, checked_note
+from gridaccord.ledgers.proofs import checked_evidence
 from gridaccord.web.holders import Deed, Series
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.json_text import json_text
@@ -115,7 +115,7 @@ class Visitor:
 
     def _excerpt(self) -> tuple[Consents, Holder]:
         pages = [self._evidence(answer.proof) for answer in self._pages("entries", Page(0).encode())]
-        headers = {proven_header(page, Ed25519Scheme(), self.checkpoint).digest for page in pages}
+        headers = {checked_evidence(page, self.checkpoint).header.digest for page in pages}
         entries = {entry.key: entry.value for page in pages for entry in page.entries}
         consents = Consents.of(View(tree_of(entries.items())))
         holder = consents.holder(self._signer.public_key, 0)

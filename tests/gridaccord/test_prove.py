@@ -10,15 +10,12 @@ from typing import Any
 
 import pytest
 
-from coordinator.consensus.errors import DecodeError
-from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.contracts import RegionContracts
 from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Step, Topic
-from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.verification.proof_file import Shown, decode_proof_file
-from gridaccord.cli.proofs.provable import KINDS, sentence_of
+from gridaccord.cli.proofs.provable import KINDS
+from gridaccord.ledgers import verify
 from gridaccord.ledgers.run_ledgers import chain_files
 from tests.coordinator.economy.economy_support import Region, hour
 from tests.coordinator.ledger.support import Chain
@@ -127,8 +124,8 @@ def test_any_change_is_noticed(proofs: dict[str, Path], kind: str) -> None:
     versions = list(changed(json.loads(proofs[kind].read_text())))
     assert len(versions) > 50
     for content in versions:
-        with pytest.raises((InvalidProof, DecodeError)):
-            sentence_of(decode_proof_file(json.dumps(content).encode()), Ed25519Scheme())
+        with pytest.raises(verify.Invalid):
+            verify.verify(json.dumps(content).encode())
 
 
 CHECKS = {
@@ -219,6 +216,14 @@ def test_what_cannot_be_proven_is_refused_with_a_reason(
         "nobody has no reading": (node, "reading", "nobody", TIME),
         "2020-01-27T06:00 is not a time; write it as 2030": (node, "bill", LOAD, "2020-01-27T06:00"),
         "0001-01-01T00:00+05:00 is not a time": (node, "bill", LOAD, "0001-01-01T00:00+05:00"),
+        "1969-01-01T00:00Z is before 1970": (node, "bill", LOAD, "1969-01-01T00:00Z"),
+        "nobody has no score": (node, "score", "nobody"),
+        "alice has not defaulted": (node, "defaults", "alice"),
+        "no consumption by nobody for": (node, "matching", "nobody", TIME),
+        "no consumption by alice in the month 2019-01": (node, "matching_score", "alice", "2019-01"),
+        "2020-13 is not a month": (node, "matching_score", "alice", "2020-13"),
+        "'012' is not the number of an invoice": (home, "invoice", "supplier", "C1", "012"),
+        "supplier has no invoice 12 for C1": (home, "invoice", "supplier", "C1", "12"),
         "no contracts have an id that begins with zz": (node, "contract", "zz"),
         "has paid nothing for 2019": (node, "payment", "", "2019-01-27T07:00Z"),
     }.items():
@@ -229,6 +234,5 @@ def test_an_estimated_bill_may_be_that_of_a_suspected_meter() -> None:
     region, rows = Region(), (Metered("load", -400, substituted=True, estimated_wh=100), Metered("unit", 400))
     region.clear(hour(1))
     assert region.state(Topic(hour(1), Step.METERED, 0, 1), Bill(1, rows).encode()) == ""
-    state = region.chain.state
-    shown = Shown(region.chain.genesis.identity, state.header, state.view, None)
-    assert "readings are missing or suspected" in KINDS["bill"].say(shown, "load", "1970-01-01T01:00Z")
+    fact = verify.about_state("bill", ["load", "1970-01-01T01:00Z"], region.chain.state.view.get, is_old=False)
+    assert "readings are missing or suspected" in fact

@@ -7,16 +7,15 @@
     5. A receipt contains the hash of its transaction, and so proves that transaction. A receipt may also contain the
        root of another Merkle tree, such as a batch of readings. One more path then proves one reading, or a `Range`.
 
-The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. The caller of `verified`
-supplies a function that turns the proven data into a sentence. That sentence must equal the file's `statement`.
+The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. This module collects
+the evidence. `gridaccord/ledgers/verify.py` checks it, and derives the sentence that must be the file's `statement`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
-from datetime import UTC, datetime
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -33,10 +32,9 @@ from coordinator.ledger.formats.history import prove_leaf
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash, node_hash
 from coordinator.ledger.formats.messages import parse_json
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.formats.state_tree import NO_SALT, StateProof, StateTree, value_hash, verify_state
-from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, decode_signed_part, digest_of
-from coordinator.ledger.machine.genesis import ChainIdentity, Format2Genesis, Format2Identity
-from coordinator.ledger.machine.view import View
+from coordinator.ledger.formats.state_tree import StateProof, StateTree, value_hash, verify_state
+from coordinator.ledger.formats.transaction import SignedTransaction
+from coordinator.ledger.machine.genesis import ChainIdentity, Format2Identity
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proofs import prove_finality, verify_history
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
@@ -120,15 +118,6 @@ class Range(Record):
             low, high, width = low // 2, high // 2, (width + 1) // 2
         return cls(tuple(leaves[first : first + count]), tuple(edges))
 
-    def leads_to(self, root: bytes) -> bool:
-        nodes = list(map(leaf_hash, self.leaves))
-        for left, right in self.edges:
-            nodes = [node for node in (left, *nodes, right) if node]
-            if len(nodes) < 2 or {*map(len, nodes)} != {len(root)}:
-                return False
-            nodes = [*map(node_hash, nodes[::2], nodes[1::2]), *nodes[len(nodes) & ~1 :]]
-        return bool(self.leaves) and nodes == [root]
-
 
 @dataclass(frozen=True, slots=True)
 class ProofFile(Record):
@@ -166,105 +155,13 @@ def decode_proof_file(data: bytes) -> ProofFile:
         raise DecodeError(f"{'.'.join(map(str, first['loc']))}: {first['msg']}") from None
 
 
-@dataclass(frozen=True, slots=True)
-class Shown:
-    """The content of a valid proof. Reading anything that the proof does not cover raises InvalidProof."""
-
-    chain: ChainIdentity
-    header: Header
-    state: View
-    outcome: Outcome | None
-
-    @property
-    def receipt(self) -> Receipt:
-        """The receipt of a transaction."""
-        return Receipt.decode(self._outcome.receipt)
-
-    @property
-    def transaction(self) -> Transaction:
-        """The transaction of the receipt."""
-        content = self._outcome.content
-        if digest_of(self.chain.chain_id, content) != self.receipt.transaction or self._outcome.content_path:
-            raise InvalidProof("transaction: it does not match the receipt")
-        return decode_signed_part(content)
-
-    def sentence(self, fact: str) -> str:
-        """Return the statement of a proof: the fact, its chain and its block, in printable characters."""
-        chain, at = self.chain, datetime.fromtimestamp(self.header.time_ms // 1000, UTC)
-        block = f"height {self.header.height}, {at:%Y-%m-%d %H:%M:%S} UTC"
-        text = f"{fact}, on chain {chain.name} (id {chain.chain_id.hex()}) at {block}"
-        return "".join(character if character.isprintable() else "?" for character in text)
-
-    def leaf(self, root: bytes) -> bytes:
-        """Return the proven content, such as one reading.
-
-        First check that it is a leaf of the Merkle tree with this `root`.
-        """
-        if climb(self._outcome.content, self._outcome.content_path) != root:
-            raise InvalidProof("content: its path does not lead to the root in the receipt")
-        return self._outcome.content
-
-    def leaves(self, root: bytes) -> tuple[bytes, ...]:
-        """Return the leaves of a proven range, like `leaf`."""
-        found = Range.decode(self._outcome.content)
-        if self._outcome.content_path or not found.leads_to(root):
-            raise InvalidProof("content: its range does not lead to the root in the receipt")
-        return found.leaves
-
-    @property
-    def _outcome(self) -> Outcome:
-        if self.outcome is None:
-            raise InvalidProof("outcome: the file has no receipt")
-        return self.outcome
-
-
-class PartialState(StateTree):
-    """A state whose entries can be looked up by key but not listed. `read` collects the entries read so far."""
-
-    __slots__ = ("_find", "read")
-
-    def __init__(self, find: Callable[[bytes], bytes | None]) -> None:
-        super().__init__()
-        self._find = find
-        self.read: dict[bytes, bytes] = {}
-
-    def get(self, key: bytes) -> bytes | None:
-        value = self._find(key)
-        if value is not None:
-            self.read[key] = value
-        return value
-
-    def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Always raise an error. A proof covers individual entries, so it cannot show that a list is complete."""
-        raise AssertionError("a proof shows single entries of the state")
-
-
-Say = Callable[[Shown], str]
-"""A function that describes the proven data in one sentence. Raises InvalidProof or DecodeError."""
-
-
-def verified(proof: ProofFile, say: Say, scheme: Scheme, checkpoint: TrustedCheckpoint | None = None) -> str:
-    """Verify a proof, and return its statement. Raises InvalidProof with the name of the check that failed."""
-    header = proven_header(proof, scheme, checkpoint)
-    known = {entry.key: entry.value for entry in proof.entries}
-    state = PartialState(lambda key: _shown_entry(known, key))
-    with _named("content"):
-        statement = say(Shown(proof.chain, header, View(state), proof.outcome))
-    if len(state.read) != len(proof.entries) or (proof.outcome is not None and proof.entries):
-        raise InvalidProof("entries: the file shows more than its statement needs")
-    if statement != proof.statement:
-        raise InvalidProof(f"statement: the file proves something else: {statement}")
-    return statement
-
-
 def proven_header(proof: ProofFile, scheme: Scheme, checkpoint: TrustedCheckpoint | None = None) -> Header:
-    """Return the final header to which all entries and the receipt of a proof lead. Raises InvalidProof."""
-    salt_size = len(NO_SALT)
-    if isinstance(proof.chain, Format2Identity):
-        salt_size = 0
-        with _named("chain"):
-            if Format2Genesis.decode(proof.chain.genesis).identity != proof.chain:
-                raise InvalidProof("chain: its id and validators do not follow from its genesis document")
+    """Return the final header to which all entries and the receipt in a node's answer lead. Raises InvalidProof.
+
+    A party's client calls this, because this package cannot import `verify.py`. An answer has no statement.
+    """
+    if isinstance(proof.chain, Format2Identity):  # Its id does not cover the validators that it names.
+        raise InvalidProof("chain: no node serves a ledger of format 2")
     with _named("finality"):
         header = _final_header(proof.chain, proof.finality, scheme)
     if checkpoint is not None:
@@ -275,17 +172,11 @@ def proven_header(proof: ProofFile, scheme: Scheme, checkpoint: TrustedCheckpoin
             hashed = value_hash(entry.salt, entry.value)
             path = StateProof(entry.bits, entry.siblings, entry.key, hashed, entry.salt)
             path.check()
-            verify_state(header.state_root, entry.key, entry.value, path, salt_size)
+            verify_state(header.state_root, entry.key, entry.value, path)
     if proof.outcome is not None:
         with _named("receipt"):
             _check_receipt(header, proof.outcome)
     return header
-
-
-def _shown_entry(known: Mapping[bytes, bytes], key: bytes) -> bytes:
-    if key not in known:
-        raise InvalidProof(f"entries: the file does not show {key.decode('ascii', 'replace')}")
-    return known[key]
 
 
 @contextmanager
@@ -303,7 +194,7 @@ def _check_receipt(header: Header, outcome: Outcome) -> None:
     receipt = Receipt.decode(outcome.receipt)
     if (receipt.chain_id, receipt.height) != (header.chain_id, header.height):
         raise InvalidProof("receipt: it belongs to another block")
-    if climb(outcome.receipt, outcome.path) != header.receipts_root:
+    if _climb(outcome.receipt, outcome.path) != header.receipts_root:
         raise InvalidProof("receipt: its path does not lead to the root in the header")
 
 
@@ -335,7 +226,7 @@ def _client(chain: ChainIdentity, keys: tuple[bytes, ...], epoch: int, scheme: S
     return LightClient(ValidatorSet(chain.chain_id, epoch, keys), chain.epoch_length, scheme)
 
 
-def climb(leaf: bytes, path: Steps) -> bytes:
+def _climb(leaf: bytes, path: Steps) -> bytes:
     """Return the Merkle root to which a path leads from a leaf. Raises InvalidProof if a step is malformed."""
     current = leaf_hash(leaf)
     for side, sibling in path:
@@ -373,22 +264,23 @@ class Found:
     range: Range | None = None
 
 
-def prove(
-    store: Store, kind: str, subject: tuple[str, ...], say: Say, found: Found | None, scheme: Scheme
-) -> ProofFile:
-    """Return the proof of a fact, with its statement. Raises InvalidProof if the ledger does not contain the fact.
+def proof_of_entries(store: Store, kind: str, subject: tuple[str, ...], keys: Iterable[bytes]) -> ProofFile:
+    """Return a proof of entries that the latest state has, still without a statement. Raises InvalidProof."""
+    tree = store.state.tree
+    entries = tuple(proven_entry(tree, key, tree.get(key) or b"") for key in keys)
+    return replace(_proof_of_header(store, kind, subject, store.state.header), entries=entries)
 
-    Without `found`, the proof contains the entries that `say` reads from the latest state.
-    """
-    chain, tree, header, outcome = store.genesis.identity, PartialState(store.state.tree.get), store.state.header, None
-    if found is not None:
-        header, outcome = _block_of(store, found.receipt).header, _outcome(store, found)
-    statement = say(Shown(chain, header, View(tree), outcome))
-    entries = tuple(proven_entry(store.state.tree, key, value) for key, value in tree.read.items())
+
+def proof_of_receipt(store: Store, kind: str, subject: tuple[str, ...], found: Found) -> ProofFile:
+    """Return a proof of a receipt and its content, still without a statement. Raises InvalidProof."""
+    header = _block_of(store, found.receipt).header
+    return replace(_proof_of_header(store, kind, subject, header), outcome=_outcome(store, found))
+
+
+def _proof_of_header(store: Store, kind: str, subject: tuple[str, ...], header: Header) -> ProofFile:
+    chain = store.genesis.identity
     stamp = _OF_FORMAT_2 if isinstance(chain, Format2Identity) else FORMAT
-    proof = ProofFile(stamp, statement, kind, subject, chain, proven_finality(store, header), entries, outcome)
-    verified(proof, say, scheme)
-    return proof
+    return ProofFile(stamp, "", kind, subject, chain, proven_finality(store, header), (), None)
 
 
 def proven_finality(store: Store, header: Header) -> Finality:

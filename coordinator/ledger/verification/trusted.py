@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import base64
 import re
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -50,9 +49,11 @@ class TrustedCheckpoint:
     @staticmethod
     def read(file: Path) -> TrustedCheckpoint:
         """Read a file. Raises CheckpointError, OSError."""
-        with file.open("rb") as stream:
-            data = stream.read(_FILE_MAX)
-        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig", "replace")
+        try:
+            with file.open(encoding="utf-8-sig") as stream:
+                text = stream.read(_FILE_MAX)
+        except UnicodeDecodeError:
+            raise CheckpointError(f"{file}: this checkpoint is not UTF-8; save it as UTF-8") from None
         found = _FORM.fullmatch(" ".join(text.split()))
         if found is None:
             raise CheckpointError(f"{file}: this is not a checkpoint; give a file that `gridaccord checkpoint` wrote")

@@ -22,10 +22,7 @@ from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import (
     FORMAT,
     Entry,
-    PartialState,
     ProofFile,
-    Say,
-    Shown,
     proven_entry,
     proven_finality,
     proven_header,
@@ -87,13 +84,6 @@ class Excerpt:
         if found is None:
             raise InvalidProof("the answer lacks the party's registration; ask another node")
         return found
-
-    def prove(self, kind: str, subject: tuple[str, ...], say: Say) -> ProofFile:
-        """Return a proof for others, with only the entries that `say` reads. Raises InvalidProof."""
-        state = PartialState(self.view.get)
-        statement = say(Shown(self.whole.chain, self.header, View(state), None))
-        entries = tuple(entry for entry in self.whole.entries if entry.key in state.read)
-        return replace(self.whole, statement=statement, kind=kind, subject=subject, entries=entries)
 
 
 def join_pages(

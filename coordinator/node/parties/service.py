@@ -15,14 +15,13 @@ import grpc
 from cachetools import LRUCache, TTLCache
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.consensus.signing import Scheme
 from coordinator.economy.contracts import END, PAY_DEBT
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.transaction import decode_transaction
 from coordinator.ledger.machine.approvals import APPROVERS
 from coordinator.ledger.machine.state import ACCEPT, LedgerState
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import Found, ProofFile, prove
+from coordinator.ledger.verification.proof_file import Found, ProofFile, proof_of_receipt
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, LedgerService
 from coordinator.node.chain.host import ChainHost
@@ -111,13 +110,13 @@ class PartyService:
 
     async def _submit(self, request: pb.PartyRequest, context: Any) -> pb.PartyReply:
         async with refusing(context):
-            host, party, content = self._admit(request)
+            _, party, content = self._admit(request)
             transaction = decode_transaction(content).transaction
             if transaction.signer != party or transaction.kind not in KINDS:
                 raise PeerRefused(f"a party may submit only its own transactions of the kinds {', '.join(KINDS)}")
             wanted = pb.SubmitRequest(chain_id=request.chain_id, transaction=content, wait=True)
             done = await self._ledger.submit(wanted, context)
-            proof = await self._readers[request.chain_id].read(_prove_outcome, done, host.machine.scheme)
+            proof = await self._readers[request.chain_id].read(_prove_outcome, done)
             return pb.PartyReply(proof=proof.to_json(), detail=done.detail)
 
     def _admit(self, request: pb.PartyRequest | Malformed) -> tuple[ChainHost, str, bytes]:
@@ -157,6 +156,6 @@ async def refusing(context: Any) -> AsyncIterator[None]:
         await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
 
 
-def _prove_outcome(store: Store, done: pb.SubmitReply, scheme: Scheme) -> ProofFile:
+def _prove_outcome(store: Store, done: pb.SubmitReply) -> ProofFile:
     receipt = next(one for one in store.receipts(done.height) if one.transaction == done.digest)
-    return prove(store, "outcome", (), lambda _: "", Found(receipt), scheme)
+    return proof_of_receipt(store, "outcome", (), Found(receipt))

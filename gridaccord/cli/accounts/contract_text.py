@@ -1,4 +1,4 @@
-"""The terms of a contract as text, for its parties and for proofs."""
+"""The terms of a contract as text, for its parties."""
 
 from __future__ import annotations
 
@@ -10,11 +10,6 @@ from coordinator.settings.contract_file import runs_as_typed
 from gridaccord_base.text import printable
 
 _OPTIONAL_TERMS = ("from_bus", "bus", "payer_region", "payee_region", "currency")
-
-
-def described(terms: Terms) -> str:
-    """Describe a contract as the chain runs it. The verifiers of proofs write the same words."""
-    return _in_full(terms, terms.formula, _integers(terms))
 
 
 def described_for_party(terms: Terms) -> str:

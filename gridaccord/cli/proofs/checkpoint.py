@@ -7,11 +7,11 @@ from typing import Annotated
 
 import typer
 
-from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import recertified
+from coordinator.ledger.verification.proof_file import decode_proof_file, recertified
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
-from gridaccord.cli.proofs.provable import read_proofs, sentence_of
+from gridaccord.ledgers import verify
+from gridaccord.ledgers.proofs import as_invalid_proof
 from gridaccord.ledgers.run_ledgers import ChainFile, chain_files
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
@@ -41,7 +41,8 @@ def recertify(
     output: Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="Write the new proof here.")],
 ) -> None:
     """Update a proof after a change of validators, so that it suits a newer checkpoint."""
-    proof, *others = read_proofs(file)
+    with as_invalid_proof():
+        proof, *others = map(decode_proof_file, verify.proofs_in(file))
     if others:
         raise ConfigurationError(f"{file}: has several proofs; give one line of it, or read the meter again")
     ledger = next((one for one in _ledgers(home).values() if one.genesis.chain_id == proof.chain.chain_id), None)
@@ -49,7 +50,8 @@ def recertify(
         raise ConfigurationError(f"{home}: has no ledger of the proof's chain; ask one of that chain's validators")
     with Store.open(ledger.path, read_only=True) as store:
         proof = recertified(store, proof)
-    echo(sentence_of(proof, Ed25519Scheme()))
+    with as_invalid_proof():
+        echo(verify.verify(proof.to_json().encode()))
     output.write_text(proof.to_json(), encoding="utf-8")
 
 

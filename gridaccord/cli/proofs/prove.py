@@ -7,7 +7,6 @@ from typing import Annotated
 
 import typer
 
-from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import ProofFile
@@ -16,8 +15,10 @@ from coordinator.node.parties.remote import ALL_INTERVALS
 from gridaccord.cli.accounts.party import read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.cli.proofs.audit import ChainId, CheckpointFile, read_chain_id
-from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, read_proofs, sentence_of
+from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own
 from gridaccord.cli.proofs.short_form import is_short_form, prove_short
+from gridaccord.ledgers import verify as verifier
+from gridaccord.ledgers.proofs import as_invalid_proof
 from gridaccord.ledgers.run_ledgers import chain_files
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
@@ -69,7 +70,7 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str, address: str) 
             continue
         try:
             with Store.open(file.path, read_only=True) as store:
-                found[name] = prove_from(store, kind, subject, Ed25519Scheme())
+                found[name] = prove_from(store, kind, subject)
         except InvalidProof as error:
             reasons.append(f"chain {name}: {error}")
     if len(found) > 1:
@@ -87,10 +88,9 @@ def verify(
     """Check a proof without a node or a ledger, and say what it proves."""
     expected = read_chain_id(chain_id)
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
-    for proof in read_proofs(file):
-        if expected not in (None, found := proof.chain.chain_id):
-            raise InvalidProof(f"chain: the proof is for chain {found.hex()}, but another one was expected")
-        echo(sentence_of(proof, Ed25519Scheme(), trusted))
+    with as_invalid_proof():
+        for proof in verifier.proofs_in(file):
+            echo(verifier.verify(proof, trusted.text if trusted else None, expected.hex() if expected else None))
     if trusted is not None:
         echo(f"valid: signed by the validators of the checkpoint of {trusted.time}, or by their successors")
     elif expected is None:

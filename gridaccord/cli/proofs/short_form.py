@@ -39,7 +39,7 @@ def prove_short(home: Path, words: Sequence[str], chain: str, address: str, as_j
     file = chain_files(home, "").get(chain)
     if file is not None and file.is_format_2 and not address:
         with Store.open(file.path, read_only=True) as store:
-            proof = prove_from(store, "account" if is_account else "transaction", words, scheme)
+            proof = prove_from(store, "account" if is_account else "transaction", words)
         fact = Receipt.decode(proof.outcome.receipt) if proof.outcome else Account.decode(proof.entries[0].value)
         _show(words, decode_header(proof.finality.header), fact, as_json)
         return

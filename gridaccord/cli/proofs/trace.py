@@ -31,11 +31,12 @@ from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.storage.store import Store
 from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.cli.consortium.serve import AsJson
-from gridaccord.cli.proofs.provable import decimal, during, money, seconds_of, signed_decimal
+from gridaccord.cli.proofs.provable import seconds_of
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.ledger_blocks import validator_names
 from gridaccord.ledgers.reconciliation import hub_ledger
 from gridaccord.ledgers.run_ledgers import chain_file, region_files
+from gridaccord.ledgers.verify import decimal, during, money, signed_decimal
 from gridaccord.terminal import echo
 from gridaccord_base.json_text import json_text
 
@@ -81,7 +82,7 @@ def trace(
             region = _Ledger(chain.name, store, validator_names(chain))
             center = _Ledger(hub.name, hub_store, validator_names(hub)) if hub and hub_store else None
             links = [*_links(region, center, interval, device, resource, position)]
-        title = f"{device} {during(interval)}, region {chain.name}"
+        title = f"{device} {during(interval.start_s, interval.duration_s)}, region {chain.name}"
         if as_json:
             echo(json_text({"about": title, "links": [asdict(link) for link in links]}, indent=2))
         else:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -78,10 +80,15 @@ def test_an_audit_finds_another_history(histories: Path, tmp_path: Path) -> None
 def test_a_checkpoint_is_read_as_people_save_it(histories: Path, tmp_path: Path) -> None:
     text, file = (histories / "2.txt").read_text(), tmp_path / "saved.txt"
     assert parse_checkpoint(text).size == TrustedCheckpoint.read(histories / "2.txt").size
-    for encoding in ("utf-8-sig", "utf-16"):
-        file.write_bytes(text.replace("\n", " \r\n").strip().encode(encoding))
-        assert TrustedCheckpoint.read(file).text == text
-    for wrong in ("", text[:-30], text + text):
+    file.write_bytes(text.replace("\n", " \r\n").strip().encode("utf-8-sig"))
+    assert TrustedCheckpoint.read(file).text == text
+    file.write_bytes(text.encode("utf-16"))
+    given = histories / "2.json", "--checkpoint", file
+    script = subprocess.run([sys.executable, verify.__file__, *given], capture_output=True, text=True, check=False)
+    assert gridaccord("verify", *given).err == script.stderr
+    assert script.stderr == f"error: {file}: this checkpoint is not UTF-8; save it as UTF-8\n"
+    size, root = text.split()[1:3]
+    for wrong in ("", text[:-30], text + text, text.replace(f"\n{size}\n", "\n0\n"), text.replace(root, "!" * 44)):
         file.write_text(wrong)
         assert "is not a checkpoint" in gridaccord("verify", histories / "2.json", "--checkpoint", file).err
         with pytest.raises(verify.Invalid, match="checkpoint: give a file"):

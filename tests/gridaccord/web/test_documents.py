@@ -112,10 +112,8 @@ def test_every_range_of_leaves_is_proven_and_no_other() -> None:
         for first in range(size):
             for count in range(1, size - first + 1):
                 found = Range.of(tree, leaves, first, count)
-                assert found.leads_to(root)
                 assert verify.leaves_of(found.encode(), root) == leaves[first : first + count]
                 for other in (found.leaves[1:], (*found.leaves, b"x"), (b"x", *found.leaves[1:])):
-                    assert not Range(other, found.edges).leads_to(root)
                     with pytest.raises(verify.Invalid):
                         verify.leaves_of(Range(other, found.edges).encode(), root)
 

@@ -17,12 +17,14 @@ import pytest
 
 from coordinator.economy.contracts.books import id_of
 from coordinator.interval.statements.topics import Step, Topic
+from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.storage.store import Store
-from gridaccord.cli.proofs.provable import KINDS, prove_from, sentence_of
+from gridaccord.cli.proofs.provable import KINDS, prove_from
 from gridaccord.ledgers import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.test_interval_region import FIRST, state
 from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
+from tests.coordinator.ledger.support import Chain
 from tests.coordinator.treasury.support import EUR, stored, with_treasury
 from tests.gridaccord.markets.support.feeders import controlled_lane
 from tests.gridaccord.runs.results.test_voltage_run import OPENS_S, maker
@@ -135,8 +137,20 @@ def test_all_verifiers_show_unpaid_bills(credit: int, page: Browser, tmp_path: P
     for _ in range(OPENING_S):
         chain.block()
     with Store.open(stored(chain, tmp_path).path, read_only=True) as store:
-        proof = prove_from(store, "account", ("bob", "EUR"), chain.scheme)
-    assert f"unpaid bills of {80 - credit}.00 EUR" in sentence_of(proof, chain.scheme)
+        proof = prove_from(store, "account", ("bob", "EUR"))
+    assert f"unpaid bills of {80 - credit}.00 EUR" in proof.statement
+    assert verify.verify(proof.to_json().encode()) == in_browser(page, proof.to_json()) == proof.statement
+
+
+def test_all_verifiers_show_the_amount_that_the_chain_has_moved(page: Browser, tmp_path: Path) -> None:
+    """The payer writes 2 ** 64 + 1 millionths. Nodes read 64 bits, and so move one millionth."""
+    chain = Chain(path=tmp_path / "ledger.sqlite")
+    content = pb.Transfer(to="bob", asset="EUR").SerializeToString() + b"\x18\x81" + b"\x80" * 8 + b"\x02"
+    (receipt, _) = chain.add(chain.transaction("alice", "transfer", content)).receipts
+    assert (receipt.code, balance(chain.state.view, "bob", "EUR")) == ("", 1000 * EUR + 1)
+    assert chain.store is not None
+    proof = prove_from(chain.store, "transaction", (receipt.transaction.hex(),))
+    assert "transfer of 0.000001 EUR to bob, was carried out" in proof.statement
     assert verify.verify(proof.to_json().encode()) == in_browser(page, proof.to_json()) == proof.statement
 
 
