@@ -1,8 +1,6 @@
 """Finds the next bill that is due in a region. Also reads the meters at this region's end of each tie-line.
 
 A bill is due whenever the energy that follows from today's readings and logs differs from the energy that was billed.
-An interval whose gate closed under protocol version 1 has no period. Its measured bills are final, unless a meter's log
-corrects them.
 
 The result is cached. An interval is examined again only if something has changed on which its bill depends. After new
 readings, only their devices are counted again.
@@ -29,7 +27,7 @@ from coordinator.interval.metering.energy import (
     behind,
     devices,
     feeders,
-    metered,
+    metering_of,
     meters_by_owner,
     meters_of_owners,
     point_energies_wh,
@@ -43,7 +41,6 @@ from coordinator.ledger.formats.records import DEVICE
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.meter_log import METER_LOG, Happened, MeterLog
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 
@@ -90,7 +87,7 @@ class Billing:
         self.validation = Validation()
         self._recent: deque[Interval] = deque(maxlen=_RECENT)
         self._periods: dict[Interval, Period | None] = {}
-        """The intervals that may still get a bill."""
+        """The intervals that may still get a bill. Those of protocol version 1 have no period."""
         self._changed: set[Interval] = set()
         """The intervals that must be examined."""
         self._held: set[Interval] = set()
@@ -229,10 +226,10 @@ class Billing:
         With a stepper, nothing is urgent, and they come last. The newest bill then shows that no correction is pending.
         """
         self._again_ms = _NEVER
-        older = sorted(self._changed.difference(self._recent), key=self._rank)
+        older = sorted(self._changed.difference(self._recent), reverse=True)
         at_once = max(1, min(_OLDER_AT_ONCE, _METERS_AT_ONCE // (1 + sum(map(len, self._by_owner.values())))))
         recent = [one for one in self._recent if one in self._changed]
-        is_patient = books.parameters.stepper and older and self._periods.get(older[0])
+        is_patient = books.parameters.stepper and older
         for interval in [*older, *recent][:at_once] if is_patient else [*recent, *older[:at_once]]:
             bill = self._bill_of(interval, books, time_ms)
             if bill is not None:
@@ -241,65 +238,82 @@ class Billing:
             self._again_ms = 0
         return None
 
-    def _rank(self, interval: Interval) -> int:
-        """Order older intervals newest first. Those without a period come oldest first, as in earlier releases."""
-        return -interval.start_s if self._periods.get(interval) else interval.start_s
-
     def _bill_of(self, interval: Interval, books: RegionIntervals, time_ms: int) -> DueBill | None:
-        """Return an interval's next bill if it is due now, or None.
-
-        The first version of a bill covers all resources. It is due once all meters have readings, or once the deadline
-        for readings has passed. Later versions cover only the resources whose energy has changed.
-        """
-        positions, period = books.positions(interval), books.period(interval)
+        """Return an interval's next bill if it is due now, or None."""
+        positions = books.positions(interval)
         owners = {name: position.owner for name, position in positions.items()}
         own = meters_of_owners(books, self._by_owner, owners, interval)
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
-            # Readings come in many batches. Computing all rows after each would take quadratic time.
-            names = (name for one in reversed([*own]) for name in reversed(devices({one: own[one]})))
-            is_behind = any(self.counting.is_behind(name, interval.end_s) for name in names)
-            if is_behind and self._waits(interval, books, time_ms, lacks_readings=True):
-                return None
-            lacks_readings, rows = self.rows(books.context.view, interval, period, own, positions)
-            first = tuple(row for row in rows if positions[row.resource].version == 0)
-            if self._waits(interval, books, time_ms, lacks_readings):
-                return None
-            return DueBill(interval, 1, first, flows_of(self.counting, books, interval, own, first).encoded(first))
+            return self._first_bill(books, interval, own, positions, time_ms)
         resumed_ms = min(self._bulk_ms[0] + _POSTPONED_MS, self._bulk_ms[1])
         # A run ends with its newest bill, so its estimates cannot wait for a pause.
         is_urgent = books.parameters.stepper and any(positions[name].substituted for name in own)
-        if period is not None and time_ms < resumed_ms and not is_urgent:
+        if time_ms < resumed_ms and not is_urgent:
             self._again_ms = min(self._again_ms, resumed_ms)
             return None
-        revisable = self._revisable(books, interval, own, time_ms)
-        if revisable or (period is None and any(positions[name].substituted for name in own)):
-            _, rows = self.rows(books.context.view, interval, period, own, positions)
-            flows = flows_of(self.counting, books, interval, own, rows)
-            moved = flows.changed(books, interval).intersection(revisable)
-            stuck = {row.resource: row.stuck for _, row in stuck_rows(books, interval)}
-            if late := [
-                row
-                for row in rows
-                if row.resource in moved
-                or _corrects(row, positions[row.resource], row.resource in revisable, stuck.get(row.resource, ()))
-            ]:
-                version = min(positions[row.resource].version for row in late) + 1
-                following = tuple(row for row in late if positions[row.resource].version + 1 == version)
-                return DueBill(interval, version, following, flows.encoded(following))
-        if positions or interval != books.gate:
+        if books.period(interval) is None:
+            bill = self._correction_before_v2(books, interval, own, positions, time_ms)
+        elif own and _is_revisable(books, interval, time_ms):
+            bill = self._correction(books, interval, own, positions, own.keys())
+        else:
+            bill = None
+        if bill is None and (positions or interval != books.gate):
             self._changed.remove(interval)
             self._counted.pop(interval, None)
-        return None
+        return bill
 
-    def _revisable(self, books: RegionIntervals, interval: Interval, own: Meters, time_ms: int) -> Collection[str]:
-        """Return the resources whose bills follow any change. This ends before nodes delete the readings."""
-        period = books.period(interval)
-        # With a stepper, the time of an interval says nothing about the age of its blocks.
-        ended_s = period.gate_time_s if period and books.parameters.stepper else interval.end_s
-        if time_ms // 1000 > ended_s + reading_rules(books.context.view).late_limit_s:
-            return ()
-        return self.counting.edited(own, interval) if period is None else own.keys()
+    def _first_bill(
+        self, books: RegionIntervals, interval: Interval, own: Meters, positions: Mapping[str, Position], time_ms: int
+    ) -> DueBill | None:
+        """Return the bill of all resources, once all meters have readings or the deadline for readings has passed."""
+        # Readings come in many batches. Computing all rows after each would take quadratic time.
+        names = (name for one in reversed([*own]) for name in reversed(devices({one: own[one]})))
+        is_behind = any(self.counting.is_behind(name, interval.end_s) for name in names)
+        if is_behind and self._waits(interval, books, time_ms, lacks_readings=True):
+            return None
+        lacks_readings, rows = self.rows(books.context.view, interval, books.period(interval), own, positions)
+        first = tuple(row for row in rows if positions[row.resource].version == 0)
+        if self._waits(interval, books, time_ms, lacks_readings):
+            return None
+        return DueBill(interval, 1, first, flows_of(self.counting, books, interval, own, first).encoded(first))
+
+    def _correction(
+        self,
+        books: RegionIntervals,
+        interval: Interval,
+        own: Meters,
+        positions: Mapping[str, Position],
+        revisable: Collection[str],
+    ) -> DueBill | None:
+        """Return a later bill, with only the resources whose energy has changed, or None.
+
+        The bills of the `revisable` resources follow any change. For the others, only an estimate can be replaced.
+        """
+        _, rows = self.rows(books.context.view, interval, books.period(interval), own, positions)
+        flows = flows_of(self.counting, books, interval, own, rows)
+        moved = flows.changed(books, interval).intersection(revisable)
+        stuck = {row.resource: row.stuck for _, row in stuck_rows(books, interval)}
+        late = [
+            row
+            for row in rows
+            if row.resource in moved
+            or _corrects(row, positions[row.resource], row.resource in revisable, stuck.get(row.resource, ()))
+        ]
+        if not late:
+            return None
+        version = min(positions[row.resource].version for row in late) + 1
+        following = tuple(row for row in late if positions[row.resource].version + 1 == version)
+        return DueBill(interval, version, following, flows.encoded(following))
+
+    def _correction_before_v2(
+        self, books: RegionIntervals, interval: Interval, own: Meters, positions: Mapping[str, Position], time_ms: int
+    ) -> DueBill | None:
+        """Replace only estimates. A measured bill is final, unless a meter's log corrects it."""
+        edited = self.counting.edited(own, interval) if _is_revisable(books, interval, time_ms) else ()
+        if edited or any(positions[name].substituted for name in own):
+            return self._correction(books, interval, own, positions, edited)
+        return None
 
     def rows(
         self, view: View, interval: Interval, period: Period | None, own: Meters, positions: Mapping[str, Position]
@@ -313,19 +327,17 @@ class Billing:
             self._held.add(interval)
         if period is not None:
             own = self.counting.in_service(own, interval, period, counted.energy_wh)
-        keeps_imports = RegionIntervals.of(view).applies(Rule.WITHDRAWAL_BILLED_ALONE, interval)
-        rows = metered(counted.energy_wh, own, interval, positions, keeps_imports)
+        metering = metering_of(RegionIntervals.of(view), interval)
+        rows = metering(counted.energy_wh, own, interval, positions)
         lacks_readings = any(row.substituted and row.resource in own for row in rows)
         spread = resources_with(counted.spread, own)
 
         def rows_of(energy_wh: Mapping[str, int]) -> list[Metered]:
             billed = rows
             if found is not None:
-                billed = estimated(
-                    energy_wh, own, interval, positions, behind(self._feeders, own), found, keeps_imports
-                )
+                billed = estimated(energy_wh, own, interval, positions, behind(self._feeders, own), found, metering)
             elif energy_wh is not counted.energy_wh:
-                billed = metered(energy_wh, own, interval, positions, keeps_imports)
+                billed = metering(energy_wh, own, interval, positions)
             return [replace(row, substituted=True) if row.resource in spread else row for row in billed]
 
         return lacks_readings, self.validation.rows(interval, own, positions, counted.energy_wh, rows_of)
@@ -395,6 +407,14 @@ class Billing:
         known = {} if cached is None or cached.outdated else cached.counted.measured_wh
         others = [name for name in names if name not in known]
         return known | self.counting.count(others, interval).energy_wh if others else known
+
+
+def _is_revisable(books: RegionIntervals, interval: Interval, time_ms: int) -> bool:
+    """Return whether an interval's bills still follow any change. This ends before nodes delete the readings."""
+    period = books.period(interval)
+    # With a stepper, the time of an interval says nothing about the age of its blocks.
+    ended_s = period.gate_time_s if period and books.parameters.stepper else interval.end_s
+    return time_ms // 1000 <= ended_s + reading_rules(books.context.view).late_limit_s
 
 
 def _corrects(row: Metered, billed: Position, is_revisable: bool, stuck: tuple[Stuck, ...]) -> bool:

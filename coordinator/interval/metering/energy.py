@@ -17,8 +17,8 @@ scheduled energy / number of points. The result is marked as substituted. If the
 is low, the assumed energy includes a penalty (`Position.substitute_w`). A resource without any meters is billed by its
 schedule, without a penalty.
 
-From protocol version 3 on, a point that lacks only its injection is billed for its measured withdrawal. The schedule
-then replaces only injection: the point's share if the resource was to inject, and otherwise nothing.
+A point that lacks only its injection is billed for its measured withdrawal. The schedule then replaces only injection:
+the point's share if the resource was to inject, and otherwise nothing.
 
 The operator of the grid can install a feeder meter, `<name>.feeder`, which measures the total of several meters.
 
@@ -58,6 +58,8 @@ RegistersWh = Callable[[Sequence[str], int], Mapping[str, int]]
 """A function that returns the registers' values at a UTC time. It omits registers that have no reading."""
 Meters = Mapping[str, Sequence[Point]]
 """The metering points of each resource or tie-line that has any."""
+Metering = Callable[[Mapping[str, int], Meters, Interval, Mapping[str, Position]], list[Metered]]
+"""A function like `metered`."""
 
 
 class _Points(list[Point]):
@@ -103,15 +105,15 @@ def meters_of_owners(
     """Return the meters in `found` that belong to the owner of their resource. By default, that is today's owner.
 
     When a resource is sold, the old meters stay registered to the seller and must be ignored. A tie-line's meters get a
-    new owner only when the grid gets a new operator. From protocol version 3 on, the meters of the grid's operator
-    count for a resource whose owner has none.
+    new owner only when the grid gets a new operator. The meters of the grid's operator count for a resource whose owner
+    has none, or had none when the gate of `interval` closed.
     """
     if owners is None:
         owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
-    rule = Rule.OPERATOR_METERS
-    operator_meters = rule.applies(books.context.view) if interval is None else books.applies(rule, interval)
-    operator = books.parameters.operator if operator_meters else ""
-    period = books.period(interval) if interval and books.applies(Rule.OWN_METERS_FROM_GATE, interval) else None
+    if interval is not None and not books.applies(Rule.OWN_METERS_FROM_GATE, interval):
+        return _meters_before_v8(books, found, owners, interval)
+    operator = books.parameters.operator
+    period = None if interval is None else books.period(interval)
 
     def points_of(name: str, owner: str) -> Sequence[Point] | None:
         own = found.get((name, owner))
@@ -171,17 +173,17 @@ def behind(feeder_meters: Collection[str], meters: Meters) -> dict[str, list[str
     return found
 
 
+def metering_of(books: RegionIntervals, interval: Interval) -> Metering:
+    """Return the function that turns the readings of an interval into the rows of its bill."""
+    return metered if books.applies(Rule.WITHDRAWAL_BILLED_ALONE, interval) else _metered_before_v3
+
+
 def metered(
-    increase_wh: Mapping[str, int],
-    meters: Meters,
-    interval: Interval,
-    positions: Mapping[str, Position],
-    keeps_imports: bool = False,
+    increase_wh: Mapping[str, int], meters: Meters, interval: Interval, positions: Mapping[str, Position]
 ) -> list[Metered]:
     """Return one row for each resource, in the order of `positions`.
 
-    `increase_wh` has the increase of each register that was read at both ends of the interval. `keeps_imports` bills
-    the withdrawal of points that lack only their injection.
+    `increase_wh` has the increase of each register that was read at both ends of the interval.
     """
     rows = []
     for name, position in positions.items():
@@ -189,7 +191,7 @@ def metered(
         whole_wh = _Points.of(points).whole_wh(increase_wh, interval) if len(points) > 1 else None
         energies = point_energies_wh(increase_wh, points, interval) if whole_wh is None else [whole_wh]
         missing = len(points) - len(energies) if whole_wh is None else 0
-        imports = _lone_imports_wh(increase_wh, points, interval) if missing and keeps_imports else []
+        imports = _lone_imports_wh(increase_wh, points, interval) if missing else []
         guessed = missing - len(imports) * (position.power_w < 0)
         share = (interval.duration_s, guessed, len(points))
         total = sum(energies) + sum(imports) + (scheduled_wh(position.substitute_w, *share) if guessed else 0)
@@ -202,9 +204,14 @@ def metered(
 
 
 def _lone_imports_wh(increase_wh: Mapping[str, int], points: Sequence[Point], interval: Interval) -> list[int]:
-    """Return the withdrawal, as negative energy, of each point whose register of injection has no reading."""
+    """Return the withdrawal, as negative energy, of each point that lacks only its injection."""
+    return point_energies_wh(increase_wh, [(register,) for register in _lone_registers(increase_wh, points)], interval)
+
+
+def _lone_registers(increase_wh: Mapping[str, int], points: Sequence[Point]) -> list[Register]:
+    """Return the registers of withdrawal at the points whose register of injection has no reading."""
     lacking = (point for point in points if any(one.sign > 0 and one.device not in increase_wh for one in point))
-    return point_energies_wh(increase_wh, [(one,) for point in lacking for one in point if one.sign < 0], interval)
+    return [register for point in lacking for register in point if register.sign < 0]
 
 
 def point_energies_wh(increase_wh: Mapping[str, int], points: Sequence[Point], interval: Interval) -> list[int]:
@@ -220,3 +227,24 @@ def _energy_wh(increase_wh: Mapping[str, int], point: Point, interval: Interval)
             return None
         energy += increase_wh[register.device] * register.sign
     return energy if is_plausible(energy, interval.duration_s) else None
+
+
+def _meters_before_v8(
+    books: RegionIntervals,
+    found: Mapping[tuple[str, str], Sequence[Point]],
+    owners: Mapping[str, str],
+    interval: Interval,
+) -> Meters:
+    """Prefer an owner's meters, however late they were registered. Before version 3, no others count."""
+    if books.applies(Rule.OPERATOR_METERS, interval):
+        return meters_of_owners(books, found, owners)
+    return {name: points for name, owner in owners.items() if (points := found.get((name, owner)))}
+
+
+def _metered_before_v3(
+    increase_wh: Mapping[str, int], meters: Meters, interval: Interval, positions: Mapping[str, Position]
+) -> list[Metered]:
+    """Ignore the withdrawal of a point that lacks its injection, so that the schedule replaces the whole point."""
+    ignored = {register.device for points in meters.values() for register in _lone_registers(increase_wh, points)}
+    usable_wh = {device: energy_wh for device, energy_wh in increase_wh.items() if device not in ignored}
+    return metered(usable_wh, meters, interval, positions)

@@ -42,6 +42,7 @@ from coordinator.interval.conduct.suspects import (
     Suspects,
 )
 from coordinator.interval.metering.energy import (
+    Metering,
     Meters,
     RegistersWh,
     behind,
@@ -104,7 +105,7 @@ def estimated(
     positions: Mapping[str, Position],
     areas: Mapping[str, Sequence[str]],
     found: Suspicion,
-    keeps_imports: bool = False,
+    metering: Metering = metered,
 ) -> list[Metered]:
     """Return the rows of a bill. Unlike the function `metered`, use estimates for suspected meters."""
     believed, added = dict(increase_wh), Counter[str]()
@@ -112,7 +113,7 @@ def estimated(
         _estimate(believed, added, feeder, areas[feeder], found)
     named = found.suspects.missing_per_mille
     rows = []
-    for row in metered(believed, own, interval, positions, keeps_imports):
+    for row in metering(believed, own, interval, positions):
         registers = [one.device for point in own.get(row.resource, ()) for one in point if one.device in added]
         blamed_wh = sum(added[name] for name in registers if name in named)
         rows.append(

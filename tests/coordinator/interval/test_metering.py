@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
+from functools import partial
 
 import pytest
 from hypothesis import given
@@ -11,10 +12,13 @@ from hypothesis import strategies as st
 
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.meter_names import parse_register_name
-from coordinator.interval.metering.energy import Meters, Register, metered, meters
+from coordinator.interval.metering.energy import Meters, Register, metered, metering_of, meters, meters_of_owners
 from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.machine.registry import add_device
+from tests.coordinator.interval import test_interval_region
+from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_hub import HOUR, Net
+from tests.coordinator.interval.test_interval_region import FIRST, books, scheduled_region
 
 LABELS = st.from_regex(r"[A-Za-z0-9_:-]{1,6}", fullmatch=True)
 NAMES = st.lists(LABELS | st.sampled_from(["injected", "withdrawn"]), min_size=1, max_size=4).map(".".join)
@@ -90,3 +94,21 @@ def test_the_schedule_replaces_an_implausible_sum_of_plausible_points() -> None:
 def test_implausible_points_are_left_out_even_if_they_cancel_each_other() -> None:
     increase_wh = {"in0": 2**60, "out0": 0, "in1": 0, "out1": 2**60, "in2": 7, "out2": 0}
     assert row(300, points(3), increase_wh) == Metered("load", 7 + 200, True, 200)
+
+
+@pytest.mark.parametrize(
+    ("version", "billed"), [(2, Metered("load", -385, True, 300)), (3, Metered("load", -95, True))]
+)
+def test_a_lone_withdrawal_is_billed_if_the_gate_closed_under_version_3(version, billed, monkeypatch) -> None:
+    monkeypatch.setattr(test_interval_region, "IntervalChain", partial(IntervalChain, version=version))
+    metering = metering_of(books(scheduled_region()), FIRST)
+    increase_wh = {"in0": 0, "out0": 85, "out1": 10}
+    assert metering(increase_wh, points(2), HOUR, {"load": Position(-600, 0, "alice")}) == [billed]
+
+
+@pytest.mark.parametrize(("version", "counts"), [(2, False), (3, True), (8, True)])
+def test_the_operators_meters_count_if_the_gate_closed_under_version_3(version, counts, monkeypatch) -> None:
+    monkeypatch.setattr(test_interval_region, "IntervalChain", partial(IntervalChain, version=version))
+    found = {("load", "carol"): points(1)["load"]}
+    own = meters_of_owners(books(scheduled_region(operator="carol")), found, {"load": "bob"}, FIRST)
+    assert own == (points(1) if counts else {})

@@ -209,6 +209,6 @@ def test_the_estimates_of_an_inner_and_an_outer_feeder_add_up(outer_wh: int, sil
 def test_a_point_without_its_injection_keeps_its_withdrawal(power_w: int, billed_wh: int) -> None:
     points = [(Register("a.injected", 1), Register("a.withdrawn", -1)), (Register("b.withdrawn", -1),)]
     shown_wh, positions = {"a.withdrawn": 30, "b.withdrawn": 7}, {"r": Position(power_w, 0, "bob")}
-    (row,) = metered(shown_wh, {"r": points}, Interval(0, 3600), positions, keeps_imports=True)
+    (row,) = metered(shown_wh, {"r": points}, Interval(0, 3600), positions)
     assert row.substituted
     assert row.energy_wh == energy_wh([None, -7], power_w, 3600, withdrawals_wh=[30]) == billed_wh
