@@ -67,6 +67,11 @@ def since_0_9(request, work_in):
     return work_in(request.param)
 
 
+@pytest.fixture(params=RELEASES[9:])
+def since_0_10(request, work_in):
+    return work_in(request.param)
+
+
 @pytest.fixture
 def format_2(work_in):
     return work_in(FORMAT_2)

@@ -5,16 +5,17 @@ To record a release, run this file with that release's Python in its unpacked da
 
 import json
 import sys
-from importlib import import_module
 from pathlib import Path
 
 from typer.testing import CliRunner
+
+from gridaccord.cli import app
 
 COMMANDS = (
     "validate inputs/grid",
     "clear inputs/grid --check --prices",
     "couple inputs/grid",
-    "simulate --seeds 1",
+    "simulate-faults --seeds 1",
     "audit run/consortium/alpha/chains/hub",
     "report run",
     "bills run/consortium/alpha",
@@ -34,7 +35,8 @@ def keys(value, path=""):
 
 def printed_keys(command):
     """Return the keys that a command prints, or none if it fails."""
-    ran = CliRunner().invoke(import_module("actors.cli").app, [*command.split(), "--json"], catch_exceptions=False)
+    words = command.replace("simulate ", "simulate-faults ").split()  # Archives up to 0.9.0 spell it so.
+    ran = CliRunner().invoke(app, [*words, "--json"], catch_exceptions=False)
     return set() if ran.exit_code else keys(json.loads(ran.stdout))
 
 

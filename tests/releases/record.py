@@ -1,4 +1,4 @@
-"""Records a release: its surface, and the data that `stored.py` describes.
+"""Records a release: adds what its manual shows to the list of `surface.py`, and makes the data of `stored.py`.
 
 Take INPUTS from the latest archive, and add what the release has gained. Put the folders of nodes that are worth
 keeping into `INPUTS/ledgers/`. Run this file with the code of the release:
@@ -22,7 +22,9 @@ from unittest.mock import patch
 
 from typer.testing import CliRunner
 
+import gridaccord as ga
 from coordinator.ledger.storage.keys import load_key
+from gridaccord.api import run_parts
 from gridaccord.cli import app
 from gridaccord.cli.recovering import WAITING_CODE
 from gridaccord.runs.runner.run_folder import RunFolder
@@ -32,7 +34,7 @@ from gridaccord.studies.sizing.journal import Journal
 HERE = Path(__file__).resolve().parent
 LEFT_OUT = ("keys", "tls", "authority", "report.html", "benefit.html")
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
-FINISHED_RUNS = ("run", "voltage")
+FINISHED_RUNS = ("run", "voltage", "copies", "parts", "notebook")
 ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite")
 READING_COMMANDS = (
     "bills run/consortium/bravo",
@@ -45,6 +47,13 @@ JUNE_HOURS = 30 * 24
 
 class Stop(Exception):
     pass
+
+
+class Plus(ga.Strategy):
+    """This file runs as a program, so a scenario stores this class as it stores that of a notebook."""
+
+    def offer(self, unit):
+        return [(power_mw, price + 5) for power_mw, price in unit.cost]
 
 
 def known_key(path, token=None):
@@ -77,6 +86,28 @@ def make_runs_with_stores():
         with TemporaryDirectory() as folder:
             gridaccord(f"run inputs/{scenario}.yaml -o {folder}/run --in-process")
             shutil.copytree(f"{folder}/run/tables", f"finished/{scenario}/tables")
+
+
+def make_runs_in_parts():
+    """Finish a run in two parts. Stop the same run when its second part begins."""
+    command = "run inputs/parts.yaml --in-process --workers 1 -o"
+    gridaccord(f"{command} parts")
+    prepare_part = run_parts.prepare_part
+
+    def stop_at_the_second(whole, part, folder):
+        if part.numbers.start:
+            raise KeyboardInterrupt
+        return prepare_part(whole, part, folder)
+
+    with patch.object(run_parts, "prepare_part", stop_at_the_second):
+        gridaccord(f"{command} parts-interrupted", (130,))
+
+
+def make_run_with_packed_strategy():
+    strategies = [{"units": ["steam"], "class": Plus}]
+    small = {"intervals": 2, "organizations": 1, "devices": {"meters": 10}, "cluster": {"network": "simulated"}}
+    study = ga.Study("inputs/five", strategies=strategies, **small)
+    study.run(output="notebook", in_process=True)
 
 
 def make_recovered_run():
@@ -233,11 +264,16 @@ def make_data():
         make_recovered_run()
         make_runs_with_stores()
         gridaccord("run inputs/voltage.yaml -o voltage --in-process --ac")
+        gridaccord("run inputs/copies.yaml -o copies --in-process")
+        make_runs_in_parts()
+        make_run_with_packed_strategy()
         printed["invoice"] = make_invoices()
         printed["send"] = make_bank_orders()
     printed |= make_studies()
     printed["search"] = make_searches()
     gridaccord("study inputs/secured.yaml --workers 1 -o finished/secured")
+    gridaccord("study inputs/copies.yaml --workers 1 -o finished/copies")
+    gridaccord("study inputs/circuits/plan.yaml --weather inputs/circuits/years.yaml --workers 1 -o finished/circuits")
     finish(printed)
 
 
@@ -248,12 +284,14 @@ def finish(printed):
     Path("printed.json").write_text(json.dumps(printed, indent=1).replace(f"{Path.cwd()}/", ""))
     gridaccord("prove run/consortium/alpha bill unit-coal 2024-03-01T07:00Z -o proof.json")
     for name in MEMBERS[2:]:
-        for run in FINISHED_RUNS:
+        for run in ("run", "voltage"):
             shutil.rmtree(f"{run}/consortium/{name}")
     for file in Path().glob("*/scenario.yaml"):
         file.write_text(file.read_text().replace(str(Path.cwd()), ".."))
-    sized = Path("finished/search/sized.yaml")
-    sized.write_text(sized.read_text().replace(str(Path.cwd()), "../.."))
+    for file in Path().glob("*/part-runs/*/scenario.yaml"):
+        file.write_text(file.read_text().replace(str(Path.cwd()), "../../.."))
+    for file in Path().glob("finished/*/sized.yaml"):
+        file.write_text(file.read_text().replace(str(Path.cwd()), "../.."))
     gridaccord("report run")
     subprocess.run([sys.executable, HERE / "json_keys.py", "keys.json"], check=True)
 
@@ -273,7 +311,7 @@ def kept(member):
 
 
 def record(commit, inputs):
-    subprocess.run([sys.executable, HERE / "surface.py", HERE / f"{commit}.surface.xz"], check=True)
+    subprocess.run([sys.executable, HERE / "surface.py"], check=True)
     with TemporaryDirectory() as folder:
         shutil.copytree(inputs, Path(folder, "inputs"))
         with chdir(folder):

@@ -21,7 +21,8 @@ ledgers/       nodes from other uses of the release: a consortium with new terms
                a deviation and a recovery instead of new terms, and the invoice folder has a final invoice. In 0.7.0,
                a validator rotates its key, a contract has `pays`, and payments have `id` and `for`. In 0.8.0, a node
                that has erased old blocks takes the place of the reserve. In 0.9.0, the consortium has bidding feeders,
-               a node has approvers, and the invoices have formulas and sales
+               a node has approvers, and the invoices have formulas and sales. In 0.10.0, the consortium has a
+               community, whose own ledger has a suspense account, and the invoices began under version 8
 finished/secured/
                (from 0.6.0) a study with plans that secures the outage of a unit
 committees/    (from 0.8.0, as all below) like `day_ahead/`, with a reserve, and two validators for each of two regions
@@ -30,6 +31,12 @@ neighbours/    that supplier's invoice folder after June
 feeders/       (from 0.9.0, as all below) a run with two bidding feeders and a contract between their households,
                stopped after two intervals. `finished/feeders/` has its tables without an interruption
 search/        a search for sizes, stopped after five rounds. `finished/search/` has all, and the studies of its benefit
+copies/        (from 0.10.0, as all below) a finished run with two random copies of a feeder, from the key `feeders`.
+               `finished/copies/` is the same scenario as a study
+parts/         a finished run in two parts. `parts-interrupted/` was stopped after the first
+notebook/      a finished run whose scenario holds a pickled strategy. Only Python 3.11 can load that class
+finished/circuits/
+               a search for whole circuits with N-1, and for wind with `per_mw`
 
 keys.json      see `json_keys.py`
 printed.json   what `--json` printed for commands that need running nodes, for studies and searches, for the invoices
@@ -61,8 +68,18 @@ from coordinator.node.setup.identity import certificate_pem, key_pem, make_autho
 from tests.support import simulation
 
 HERE = Path(__file__).parent
-RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc", "c7608ae", "ac6dc2b", "ed146ec", "ae2efb9")
-FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9 = RELEASES
+RELEASES = (
+    FORMAT_2 := "d7f4712",
+    FORMAT_3 := "70d8284",
+    FORMAT_4 := "2d7e417",
+    RELEASE_0_4 := "85eaed7",
+    RELEASE_0_5 := "68eeecc",
+    RELEASE_0_6 := "c7608ae",
+    RELEASE_0_7 := "ac6dc2b",
+    RELEASE_0_8 := "ed146ec",
+    RELEASE_0_9 := "ae2efb9",
+    RELEASE_0_10 := "ea2fb59",
+)
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 
