@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from weakref import WeakValueDictionary
 
 import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
+from yaml.reader import ReaderError
 
 from gridaccord_base import codes
 from gridaccord_base.diagnostics import Diagnostic
@@ -27,8 +27,8 @@ _DEPTH_MAX = 64
 _BYTES_MAX = 50_000_000
 _MERGE = "tag:yaml.org,2002:merge"
 _Settings = TypeVar("_Settings", bound=BaseModel)
-_IN_USE = WeakValueDictionary[tuple[type, str], BaseModel]()
-"""Settings by their class and text. A node and the gateways of its many regions read the same long `node.yaml`."""
+_IN_USE = WeakValueDictionary[tuple[type, bytes], BaseModel]()
+"""Settings by their class and file. A node and the gateways of its many regions read the same long `node.yaml`."""
 
 
 class Strict(BaseModel):
@@ -67,15 +67,15 @@ def _values(node: yaml.Node, known: dict[int, int]) -> int:
     return known[id(node)]
 
 
-def _spells_too_many_values(text: str) -> bool:
-    """Count the values of a long text with libyaml. Composing a million nodes in Python would take half a minute."""
-    if len(text) <= _VALUES_MAX:
+def _spells_too_many_values(data: bytes) -> bool:
+    """Count the values of a long file with libyaml. Composing a million nodes in Python would take half a minute."""
+    if len(data) <= _VALUES_MAX:
         return False
     count = 0
     depth = 0
     # Composing reports wrong syntax and too deep nesting.
     with suppress(yaml.YAMLError):
-        for event in yaml.parse(text, getattr(yaml, "CSafeLoader", _Loader)):
+        for event in yaml.parse(data, getattr(yaml, "CSafeLoader", _Loader)):
             count += isinstance(event, yaml.NodeEvent)
             depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
             if count > _VALUES_MAX or depth > 2 * _DEPTH_MAX:
@@ -118,6 +118,14 @@ def _about_repeat(path: Path, earlier: _Entry, later: _Entry) -> Diagnostic:
     return code(f"{path}: {problem}", [earlier.key])
 
 
+def _unreadable(error: ReaderError, data: bytes) -> str:
+    """Return the place and the fault. PyYAML counts bytes until it has decoded a file, and then characters."""
+    if error.encoding == "unicode":
+        return f"character {error.position + 1} is the control character U+{error.character:04X}"
+    line = data.count(b"\n", 0, error.position) + 1
+    return f"line {line}: is not {error.encoding.upper()} text"
+
+
 def _warn_in_python(diagnostic: Diagnostic) -> None:
     DiagnosticWarning.issue("settings", [diagnostic], stacklevel=3)
 
@@ -141,13 +149,11 @@ def read_settings(
                 f"{path}: is larger than {_BYTES_MAX // 10**6} MB; check that it is the right file"
             )
         data = path.read_bytes()
-        # Windows PowerShell saves text as UTF-16.
-        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")
-        if cached and (known := _IN_USE.get((kind, text))) is not None:
+        if cached and (known := _IN_USE.get((kind, data))) is not None:
             return cast(_Settings, known)
-        if _spells_too_many_values(text):
+        if _spells_too_many_values(data):
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; check that it is the right file")
-        document = yaml.compose(text, _Loader)
+        document = yaml.compose(data, _Loader)
         if document is not None and _values(document, {}) > _VALUES_MAX:
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
         # Constructing a value merges its keys in place, so all repeats are collected first.
@@ -158,8 +164,8 @@ def read_settings(
         content = None if document is None else _Loader("").construct_document(document)
     except OSError as error:
         raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None
-    except UnicodeDecodeError:
-        raise ConfigurationError(f"{path}: is not UTF-8 text; save it as YAML in UTF-8") from None
+    except ReaderError as error:
+        raise ConfigurationError(f"{path}: {_unreadable(error, data)}; save the file as YAML in UTF-8") from None
     except RecursionError:
         raise ConfigurationError(f"{path}: is nested over {_DEPTH_MAX} levels deep; check its brackets") from None
     except yaml.YAMLError as error:
@@ -170,7 +176,7 @@ def read_settings(
         raise ConfigurationError(f"{path}: has a number that cannot be read: {error}") from None
     settings = validated(kind, content, f"{path}: ")
     if cached:
-        _IN_USE[kind, text] = settings
+        _IN_USE[kind, data] = settings
     return settings
 
 

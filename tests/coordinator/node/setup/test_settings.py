@@ -55,6 +55,22 @@ def test_an_error_names_the_key_the_value_and_the_allowed_values(tmp_path: Path,
     assert str(refused.value).startswith(f"{tmp_path / 'consortium.yaml'}: {expected}")
 
 
+@pytest.mark.parametrize(
+    ("data", "problem"),
+    [
+        ("organizations: []\nname: Köln".encode("cp1252"), "line 2: is not UTF-8 text"),
+        ("organizations: []\nname: x".encode("utf-16")[:-1], "line 2: is not UTF-16-LE text"),
+        ("name: x".encode("utf-16-le"), "character 2 is the control character U+0000"),
+    ],
+)
+def test_bytes_that_are_no_text_are_refused_with_their_place(tmp_path: Path, data: bytes, problem: str) -> None:
+    path = tmp_path / "consortium.yaml"
+    path.write_bytes(data)
+    with pytest.raises(ConfigurationError) as refused:
+        read_settings(path, Consortium)
+    assert str(refused.value) == f"{path}: {problem}; save the file as YAML in UTF-8"
+
+
 def test_dates_and_numbers_can_be_names(tmp_path: Path) -> None:
     resources = "[{name: lake, bus: 309}, {name: pump, bus: 0101}]"
     given = settings(tmp_path, GRID + f", regions: 3, resources: {resources}, stepper: {{1: alpha}}}}").intervals
