@@ -51,7 +51,7 @@ from gridaccord.cli.strict_check import with_refusal_as_json
 from gridaccord.terminal import echo
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.release import release
-from gridaccord_base.text import printable
+from gridaccord_base.text import nearest, printable
 from gridaccord_base.verdicts import DiagnosticWarning, diagnostic_line
 
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
@@ -160,7 +160,7 @@ class _Listed(TyperCommand):
 
     def __init__(self, name: str) -> None:
         group, module, function = _place(name)
-        super().__init__(name, help=_docstring(module, function), rich_help_panel=group)
+        super().__init__(name, help=ast.get_docstring(_functions(module)[function]), rich_help_panel=group)
 
     def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
         """Import the command, and read its options."""
@@ -178,18 +178,34 @@ class _Commands(TyperGroup):
         return [*COMMANDS]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        return _Listed(cmd_name) if cmd_name in self.list_commands(ctx) else None
+        return _Listed(cmd_name) if cmd_name in COMMANDS else None
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if args[0] not in COMMANDS and not ctx.resilient_parsing and (meant := _meant(args[0])):
+            ctx.fail(f"No such command {args[0]!r}. Did you mean {' or '.join(map(repr, meant))}?")
+        return super().resolve_command(ctx, args)
+
+
+def _meant(word: str) -> list[str]:
+    """Return the subcommands with this name, or else the most similar command."""
+    inner = [f"{name} {word}" for name in COMMANDS if _has_subcommand(name, word)]
+    near = nearest(word, COMMANDS)
+    return inner or ([near] if near else [])
+
+
+def _has_subcommand(name: str, word: str) -> bool:
+    """Import only a module that has a function of this name, so that the error comes quickly."""
+    return word in _functions(COMMANDS[name][1]) and word in getattr(load(name), "commands", ())
 
 
 @cache
-def _docstring(module: str, function: str) -> str | None:
-    """Return a function's docstring from the source, without importing its module."""
+def _functions(module: str) -> dict[str, ast.FunctionDef]:
+    """Return a module's functions from its source, without importing it."""
     found = find_spec(module)
     assert found is not None
     assert found.origin is not None
     tree = ast.parse(Path(found.origin).read_text(encoding="utf-8"))
-    functions = (node for node in tree.body if isinstance(node, ast.FunctionDef))
-    return next(ast.get_docstring(node) for node in functions if node.name == function)
+    return {node.name: node for node in tree.body if isinstance(node, ast.FunctionDef)}
 
 
 @contextmanager

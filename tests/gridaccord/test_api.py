@@ -37,12 +37,6 @@ def test_every_public_error_has_the_base_class():
     assert {name for name, found in bases.items() if found and found <= built_in} == {"GridAccordError", "Invalid"}
 
 
-@pytest.mark.slow
-def test_the_old_path_of_the_command_runs():
-    shown = subprocess.check_output([sys.executable, "-m", "actors.cli", "--version"], text=True)
-    assert shown.startswith("gridaccord ")
-
-
 def test_every_example_is_listed():
     folders = {path.name for path in (ROOT / "examples").glob("[a-z]*/") if path.is_dir()}
     assert set(gridaccord("example", "--json").json["examples"]) == folders

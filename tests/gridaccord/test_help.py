@@ -26,14 +26,28 @@ def test_a_flag_shows_no_value(words: str, flag: str) -> None:
     assert "<bool>" not in shown
 
 
-def test_the_help_lists_only_the_names_of_today() -> None:
+def test_the_help_lists_every_command() -> None:
     shown = CliRunner().invoke(app, ["--help"]).output
     assert set(re.findall(r"^│ ([a-z][a-z-]*) ", shown, re.MULTILINE)) == set(COMMANDS)
 
 
-@pytest.mark.parametrize("words", [["member", "keys"]])
-def test_both_names_do_the_work_and_explain_an_error(words: list[str], tmp_path: Path) -> None:
-    command = [*words, str(tmp_path / "alpha"), "--address", "127.0.0.1:7301"]
+@pytest.mark.parametrize(
+    ("word", "hint"),
+    [
+        ("simulate", " Did you mean 'simulate-faults'?"),
+        ("admit", " Did you mean 'member admit'?"),
+        ("install", " Did you mean 'tls install' or 'readings install'?"),
+        ("xyz", ""),
+    ],
+)
+def test_an_unknown_command_leads_to_a_known_one(word: str, hint: str) -> None:
+    ran = CliRunner().invoke(app, [word, "folder"])
+    assert ran.exit_code == 2
+    assert f"│ No such command '{word}'.{hint} " in ran.stderr
+
+
+def test_a_subcommand_does_its_work_and_explains_an_error(tmp_path: Path) -> None:
+    command = ["member", "keys", str(tmp_path / "alpha"), "--address", "127.0.0.1:7301"]
     assert CliRunner().invoke(app, command).exit_code == 0
     assert (tmp_path / "alpha" / "member.yaml").is_file()
     again = CliRunner().invoke(app, command)

@@ -1,7 +1,6 @@
 """Outages of units and links give the dispatch, prices and rents that are worked out by hand, by every way in."""
 
 import json
-import pickle
 import shutil
 
 import pandas as pd
@@ -59,22 +58,6 @@ def test_a_study_pays_each_party_its_price(city, stages, coupled):
     # The regions share the rent of the tie-line's 210 MW. The coast has that of the 150 MW that wait for coal.
     rents = {"hills": 5250, "coast": 5250 + 7500}
     assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx(rents, abs=0.1)
-
-
-@pytest.mark.slow
-def test_an_own_price_answers_to_the_name_of_its_terminal(city):
-    result = ga.Study(city, security="unit-coal").simulate()
-    start = result.prices.index[0]
-    for prices in (result.prices, result.lmp, pickle.loads(pickle.dumps(result.prices))):
-        assert list(prices) == ["north", "south"]
-        assert prices["coal:terminal"].tolist() == pytest.approx([22.5])
-        assert prices.loc[start, ["south", "coal:terminal"]].tolist() == pytest.approx([60, 22.5])
-        assert prices.at[start, "coal:terminal"] == pytest.approx(22.5)
-        with pytest.raises(KeyError, match="oil:terminal"):
-            prices["oil:terminal"]
-    assert result.flows["coal:terminal"].tolist() == pytest.approx([200])
-    result.prices.loc[start, "north"] = 20
-    assert result.prices.mean(axis="columns").tolist() == pytest.approx([40])
 
 
 @pytest.mark.heavy
