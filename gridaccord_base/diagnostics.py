@@ -85,7 +85,7 @@ class Diagnostic(str):
     """A statement about a result, with a stable `code`, its `kind`, `subjects`, `message` and `remedy`.
 
     `affects` names the figures that may be wrong. A diagnostic is also its own line of text, and compares as that
-    text, because programs for earlier releases expect strings wherever they get warnings.
+    text, because the `warnings` of a case, and those that a listener gets, are strings.
     """
 
     code: str
@@ -169,12 +169,12 @@ def records(diagnostics: Iterable[Diagnostic]) -> list[dict[str, Any]]:
 
 
 def warning_texts(diagnostics: Iterable[Diagnostic]) -> list[str]:
-    """Return the plain strings of the released key `warnings`."""
+    """Return the plain strings of the key `warnings`."""
     return [str(diagnostic) for diagnostic in diagnostics if not diagnostic.is_note]
 
 
 def note_texts(diagnostics: Iterable[Diagnostic]) -> list[str]:
-    """Return the plain strings of the released key `notes`."""
+    """Return the plain strings of the key `notes`."""
     return [str(diagnostic) for diagnostic in diagnostics if diagnostic.is_note]
 
 

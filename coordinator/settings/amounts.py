@@ -1,6 +1,6 @@
 """Turns money as people write it, such as `12.50 EUR` or a price per MWh, into the integers that chains agree on.
 
-A plain number is in micro-units, as in earlier releases.
+A plain number is in micro-units.
 """
 
 from __future__ import annotations

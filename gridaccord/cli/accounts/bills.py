@@ -127,7 +127,7 @@ def _rows(view: View, region: str, owner: str, last: int, *, is_excerpt: bool = 
     rows = list(_energy_rows(view, region, None if is_excerpt else owner, intervals))
     for interval, reason, name, amount in _other_payments(view, owner, intervals, is_excerpt):
         if amount:
-            # Programs of earlier releases find adjustments under the kind `deficit`.
+            # The manual promises adjustments under the kind `deficit`.
             kind = Reason.DEFICIT.text if reason == Reason.ADJUSTMENT.text else reason
             paid = amount / MICRO
             rows.append(

@@ -1,0 +1,39 @@
+"""The finished results of the kinds that 0.10.0 has gained open with the same values."""
+
+import sys
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.support import gridaccord
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("run", ["copies", "parts", "notebook"])
+def test_a_report_verifies_the_run_and_keeps_its_results(since_0_10, run):
+    stored = ga.read_tables(run)
+    assert gridaccord("report", run, "--json", "--quiet").json["verified"]
+    today = ga.read_tables(run)
+    for name in ("prices", "dispatch", "bills"):
+        assert stored[name].num_rows
+        assert today[name].equals(stored[name]), name
+
+
+def test_a_study_has_the_prices_in_the_copies_of_its_feeder(since_0_10):
+    prices = ga.read_study("finished/copies").prices
+    assert {"lane-001-farm", "lane-002-farm"} < set(prices)
+    assert prices.notna().all(axis=None)
+
+
+def test_the_pickled_strategy_of_a_stored_scenario_still_offers(since_0_10):
+    """The pickle names modules and classes of this project, which must therefore stay in place."""
+    if sys.version_info[:2] != (3, 11):
+        with pytest.raises(ga.GridAccordError, match=r"was made with Python 3\.11"):
+            ga.Study("notebook/scenario.yaml").simulate()
+        return
+    stored = ga.read_tables("notebook")["prices"].to_pandas()
+    today = ga.Study("notebook/scenario.yaml").simulate().prices
+    # Steam sets this price. It costs 22, and the strategy adds 5.
+    assert stored.query("bus == 'harbour'")["lmp_eur_per_mwh"].tolist() == pytest.approx([27, 27])
+    assert today["harbour"].tolist() == pytest.approx([27, 27])
