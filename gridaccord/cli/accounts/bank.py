@@ -37,8 +37,9 @@ from coordinator.treasury.bank import (
     payment_key,
 )
 from gridaccord.cli.accounts.amount import amount_micro, currency_in
-from gridaccord.cli.accounts.party import OwnFolder, remote_region
+from gridaccord.cli.accounts.party import OwnFolder
 from gridaccord.cli.accounts.statement import Statement, read_statement, still_to_pay
+from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, submit_once
 from gridaccord.ledgers.run_ledgers import ChainFile, chain_files, open_view
 from gridaccord.terminal import echo, table_console

@@ -27,7 +27,8 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts import codes
-from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
+from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt
+from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.run_ledgers import reading, region_ledgers, scores_of, stored_view

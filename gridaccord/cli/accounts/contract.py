@@ -63,7 +63,8 @@ from coordinator.node.setup.home import Home
 from coordinator.settings.contract_file import ContractFile, ContractTerms, runs_as_typed
 from gridaccord.cli.accounts import codes
 from gridaccord.cli.accounts.contract_text import described_for_party
-from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
+from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt
+from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import (
     Address,
     AsJson,

@@ -23,7 +23,6 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home, is_address
 from coordinator.node.setup.members import write_settings
 from gridaccord.cli.consortium.feeders import parent_card
-from gridaccord.cli.consortium.remote import remote_region as remote_region
 from gridaccord.cli.consortium.serve import ChainName, HomePath
 from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError

@@ -12,7 +12,8 @@ from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import ProofFile
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.remote import ALL_INTERVALS
-from gridaccord.cli.accounts.party import read_excerpt, remote_region
+from gridaccord.cli.accounts.party import read_excerpt
+from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.cli.proofs.audit import ChainId, CheckpointFile, read_chain_id
 from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own

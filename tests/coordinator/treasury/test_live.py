@@ -19,7 +19,7 @@ from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import SERVE
 from gridaccord.cli import app
 from gridaccord.cli.accounts.bank import _usual_asset
-from gridaccord.cli.accounts.party import remote_region
+from gridaccord.cli.consortium.remote import remote_region
 from gridaccord.web.operators import _node
 from tests.coordinator.node.consortium_harness import WITHIN_S
 from tests.coordinator.treasury.support import EUR
