@@ -16,6 +16,13 @@ from gridaccord_base.text import suggestion
 from gridaccord_base.verdicts import Strictness
 
 _PACKAGES = ("gridaccord_base", "topology", "coordinator", "actors", "gridaccord")
+RETIRED_CODES = {
+    "plan-across-new-terms": "before protocol version 6, a plan ignored new terms that began during its day",
+    "plan-from-planned-levels": "before protocol version 4, stores began a plan at their planned levels",
+    "plan-on-genesis-grid": "before protocol version 4, a plan ignored announced changes of the grid",
+    "readings-need-amendments": "before protocol version 4, a chain took no substitute values",
+}
+"""The codes that nothing raises any more, with their causes. Stored results and users' `accept` may still have them."""
 
 
 @cache
@@ -38,7 +45,7 @@ def _checked(entries: Sequence[str]) -> tuple[str, ...]:
     for entry in filter(None, accepted):
         name = entry.partition(":")[0]
         names = [code.name for code in all_codes()]
-        if name not in names:
+        if name not in names and name not in RETIRED_CODES:
             raise ValueError(f"there is no diagnostic with the code {name}{suggestion(name, names)}")
     return tuple(filter(None, accepted))
 

@@ -1,7 +1,7 @@
 """What a unit's day costs, and the side payment that keeps it from a loss.
 
 Market prices follow marginal costs, so they may not cover a start or the cost of running at minimum power. Consumers
-pay the rest. From protocol version 6 on, those of all regions share the part that the day-ahead plan causes.
+pay the rest. Those of all regions share the part that the day-ahead plan causes.
 """
 
 from __future__ import annotations
@@ -94,13 +94,6 @@ def as_operated(
     start_costs = tuple((intervals_off * parts, cost) for intervals_off, cost in unit.start_costs)
     before = replace(unit.before, intervals=unit.before.intervals * parts)
     return replace(unit, outputs=tuple(outputs), before=before, start_costs=start_costs), on
-
-
-def side_payment_micro(
-    unit: Unit, on: Sequence[bool], power_w: Sequence[int], duration_s: int, revenue_micro: int
-) -> int:
-    """Return the part of a unit's cost that the day's revenue leaves uncovered. `power_w` is the market's dispatch."""
-    return max(0, day_cost_micro(unit, on, power_w, duration_s) - revenue_micro)
 
 
 def shares_micro(total_micro: int, withdrawn: Sequence[int]) -> list[int]:

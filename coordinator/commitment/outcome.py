@@ -35,8 +35,6 @@ class Planned(NamedTuple):
     priced: Priced | None = None
     focus_w: Focus | None = None
     sharing: Sharing | None = None
-    for_market: Turn | None = None
-    """If the plan has margins for fixed losses: the last turn with the cost and bound that hold without them."""
     loss_price_error_per_mwh: float = 0.0
     """How far the marginal losses in day-ahead prices miss those of the positions, on one of the region's lines."""
 

@@ -6,7 +6,7 @@ from collections.abc import Generator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from coordinator.commitment.disclosure import Disclosure, RegionDay, disclose
+from coordinator.commitment.disclosure import RegionDay, disclose
 from coordinator.commitment.outcome import Planned
 from coordinator.commitment.pricing.borders import with_borders
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
@@ -20,45 +20,39 @@ from coordinator.market.offers import MarketRules
 
 
 class Sale(NamedTuple):
-    """The rounds of the regions in `order`. The last two fields are those of `stage.Protocol`."""
+    """The rounds of the regions in `order`."""
 
     order: Sequence[str]
     rules: MarketRules
     checks: Checks
-    prices_losses: bool = True
 
     def sell(
-        self, day: RegionDay, planned: Planned, known: KnownGrid, disclosures: Sequence[Disclosure] | None = None
+        self, day: RegionDay, planned: Planned, known: KnownGrid
     ) -> Generator[bytes, Mapping[str, bytes], Planned]:
         """Take a region through the rounds, and return its plan with prices and positions.
 
-        The regions may have made their `disclosures` of the `known` grid already. Raises MessageError, SolverError.
+        Raises MessageError, SolverError.
         """
-        order, rules, checks, prices_losses = self
+        order, rules, checks = self
         leader = order[0]
         plans = planned.turn.plans
-        has_loss_rows = prices_losses and known.has_losses
-        grid = known.networks, known.states
-        if has_loss_rows:
-            grid = known.with_marginal_losses(order, with_dispatch=rules.curves_losses)
-        if has_loss_rows or disclosures is None:
-            disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
+        grid = known.with_marginal_losses(order) if known.has_losses else (known.networks, known.states)
+        disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
         priced, uplift_micro = yield from price_day(day, leader, disclosures, plans, grid, rules, checks)
-        if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
+        if missed := tuple(missed_intervals(priced.terms)):
             registered = priced.book.bids
-            numbers = missed
-            day = with_last_resort(day, numbers, rules)
+            day = with_last_resort(day, missed, rules)
             disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
             priced, uplift_micro = yield from price_day(day, leader, disclosures, plans, grid, rules, checks)
-            priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
-        if has_loss_rows:
+            priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=missed))
+        if known.has_losses:
             flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
             priced = replace(priced, loss_flows=tuple(flows))
         if len(order) > 1:
             priced = yield from with_borders(priced, known, leader, checks)
         turn = replace(planned.turn, missing_w=max(planned.turn.missing_w, priced.terms.missing_reserve_w))
-        losses = sold_losses(priced, known.latest) if has_loss_rows else None
-        if losses and rules.curves_losses:
+        losses = sold_losses(priced, known.latest) if known.has_losses else None
+        if losses:
             planned = planned._replace(loss_price_error_per_mwh=loss_price_error_per_mwh(priced, losses, known.latest))
         sharing = Sharing(priced.terms.regions, uplift_micro, day.reserve_sites, losses)
         plan = with_positions(planned.plan, priced.positions)

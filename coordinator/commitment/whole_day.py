@@ -25,7 +25,7 @@ from coordinator.commitment.programs.solver import Solved
 from coordinator.commitment.programs.true_grid import TrueGrid, TrueRows
 from coordinator.commitment.rehearsal import KnownGrid, OperatingPoint, Rehearsal, rehearsal_at_prices, rehearse
 from coordinator.commitment.sale import Sale
-from coordinator.commitment.stage import NEWEST_PROTOCOL, Protocol, Steps, region_stage
+from coordinator.commitment.stage import Steps, region_stage
 from coordinator.commitment.turn import OWN_CHECKS, Checks, Say, headed, quiet, required_reserve_w
 from coordinator.commitment.turn.deciding import dispatch, rounded_turn, with_figures_of
 from coordinator.commitment.turn.search import Commitment, Search
@@ -110,15 +110,11 @@ def plan_day(
 
 
 def plan_as_consortium(
-    days: Sequence[RegionDay],
-    sessions: Sequence[CouplingSession],
-    rules: MarketRules,
-    say: Say = quiet,
-    protocol: Protocol = NEWEST_PROTOCOL,
+    days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rules: MarketRules, say: Say = quiet
 ) -> Stage:
     """Take all regions through the stage of a consortium, which knows the grid only from its rehearsals."""
     names = [day.region for day in days]
-    regions = {day.region: region_stage(day, names, rules, say, protocol) for day in days}
+    regions = {day.region: region_stage(day, names, rules, say) for day in days}
     planned, bytes_sent = _in_rounds(regions, sessions, OWN_CHECKS)
     networks = [session.cut.network for session in sessions]
     return Stage(planned, bytes_sent, {}, rules, networks[0].resistance is not None, networks)

@@ -2,7 +2,6 @@
 
 books     a region's entries, transactions and events
 results   the hub accepts the shared result of the day-ahead market
-newer_records  refuses records that are too new for a chain's version
 board     the hub's module: rounds in which regions exchange their messages
 planning  accepts the models of units, and the region's plan
 reserve   keeps awarded reserve free, and notes the available power of its holders

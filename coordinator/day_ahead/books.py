@@ -25,7 +25,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.commitment.bands import begun, state_after
 from coordinator.commitment.costs import shares_micro
-from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Directive, Output, Plan, Powers, Store, Unit
+from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Directive, Output, Plan, Powers, State, Store, Unit
 from coordinator.commitment.pricing.availability import Derate
 from coordinator.commitment.pricing.result import Bid, Priced
 from coordinator.commitment.pricing.sharing import Sharing
@@ -339,12 +339,16 @@ class DayAhead:
 
     def _continue(self, earlier: DayPlan, units: dict[str, Unit], stores: dict[str, Store]) -> None:
         kept = {name for name in earlier.names if self.released(earlier.day, name) is None}
+        begin = begun if Rule.EASED_FIRST_STATE.applies(self.records.view) else _begun_before_v3
         for unit, planned in zip(earlier.assets.units, earlier.plan.units, strict=True):
             if unit.name in kept and unit.name in units:
-                model, state = units[unit.name], state_after(unit, planned)
-                is_eased = Rule.EASED_FIRST_STATE.applies(self.records.view)
-                units[unit.name] = begun(model, state) if is_eased else replace(model, before=state)
+                units[unit.name] = begin(units[unit.name], state_after(unit, planned))
         for store, last_wh in zip(earlier.assets.stores, last_energies_wh(earlier.assets, earlier.plan), strict=True):
             if store.name in kept and store.name in stores:
                 left_wh = max(last_wh, 0)
                 stores[store.name] = replace(stores[store.name], initial_wh=min(left_wh, stores[store.name].max_wh))
+
+
+def _begun_before_v3(unit: Unit, state: State) -> Unit:
+    """Return a unit in a state, even if its model cannot go on from it."""
+    return replace(unit, before=state)

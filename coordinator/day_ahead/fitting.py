@@ -2,7 +2,7 @@
 
 An owner keeps its own prices, but only for the power within the unit's band. If its offer is missing or lies outside
 the band, the unit offers the band at its registered costs. A store may offer any power within its limits, and
-otherwise offers its planned power. Before protocol version 4, it always offered that.
+otherwise offers its planned power.
 
 A plan with day-ahead prices changes only the prices of awarded reserve (`reserve`).
 Its positions bind by what it costs to deviate from them.
@@ -16,7 +16,7 @@ from dataclasses import replace
 from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
 from coordinator.commitment.storage import power_range_w
-from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
+from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan, PlanRules
 from coordinator.day_ahead.pooling import contribute_without_bills
 from coordinator.day_ahead.reserve import hold_reserve
 from coordinator.day_ahead.settling import note_refunds, note_sold_losses
@@ -80,8 +80,7 @@ def _within_plan(
     region = RegionIntervals(context)
     number = planned.intervals.index(gate)
     rules = DayAhead(context.records).rules(planned.day)
-    bidding = planned.assets.stores if rules.has(Rule.PLANNED_STORES_BID) else ()
-    store_limits = {store.name: Band(*power_range_w(store, number)) for store in bidding}
+    store_limits = _store_limits(planned, rules, number)
     for name, output in _planned_offers(planned, number):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
         if resource is None or (released is not None and released <= gate):
@@ -92,10 +91,21 @@ def _within_plan(
         if curve is None and band.low_w > band.high_w:
             continue
         curve = curve or _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
-        if band.low_w == band.high_w and name in given and rules.has(Rule.HELD_ANCHORS):
-            # Ramps can leave a unit a single power. Its anchor then brings their cost into the price.
-            curve = curve.anchored_at(given[name].anchor_micro_per_mwh)
+        if band.low_w == band.high_w and name in given:
+            curve = _with_anchor(curve, given[name], rules)
         yield name, OwnOffer(resource.owner, curve)
+
+
+def _store_limits(planned: DayPlan, rules: PlanRules, number: int) -> dict[str, Band]:
+    """Return the power that each store may offer in an interval."""
+    if not rules.has(Rule.PLANNED_STORES_BID):
+        return {}
+    return {store.name: Band(*power_range_w(store, number)) for store in planned.assets.stores}
+
+
+def _with_anchor(held: Curve, offered: Curve, rules: PlanRules) -> Curve:
+    """Keep the anchor of a unit whose ramps leave it a single power. It brings their cost into the price."""
+    return held.anchored_at(offered.anchor_micro_per_mwh) if rules.has(Rule.HELD_ANCHORS) else held
 
 
 def _planned_offers(planned: DayPlan, number: int) -> Iterator[tuple[str, Output]]:

@@ -1,6 +1,6 @@
 """Makes the side payments of a day, once all its intervals have their first bill.
 
-`uplift` has the amounts. From protocol version 3 on, the consumers' shares follow later versions of bills
+`uplift` has the amounts. The consumers' shares follow later versions of bills
 (`region/charges.py`). What the units receive stays the same.
 """
 
@@ -26,8 +26,7 @@ from coordinator.day_ahead.books import (
     SidePayments,
 )
 from coordinator.day_ahead.settling import settle
-from coordinator.day_ahead.uplift import DELIVERED_PERCENT as DELIVERED_PERCENT
-from coordinator.day_ahead.uplift import carrier_prices, day_lines, product_values, uplift_parts
+from coordinator.day_ahead.uplift import carrier_prices, day_lines, day_lines_before_v4, product_values, uplift_parts
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
 from coordinator.interval.chain.region.books import SCHEDULE_KEY
@@ -137,31 +136,14 @@ def _pay(context: Context, planned: DayPlan) -> None:
     records, day, length_s = context.records, planned.day, RegionIntervals(context).parameters.duration_s
     intervals = planned.intervals_of(length_s)
     billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in intervals]
-    withdrawn_wh = _take_withdrawn_wh(context, day, ELECTRICITY)
-    carrier_of = _other_carriers(context, planned)
-    others_wh = {carrier: _take_withdrawn_wh(context, day, carrier) for carrier in _counted_carriers(context, planned)}
-    books = DayAhead(records)
-    released = {name for name in planned.names if books.released(day, name) is not None}
-    covers_own_losses = not books.rules(day).has(Rule.UPLIFT_FOR_FOLLOWING)
-    operator = None if covers_own_losses else RegionIntervals(context).parameters.operator
-    lines = day_lines(
-        planned,
-        billed,
-        withdrawn_wh,
-        books.instructions(day),
-        released,
-        operator=operator,
-        covers_own_losses=covers_own_losses,
-        carrier_of=carrier_of,
-        other_withdrawn_wh=others_wh,
-    )
+    lines = _take_lines(context, planned, billed)
     last_billed = max(compress(intervals, billed), default=None)
     # Consumers come first, so that the neutral account has the money for the units.
     for line in lines:
         if line.amount:
             reason = Reason.SIDE_PAYMENT if line.resource else Reason.SHARE_OF_SIDE_PAYMENTS
             pay(RegionIntervals(context), line.owner, line.amount, reason, last_billed, day.start_s)
-    if any(line.amount < 0 for line in lines) and Rule.SHARES_FOLLOW_CORRECTIONS.applies(context.view):
+    if any(line.amount < 0 for line in lines):
         _keep_lines(RegionIntervals(context), day, lines, list(compress(intervals, billed)))
     if planned.sharing and planned.sharing.uplift_micro:
         parts = uplift_parts(planned, lines)
@@ -173,10 +155,33 @@ def _pay(context: Context, planned: DayPlan) -> None:
     records.put(PAID_KEY + day.encode(), b"\x01")
 
 
+def _take_lines(context: Context, planned: DayPlan, billed: Sequence[Deliveries | None]) -> list[SidePayment]:
+    """Return the side payments of a day, and forget the energy by which they are shared."""
+    day = planned.day
+    books = DayAhead(context.records)
+    released = {name for name in planned.names if books.released(day, name) is not None}
+    withdrawn_wh = _take_withdrawn_wh(context, day, ELECTRICITY)
+    if not books.rules(day).has(Rule.UPLIFT_FOR_FOLLOWING):
+        return day_lines_before_v4(planned, billed, withdrawn_wh, released)
+    others_wh = {carrier: _take_withdrawn_wh(context, day, carrier) for carrier in _counted_carriers(context, planned)}
+    return day_lines(
+        planned,
+        billed,
+        withdrawn_wh,
+        books.instructions(day),
+        released,
+        operator=RegionIntervals(context).parameters.operator,
+        carrier_of=_other_carriers(context, planned),
+        other_withdrawn_wh=others_wh,
+    )
+
+
 def _keep_lines(
     region: RegionIntervals, day: Interval, lines: Sequence[SidePayment], intervals: Sequence[Interval]
 ) -> None:
     """Note the payments with the day's last bill, and let the shares follow the corrections that came before."""
+    if not Rule.SHARES_FOLLOW_CORRECTIONS.applies(region.context.view):
+        return
     for line in lines:
         charge = Charge(line.amount, day.start_s, line.withdrawn_wh)
         if line.resource:

@@ -30,7 +30,7 @@ from coordinator.day_ahead.books import (
     Released,
     names_of,
 )
-from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
+from coordinator.day_ahead.results import MARKET_INTERVALS_MAX
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY, PREFIX
 from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
@@ -58,7 +58,7 @@ def on_models(context: Context, content: bytes) -> None:
     """Store the models of the signer's resources. They replace earlier ones, but change no plan."""
     region, models = RegionIntervals(context), Models.decode(content)
     day, assets = models.day, models.assets
-    _check_day(region, day, assets, may_be_longer=Rule.DAY_AHEAD_MARKET.applies(context.view))
+    _check_day(region, day, assets, may_be_longer=True)
     _check_sold(models)
     for name in models.singles():
         if len(name.encode()) > _NAME_BYTES_MAX:
@@ -83,12 +83,7 @@ def on_models(context: Context, content: bytes) -> None:
 def _bids_for_feeder(region: RegionIntervals, resource: Resource) -> bool:
     """A feeder's account has no key. A run's `stepper` plays all owners, so it also states a feeder's forecast."""
     stepper = region.parameters.stepper
-    return (
-        resource.kind == FEEDER_KIND
-        and bool(stepper)
-        and region.context.signer == stepper
-        and Rule.BIDDING_FEEDERS.applies(region.context.view)
-    )
+    return resource.kind == FEEDER_KIND and bool(stepper) and region.context.signer == stepper
 
 
 def _check_sold(models: Models) -> None:
@@ -112,9 +107,7 @@ def _check_day(region: RegionIntervals, day: Interval, assets: Assets, *, may_be
     """
     length_s, opens_s, names = region.parameters.duration_s, region.parameters.opens_s, names_of(assets)
     is_long = (
-        may_be_longer
-        and not assets.duration_s % length_s
-        and 0 < day.duration_s <= EARLIER_INTERVALS_MAX * 7 * length_s
+        may_be_longer and not assets.duration_s % length_s and 0 < day.duration_s <= MARKET_INTERVALS_MAX * length_s
     )
     fits = (is_long or assets.duration_s == length_s) and assets.count * assets.duration_s == day.duration_s
     if not fits or (day.start_s - opens_s) % length_s:
@@ -178,6 +171,11 @@ def on_plan(context: Context, content: bytes) -> None:
         if is_over or other.start_s >= day.start_s:
             _forget(context, other)
     context.records.put(PLAN_KEY + day.encode(), content)
+    _keep_rules(context, day)
+
+
+def _keep_rules(context: Context, day: Interval) -> None:
+    """Store the protocol version by which a day will be settled."""
     if Rule.UPLIFT_FOR_FOLLOWING.applies(context.view):
         rules = PlanRules(protocol(context.view).version).encode()
         context.records.put(RULES_KEY + day.encode(), rules)
@@ -202,11 +200,11 @@ def _check_registered(given: DayPlan, books: DayAhead) -> None:
     """
     registered = books.models(given.day, given.assets.duration_s)
     continued = replace(registered, assets=books.assets(given.day, given.assets.duration_s))
-    allowed = (
-        [continued.singles(), registered.singles()] if given.priced else [Models(given.day, continued.assets).singles()]
-    )
-    if Rule.REGISTERED_LEVELS.applies(books.records.view) and not given.priced:
-        allowed.append(Models(given.day, replace(registered.assets, units=())).singles())
+    if given.priced:
+        allowed = [continued.singles(), registered.singles()]
+    else:
+        stores = replace(registered.assets, units=())
+        allowed = [Models(given.day, continued.assets).singles(), Models(given.day, stores).singles()]
     for name, model in given.models.singles().items():
         if all(known.get(name) != model for known in allowed):
             problem = "its owner has registered no such model for this day, or it begins in another state"
@@ -245,8 +243,7 @@ def on_instructions(context: Context, content: bytes) -> None:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may instruct units")
     planned = books.plan_at(instructions[0].start_s) if instructions else None
     if planned is None or planned.priced is None or not books.rules(planned.day).has(Rule.UPLIFT_FOR_FOLLOWING):
-        since = Rule.UPLIFT_FOR_FOLLOWING.since
-        raise Rejected("not_planned", f"give a time in a day that was sold ahead, under version {since} or later")
+        raise Rejected("not_planned", "give a time in a day that was sold ahead, under version 4 or later")
     day = planned.day
     units = {unit.name: unit for unit in planned.assets.units}
     edges_s = range(day.start_s, day.end_s + 1, length_s)

@@ -1,6 +1,6 @@
 """A region's awarded reserve in real time: the chain keeps it free, and notes the power that its holders have.
 
-All this needs the rule `FREE_RESERVE` for the day's plan.
+A day that was planned before protocol version 6 has none of this.
 """
 
 from __future__ import annotations
@@ -70,8 +70,7 @@ def on_derates(context: Context, content: bytes) -> None:
     derates = Derates.decode(content).derates
     planned = books.plan_at(derates[0].start_s) if derates else None
     if planned is None or planned.priced is None or not books.rules(planned.day).has(Rule.FREE_RESERVE):
-        since = Rule.FREE_RESERVE.since
-        raise Rejected("not_planned", f"give a time in a day that was sold ahead, under version {since} or later")
+        raise Rejected("not_planned", "give a time in a day that was sold ahead, under version 6 or later")
     day = planned.day
     starts_s = range(day.start_s, day.end_s, region.parameters.duration_s)
     place_of = {unit.name: place for place, unit in enumerate(planned.assets.units)}

@@ -19,7 +19,6 @@ from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from coordinator.market.offers import MarketRules
 
@@ -67,10 +66,9 @@ def binding_sales(hub: HubIntervals, interval: Interval) -> Sales | None:
 
 def _put_sales(hub: HubIntervals, span: Interval, sales: Sales) -> None:
     """Store the sales for each market interval of a span. Only the regions of an earlier result can replace it."""
-    follows_terms = Rule.PLANS_ACROSS_TERMS.applies(hub.context.view)
     for start_s in range(span.start_s, span.end_s, hub.parameters.duration_s):
         interval = Interval(start_s, hub.parameters.duration_s)
-        earlier = binding_sales(hub, interval) if follows_terms else hub.sales(interval)
+        earlier = binding_sales(hub, interval)
         if earlier and not {one.region for one in earlier.regions} <= {one.region for one in sales.regions}:
             raise Rejected("planned", "other regions have a result for this time; plan it again together with them")
         hub.put_sales(interval, sales)

@@ -12,9 +12,10 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import cache, lru_cache, partial
 
-from coordinator.commitment.pricing.availability import missing_reserve_w
+from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.pricing.availability import missing_reserve_in_v5_w, missing_reserve_w
 from coordinator.commitment.pricing.result import Position
-from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments, reserve_refunds_micro
+from coordinator.commitment.pricing.settlement import Payment, payments, reserve_bill_micro, reserve_refunds_micro
 from coordinator.day_ahead.books import DUE_KEY, PLAN_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.day_ahead.reserve import declared_w, offered_ranges
 from coordinator.day_ahead.reserve_charges import ReserveCharges
@@ -36,34 +37,38 @@ from coordinator.ledger.machine.view import Context, View
 _LINES_PER_EVENT = 100
 _DUE = b"\x01"
 """The start of an interval's entry. Its net refund from other regions follows, if it has one."""
+_Missing = dict[str, tuple[int, int]]
+"""The upward and the downward reserve in W that each holder cannot deliver."""
 
 
-def _missing_w(
-    region: RegionIntervals, planned: DayPlan, interval: Interval, highest_w: Mapping[str, int]
-) -> dict[str, tuple[int, int]]:
+def _missing_w(region: RegionIntervals, planned: DayPlan, interval: Interval, highest_w: Mapping[str, int]) -> _Missing:
     """Return the upward and downward reserve that is not paid. `highest_w` has the highest power of each offer."""
     assert planned.priced is not None
     books = DayAhead.of(region.context.view)
-    rules = books.rules(planned.day)
-    if not rules.has(Rule.DELIVERABLE_RESERVE):
-        return {}
+    if not books.rules(planned.day).has(Rule.FREE_RESERVE):
+        return _missing_before_v6_w(region, planned, interval, highest_w)
     ranges = offered_ranges(books, planned, interval.start_s)
     # The highest power of a schedule is never negative, but that of a load's steps is.
     high_w = {
         name: min(power_w, ranges[name].high_w) if name in ranges else power_w for name, power_w in highest_w.items()
     }
     low_w = {name: offered.low_w for name, offered in ranges.items() if name in high_w}
-    before = cache(partial(region.positions, Interval(interval.start_s - interval.duration_s, interval.duration_s)))
     return missing_reserve_w(
         planned.assets,
         planned.priced,
         interval.start_s - planned.day.start_s,
         interval.duration_s,
         lambda name: high_w.get(name, 0),
-        lambda name: before()[name].power_w if name in before() else 0,
-        (lambda name: low_w.get(name, 0)) if rules.has(Rule.FREE_RESERVE) else None,
+        _schedule_before(region, interval),
+        lambda name: low_w.get(name, 0),
         declared_w(books, planned, interval.start_s),
     )
+
+
+def _schedule_before(region: RegionIntervals, interval: Interval) -> Callable[[str], int]:
+    """Return the look-up of a resource's power in the interval before. Few intervals need it, so it reads late."""
+    before = cache(partial(region.positions, Interval(interval.start_s - interval.duration_s, interval.duration_s)))
+    return lambda name: before()[name].power_w if name in before() else 0
 
 
 def note_refunds(region: RegionIntervals, planned: DayPlan, gate: Interval) -> None:
@@ -97,6 +102,17 @@ def reserve_charges(region: RegionIntervals, planned: DayPlan, interval: Interva
     return ReserveCharges(planned.priced, planned.sharing, after_s, interval.duration_s, demand_w)
 
 
+def _charges(
+    region: RegionIntervals, planned: DayPlan, interval: Interval, missing_w: _Missing, refund_micro: int
+) -> tuple[list[int], tuple[PoolPart, ...]]:
+    """Return each position's charge for reserve, as a negative amount, and the sums for each reserve."""
+    if not DayAhead.of(region.context.view).rules(planned.day).has(Rule.SHARED_BY_DEMAND):
+        return _charges_before_v6(region, planned, interval, missing_w, refund_micro), ()
+    payers = reserve_charges(region, planned, interval)
+    parts = payers.parts(missing_w, refund_micro)
+    return payers.shares_micro({part.subject: part.amount_micro for part in parts}), parts
+
+
 def _payments(
     region: RegionIntervals, planned: DayPlan, interval: Interval, refund_micro: int
 ) -> tuple[dict[str, Payment], tuple[PoolPart, ...]]:
@@ -104,26 +120,10 @@ def _payments(
     assert planned.priced is not None
     scheduled, after_s = region.positions(interval), interval.start_s - planned.day.start_s
     price_of = {name: one.price for name, one in scheduled.items()}
-    rules = DayAhead.of(region.context.view).rules(planned.day)
-    demand_w: Callable[[str, int], int] = any_withdrawal_w
-    if rules.has(Rule.CHARGES_BY_CARRIER) and has_carriers(region):
-        demand_w = partial(electric_demand_w, region)
     missing_w = _missing_w(region, planned, interval, {name: one.available_w for name, one in scheduled.items()})
-    parts: tuple[PoolPart, ...] = ()
-    shares_micro = None
-    if rules.has(Rule.SHARED_BY_DEMAND):
-        payers = reserve_charges(region, planned, interval)
-        parts = payers.parts(missing_w, refund_micro)
-        shares_micro = payers.shares_micro({part.subject: part.amount_micro for part in parts})
+    charges_micro, parts = _charges(region, planned, interval, missing_w, refund_micro)
     found = payments(
-        planned.priced,
-        after_s,
-        interval.duration_s,
-        lambda one: price_of.get(one.name, 0),
-        demand_w,
-        missing_w,
-        refund_micro,
-        shares_micro,
+        planned.priced, after_s, interval.duration_s, lambda one: price_of.get(one.name, 0), missing_w, charges_micro
     )
     return {name: payment for name, payment in found.items() if name in scheduled}, parts
 
@@ -194,3 +194,32 @@ def settle(context: Context, planned: DayPlan, interval: Interval) -> dict[str, 
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(SETTLED_EVENT, Settled(interval, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
     return found
+
+
+def _missing_before_v6_w(
+    region: RegionIntervals, planned: DayPlan, interval: Interval, highest_w: Mapping[str, int]
+) -> _Missing:
+    """Version 5 judges a holder by its highest power alone. Earlier versions pay every award."""
+    assert planned.priced is not None
+    if not DayAhead.of(region.context.view).rules(planned.day).has(Rule.DELIVERABLE_RESERVE):
+        return {}
+    after_s = interval.start_s - planned.day.start_s
+    last_w = _schedule_before(region, interval)
+    return missing_reserve_in_v5_w(
+        planned.assets, planned.priced, after_s, interval.duration_s, lambda name: highest_w.get(name, 0), last_w
+    )
+
+
+def _charges_before_v6(
+    region: RegionIntervals, planned: DayPlan, interval: Interval, missing_w: _Missing, refund_micro: int
+) -> list[int]:
+    """All that a region's positions withdraw shares its whole bill. In version 5, only electricity counts."""
+    priced = planned.priced
+    assert priced is not None
+    number = (interval.start_s - planned.day.start_s) // priced.duration_s
+    if DayAhead.of(region.context.view).rules(planned.day).has(Rule.CHARGES_BY_CARRIER) and has_carriers(region):
+        demands_w = [electric_demand_w(region, sold.site, sold.power_w[number]) for sold in priced.positions]
+    else:
+        demands_w = [max(0, -sold.power_w[number]) for sold in priced.positions]
+    bill_micro = reserve_bill_micro(priced, number, interval.duration_s, missing_w, refund_micro)
+    return [-share for share in shares_micro(bill_micro, demands_w)]

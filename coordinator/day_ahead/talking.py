@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
-from coordinator.commitment.stage import Planned, Protocol, Say, quiet, region_stage
+from coordinator.commitment.stage import Planned, Say, quiet, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.day_grids import ComingGrids, DayGrids
@@ -41,11 +41,11 @@ class Outcome(NamedTuple):
 
     planned: Planned
     left_out: dict[str, str]
-    day: RegionDay | None = None
+    day: RegionDay
     """The day with the look-ahead on which the regions agreed."""
-    ignores_trade: bool = False
+    ignores_trade: bool
     """Whether lines lead to regions that are left out, and nothing stands in for these."""
-    expects_trade: bool = False
+    expects_trade: bool
     """Whether offers stand in for regions that are left out."""
 
 
@@ -58,26 +58,24 @@ def talk(
     day: RegionDay,
     ties_out: Sequence[tuple[str, ...]],
     joined: Collection[str],
-    looking: Looking | None = None,
-    prices_losses: bool = False,
+    looking: Looking,
+    grids: DayGrids,
     *,
-    grids: DayGrids | None = None,
     expect: Callable[[], Sequence[Trade]] | None = None,
     say: Say = quiet,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
 
     `ties_out` has the tie-lines that are out of service in each interval, also in those after the day that the region
-    can foresee. With `looking`, regions look as far ahead as all of them can. Without it, their messages are those of
-    protocol version 2. `grids` replace the grid of genesis. `expect` returns the region's usual trade, from which
-    absent regions get stand-ins. Each of the two adds a round. Raises CommitmentError, SolverError.
+    can foresee. Regions look as far ahead as all of them can. `grids` has the region's grid in each interval.
+    `expect` returns the region's usual trade, from which absent regions get stand-ins.
+    Raises CommitmentError, SolverError.
     """
     names = known.public.interconnection.region_names
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
-    protocol = Protocol(looking is not None, prices_losses)
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present, looking, grids, expect, protocol, say)
+        attempt = _attempt(known, day, ties_out, present, looking, grids, expect, say)
         try:
             said = next(attempt)
             while True:
@@ -100,24 +98,19 @@ def _attempt(
     day: RegionDay,
     ties_out: Sequence[tuple[str, ...]],
     present: Sequence[str],
-    looking: Looking | None,
-    grids: DayGrids | None,
+    looking: Looking,
+    grids: DayGrids,
     expect: Callable[[], Sequence[Trade]] | None,
-    protocol: Protocol,
     say: Say,
 ) -> Generator[bytes, Heard, Outcome]:
-    if looking is not None:
-        heard = yield _Foresight(len(ties_out) - day.assets.count).encode()
-        day = looking(min(_decoded(_Foresight, name, data).intervals for name, data in heard.items()))
-    knowledge = [known] * day.horizon
-    if grids is not None:
-        heard = yield grids.message(day.horizon).encode()
-        knowledge = grids.joined({name: _decoded(ComingGrids, name, data) for name, data in heard.items()}, day.horizon)
+    heard = yield _Foresight(len(ties_out) - day.assets.count).encode()
+    day = looking(min(_decoded(_Foresight, name, data).intervals for name, data in heard.items()))
+    heard = yield grids.message(day.horizon).encode()
+    knowledge = grids.joined({name: _decoded(ComingGrids, name, data) for name, data in heard.items()}, day.horizon)
     networks = _without_ties(knowledge, ties_out)
     lines = [borders(network, present) for network in networks]
     # All regions must count the same networks, so feeders that only this one knows to differ are kept apart.
-    unshared = [version.known for version in grids.versions] if grids else knowledge
-    feeders = [private.grid.network.feeders for private in unshared]
+    feeders = [version.known.grid.network.feeders for version in grids.versions]
     candidates: list[RegionDay] = []
     if expect is not None and any(lines):
         heard = yield Expectation.of(day, expect()).encode()
@@ -128,7 +121,7 @@ def _attempt(
         idle = [tuple(sorted(_links_to_absent(network, present).union(ties))) for network, ties in pairs]
         networks = _without_ties(knowledge, idle)
     for candidate in candidates or [day]:
-        planned = yield from _stage(candidate, networks, feeders, present, protocol, say)
+        planned = yield from _stage(candidate, networks, feeders, present, say)
         if planned.turn.missing_w <= TOLERANCE_W:
             break
     return Outcome(planned, {}, candidate, any(lines) and not candidates, bool(candidates))
@@ -154,11 +147,10 @@ def _stage(
     networks: Sequence[RegionKnowledge],
     feeders: Sequence[tuple[Feeder, ...]],
     present: Sequence[str],
-    protocol: Protocol,
     say: Say,
 ) -> Generator[bytes, Heard, Planned]:
     hours = [_Coupling(known, number, feeders[number], present) for number, known in enumerate(networks)]
-    stage = region_stage(day, present, networks[0].rules, say, protocol)
+    stage = region_stage(day, present, networks[0].rules, say)
     reply: Any = None
     while True:
         try:

@@ -41,8 +41,7 @@ def day_lines(
     instructions: Sequence[Instruction] = (),
     released: Container[str] = (),
     *,
-    operator: str | None = "",
-    covers_own_losses: bool = False,
+    operator: str = "",
     carrier_of: Mapping[str, str] = MappingProxyType({}),
     other_withdrawn_wh: Mapping[str, Mapping[str, int]] = MappingProxyType({}),
 ) -> list[SidePayment]:
@@ -51,31 +50,48 @@ def day_lines(
     `billed` has an entry for each interval of real time. If nobody has withdrawn energy, the `operator` pays.
     A unit supplies electricity, unless `carrier_of` names another carrier. The consumers of that carrier then pay, by
     their energy in `other_withdrawn_wh`. Joint products share a converter's uplift by their value.
-    A plan from before protocol version 4 has no such payer, and `covers_own_losses` too.
     """
     others = {*carrier_of.values(), *other_withdrawn_wh} - {ELECTRICITY}
     withdrawn = {ELECTRICITY: withdrawn_wh}
     withdrawn |= {carrier: other_withdrawn_wh.get(carrier, {}) for carrier in sorted(others)}
-    no_consumers = {} if operator is None else {operator: 1}
-    weights = {carrier: own_wh if any(own_wh.values()) else no_consumers for carrier, own_wh in withdrawn.items()}
     credits = []
     for place, unit in enumerate(planned.assets.units):
-        deliveries = [interval.units[place] if interval else None for interval in billed]
-        if any(deliveries):
-            line = _UnitDay(planned, place, deliveries, instructions).credit(covers_own_losses)
+        if any(deliveries := _deliveries(billed, place)):
+            line = _UnitDay(planned, place, deliveries, instructions).credit()
+            amount = 0 if unit.name in released else line.amount
             carrier = carrier_of.get(unit.name, ELECTRICITY)
-            is_due = weights[carrier] and unit.name not in released
-            credits.append(
-                replace(
-                    line, amount=line.amount if is_due else 0, carrier=carrier, product_values=_day_values(deliveries)
-                )
-            )
-    debits = []
-    for carrier, payers in weights.items():
-        total = sum(line.by_carrier().get(carrier, 0) for line in credits)
-        for payer, share in zip(payers, shares_micro(total, [*payers.values()]), strict=True):
-            debits.append(SidePayment(payer, -share, withdrawn_wh=withdrawn[carrier].get(payer, 0), carrier=carrier))
-    return [*(line for line in debits if line.amount or line.withdrawn_wh), *credits]
+            credits.append(replace(line, amount=amount, carrier=carrier, product_values=_day_values(deliveries)))
+    debits: list[SidePayment] = []
+    for carrier, own_wh in withdrawn.items():
+        debits += _debits(credits, carrier, own_wh if any(own_wh.values()) else {operator: 1}, own_wh)
+    return [*debits, *credits]
+
+
+def day_lines_before_v4(
+    planned: DayPlan, billed: Sequence[Deliveries | None], withdrawn_wh: Mapping[str, int], released: Container[str]
+) -> list[SidePayment]:
+    """Return the lines of a day whose uplift covers every loss of a unit, but only if somebody has withdrawn energy."""
+    credits = []
+    for place, unit in enumerate(planned.assets.units):
+        if any(deliveries := _deliveries(billed, place)):
+            line = _UnitDayBeforeV4(planned, place, deliveries, ()).credit()
+            is_due = any(withdrawn_wh.values()) and unit.name not in released
+            credits.append(line if is_due else replace(line, amount=0))
+    return [*_debits(credits, ELECTRICITY, withdrawn_wh, withdrawn_wh), *credits]
+
+
+def _deliveries(billed: Sequence[Deliveries | None], place: int) -> list[Delivery | None]:
+    return [interval.units[place] if interval else None for interval in billed]
+
+
+def _debits(
+    credits: Sequence[SidePayment], carrier: str, weights: Mapping[str, int], withdrawn_wh: Mapping[str, int]
+) -> Iterator[SidePayment]:
+    """Yield the shares of a carrier's uplift, by the weight of each payer."""
+    total = sum(line.by_carrier().get(carrier, 0) for line in credits)
+    for payer, share in zip(weights, shares_micro(total, [*weights.values()]), strict=True):
+        if share or withdrawn_wh.get(payer):
+            yield SidePayment(payer, -share, withdrawn_wh=withdrawn_wh.get(payer, 0), carrier=carrier)
 
 
 def carrier_prices(schedule: Iterable[tuple[Site, int, int]]) -> dict[str, int]:
@@ -159,7 +175,7 @@ class _UnitDay:
             self._unit, self._ran = as_operated(self._unit, self._plan.on, power_w, self._directives)
             self._day_ahead_prices = dict(planned.priced.prices)[planned.priced.positions[place].site]
 
-    def credit(self, covers_own_losses: bool) -> SidePayment:
+    def credit(self) -> SidePayment:
         """Return the unit's line. An interval without a schedule has no cost of production."""
         duration_s = self._duration_s
         scheduled = [delivery for delivery in self._deliveries if delivery]
@@ -169,7 +185,7 @@ class _UnitDay:
         revenue = self._micro(sum(delivery.power_w * delivery.price for delivery in scheduled))
         revenue += sum(delivery.earned for delivery in scheduled)
         uplift = max(0, cost - revenue)
-        if uplift and not covers_own_losses:
+        if uplift:
             uplift = max(0, uplift - sum(self._own_losses_micro()))
         delivered_ws = sum(min(row.metered_wh * SECONDS_PER_HOUR, row.power_w * duration_s) for row in scheduled)
         has_delivered = 100 * delivered_ws >= DELIVERED_PERCENT * sum(power_w) * duration_s
@@ -243,6 +259,12 @@ class _UnitDay:
 
     def _micro(self, rate: int) -> int:
         return amount_micro(rate, self._duration_s, PRICE_BITS)
+
+
+class _UnitDayBeforeV4(_UnitDay):
+    def _own_losses_micro(self) -> Iterator[int]:
+        """Yield nothing, because uplift covered every loss."""
+        yield from ()
 
 
 def _cost_rate(output: Output, power_w: int) -> int:

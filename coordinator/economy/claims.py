@@ -32,7 +32,7 @@ _OF_GROUP = ("group_injected_wh", "group_withdrawn_wh")
 
 class Role(IntEnum):
     FIRM = 0
-    """Pays as if it were alone, so its energy is set aside first. Before `Rule.GRANTED_ENERGY`, all contracts did."""
+    """Pays as if it were alone, so its energy is set aside first. So do all contracts from before version 8."""
     SHARE = 1
     """Covers a share of one meter, as a tariff or a purchase from another region does."""
     SALE = 2

@@ -5,7 +5,7 @@
 A formula has numbers, names, `+ - * / %`, comparisons, `&& || !`, and `a ? b : c`. Division drops the remainder, as in
 CEL: -7 / 2 is -3. There are no loops, no calls and no fractions. So a formula gives the same result on every machine,
 and a short formula cannot run for long. As in CEL, either side can decide `&&` and `||`, even if the
-other side divides by zero. Under protocol version 1, a failure on the left side always counts.
+other side divides by zero.
 
 Two things that CEL refuses are allowed: intermediate results beyond 64 bits, and `a ? b ? c : d : e` without
 parentheses.
@@ -23,7 +23,7 @@ from operator import add, eq, ge, gt, itemgetter, le, lt, mul, ne, neg, not_, su
 from typing import NamedTuple, NoReturn
 
 from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
+from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_1
 from gridaccord_base.errors import GridAccordError
 
 LENGTH_MAX = 1_000
@@ -69,7 +69,8 @@ def check_formula(formula: str, names: Collection[str]) -> None:
 def _compiled(formula: str, names: frozenset[str], version: int) -> _Compute:
     if len(formula) > LENGTH_MAX:
         raise FormulaError(f"the formula has {len(formula):,} characters; use at most {LENGTH_MAX:,}")
-    return Parser(formula, names, version).whole().compute
+    parser = _ParserOfV1 if version == VERSION_1 else Parser
+    return parser(formula, names).whole().compute
 
 
 def _divide(left: int, right: int) -> int:
@@ -132,21 +133,6 @@ def _binary(operator: str, left: Part, right: Part) -> Part:
     return _operation(operator, compute, left, right, is_condition=operator in COMPARED)
 
 
-def _logical(operator: str, left: Part, right: Part, version: int) -> Part:
-    decisive = operator == "||"
-
-    def compute(values: Mapping[str, int]) -> int:
-        try:
-            first = left.compute(values)
-        except ZeroDivisionError:
-            if version >= Rule.SYMMETRIC_LOGIC.since and right.compute(values) == decisive:
-                return decisive
-            raise
-        return decisive if first == decisive else right.compute(values)
-
-    return _operation(operator, compute, left, right, is_condition=True)
-
-
 def _chosen(condition: Part, yes: Part, no: Part) -> Part:
     def compute(values: Mapping[str, int]) -> int:
         return (yes if condition.compute(values) else no).compute(values)
@@ -159,9 +145,8 @@ class Parser:
 
     TOKEN = re.compile(r"\s*(?:(\d+)|([A-Za-z_]\w*)|(\|\||&&|[<>=!]=|[-+*/%<>!?:()]))", re.ASCII)
 
-    def __init__(self, formula: str, names: frozenset[str], version: int) -> None:
+    def __init__(self, formula: str, names: frozenset[str]) -> None:
         self._names = names
-        self._version = version
         self._tokens = self._read(formula)
         self._place = 0
         self._depth = 0
@@ -236,14 +221,28 @@ class Parser:
     def _either(self) -> Part:
         part = self._both()
         while self._take("||"):
-            part = _logical("||", self._condition(part), self._condition(self._both()), self._version)
+            part = self._logical("||", self._condition(part), self._condition(self._both()))
         return part
 
     def _both(self) -> Part:
         part = self._comparison()
         while self._take("&&"):
-            part = _logical("&&", self._condition(part), self._condition(self._comparison()), self._version)
+            part = self._logical("&&", self._condition(part), self._condition(self._comparison()))
         return part
+
+    def _logical(self, operator: str, left: Part, right: Part) -> Part:
+        decisive = operator == "||"
+
+        def compute(values: Mapping[str, int]) -> int:
+            try:
+                first = left.compute(values)
+            except ZeroDivisionError:
+                if right.compute(values) == decisive:
+                    return decisive
+                raise
+            return decisive if first == decisive else right.compute(values)
+
+        return _operation(operator, compute, left, right, is_condition=True)
 
     def _comparison(self) -> Part:
         part = self._sum()
@@ -290,3 +289,15 @@ class Parser:
             self._place -= 1
             self._fail(f"there is no value {token!r}" if token else "the formula ends too early")
         return Part(itemgetter(token), Term(token))
+
+
+class _ParserOfV1(Parser):
+    """Under protocol version 1, a division by zero on the left of `&&` or `||` always fails the formula."""
+
+    def _logical(self, operator: str, left: Part, right: Part) -> Part:
+        decisive = operator == "||"
+
+        def compute(values: Mapping[str, int]) -> int:
+            return decisive if left.compute(values) == decisive else right.compute(values)
+
+        return _operation(operator, compute, left, right, is_condition=True)

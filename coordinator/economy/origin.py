@@ -182,10 +182,6 @@ class Certificates:
         """Return the carriers of a bus or converter in an interval, or else its latest carriers."""
         return site_of(self.records, name, interval)
 
-    def escrowed_wh(self, interval: Interval) -> int:
-        """Return the energy of an interval's certificates that are awaiting another region's reply."""
-        return sum(_number(value) for _, value in self.records.items(_ESCROW + interval.encode()))
-
     def lots(self) -> dict[tuple[Interval, str], Lot]:
         """Return all lots by interval and unit."""
         return {_place(key[len(_LOT) :]): Lot.decode(value) for key, value in self.records.items(_LOT)}
@@ -355,8 +351,7 @@ def _on_claim(context: Context, content: bytes) -> None:
         _take(context, lot, claim.energy_wh)
         _add_to_totals(context.records, claim.interval, claimed_wh=claim.energy_wh)
         return
-    if parent_of(books) is not None or ("/" in claim.region and Rule.BIDDING_FEEDERS.applies(context.view)):
-        raise Rejected("in_feeder", "certificates of origin cannot enter or leave a bidding feeder; claim them at home")
+    _check_no_feeder(books, claim)
     if books.shipments.waiting >= _WAITING_MAX:
         raise Rejected("too_many", f"{_WAITING_MAX} shipments are already queued for the hub; try again later")
     _take(context, lot, claim.energy_wh)
@@ -364,6 +359,13 @@ def _on_claim(context: Context, content: bytes) -> None:
     shipment = Shipment(Cargo.CLAIM, claim.region, context.signer, *about, carrier=carrier)
     _add(context.records, _escrow(shipment), claim.energy_wh)
     books.shipments.send(shipment)
+
+
+def _check_no_feeder(books: RegionIntervals, claim: Claim) -> None:
+    if not Rule.BIDDING_FEEDERS.applies(books.context.view):
+        return
+    if parent_of(books) is not None or "/" in claim.region:
+        raise Rejected("in_feeder", "certificates of origin cannot enter or leave a bidding feeder; claim them at home")
 
 
 def _own_position(context: Context, owner: str, interval: Interval, meter: str) -> Position:

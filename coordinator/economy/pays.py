@@ -19,7 +19,6 @@ from coordinator.economy.formula import COMPARED, LENGTH_MAX, FormulaError, Pars
 from coordinator.economy.ratios import Factor, Ratio, check_length, chosen
 from coordinator.economy.terms import DAY_FACTS, FACTS, RIGHT
 from coordinator.ledger.formats.codec import INT64_MAX
-from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import MICRO
 from gridaccord_base.quantities import ENERGY, MONEY, PLAIN, POWER, PRICE, TIME, Dimension, QuantityError, read_quantity
 from gridaccord_base.text import suggestion
@@ -75,7 +74,7 @@ def compile_pays(pays: str, quantities: Quantities, currency: str, *, is_right: 
     try:
         if len(pays) > LENGTH_MAX:
             raise FormulaError(f"it has {len(pays):,} characters; use at most {LENGTH_MAX:,}")
-        term = PaysParser(pays, frozenset(compiler.named), NEWEST_VERSION).whole().term
+        term = PaysParser(pays, frozenset(compiler.named)).whole().term
         formula = compiler.formula(term)
     except FormulaError as error:
         raise FormulaError(f"pays: {error}") from None

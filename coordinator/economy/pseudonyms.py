@@ -36,17 +36,24 @@ def change_pseudonym(context: Context, content: bytes) -> None:
         found = registry.participant_of(view, name) if name in context.parties else None
         if found is None or found.frozen:
             raise Rejected("not_party", f"{name[:60]!r} must be a party to the agreement, and must not be frozen")
-    differs = books.scores.could_sell_at_gate(wanted.old) != books.scores.could_sell_at_gate(wanted.new)
-    if differs and is_opening(books) and Rule.OFFERS_BIND_AT_GATE.applies(view):
-        raise Rejected(
-            "gate_closed", "the new score would change which sealed offers count; try again when all are open"
-        )
+    _check_sealed_offers(books, wanted)
     owed = release_owed(books, wanted.old)
     books.scores.hand_over(wanted.old, wanted.new)
     registry.set_successor(view, wanted.old, wanted.new)
     registry.count(view, wanted.new, DEFAULTS, registry.reputation(view, wanted.old, DEFAULTS))
     _move_account(view, books.parameters.asset, wanted.old, wanted.new)
     pay(books, wanted.new, owed)
+
+
+def _check_sealed_offers(books: RegionIntervals, wanted: NewPseudonym) -> None:
+    """Raise Rejected if the new name would change which offers count, after their gate has closed."""
+    if not Rule.OFFERS_BIND_AT_GATE.applies(books.context.view):
+        return
+    differs = books.scores.could_sell_at_gate(wanted.old) != books.scores.could_sell_at_gate(wanted.new)
+    if differs and is_opening(books):
+        raise Rejected(
+            "gate_closed", "the new score would change which sealed offers count; try again when all are open"
+        )
 
 
 def _move_account(view: View, asset: str, old: str, new: str) -> None:

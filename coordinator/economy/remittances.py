@@ -9,7 +9,7 @@ A message between regions is called a shipment. Shipped money passes through the
 settles the totals once per interval. A party may have taken a new name (a pseudonym) since it accepted the contract.
 Shipments still use the name in the contract, because the other region does not know the pseudonym.
 
-From protocol version 8 on, either region can be a bidding feeder, which goes by its address (`region/routing.py`).
+Either region can be a bidding feeder, which goes by its address (`region/routing.py`).
 
 Transactions  allow_debits   lets another region take money from the signer's account, up to a limit
               remit          pays a participant of another region or feeder from the signer's account
@@ -30,8 +30,6 @@ from coordinator.escrow.ledger.money import money, money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL, REGION_BYTES_MAX, AssetName
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.feeder_accounts import present_interval
-from coordinator.interval.chain.region.routing import REMITTED_EVENT as REMITTED_EVENT
-from coordinator.interval.chain.region.routing import Remitted as Remitted
 from coordinator.interval.chain.region.routing import Router, is_congested
 from coordinator.interval.statements.shipments import ADDRESS_BYTES_MAX, Batch, Cargo, Route, Shipment, is_address
 from coordinator.ledger.errors import Rejected
@@ -40,7 +38,7 @@ from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import participant_of, present_name
 from coordinator.ledger.machine.versions import Rule
-from coordinator.ledger.machine.view import Context, Records, View
+from coordinator.ledger.machine.view import Context, Records
 
 ALLOW = "allow_debits"
 REMIT = "remit"
@@ -65,15 +63,15 @@ class Remittance(Record):
     amount: Int64
 
 
-def check_address(view: View, address: str) -> None:
+def check_address(address: str) -> None:
     """Raise DecodeError if a text is too long for a region, unless it is the address of a feeder."""
-    if len(address.encode()) > REGION_BYTES_MAX and not (is_address(address) and Rule.BIDDING_FEEDERS.applies(view)):
-        raise DecodeError(f"{address!r} is no region, and feeders need protocol version {Rule.BIDDING_FEEDERS.since}")
+    if len(address.encode()) > REGION_BYTES_MAX and not is_address(address):
+        raise DecodeError(f"{address!r} is no address; write a region, or a feeder like south/village")
 
 
 def allow(records: Records, party: str, allowance: Allowance) -> None:
     """Let a region debit a party's account."""
-    check_address(records.view, allowance.region)
+    check_address(allowance.region)
     if allowance.amount < 0:
         raise Rejected("bad_amount", f"the amount is {allowance.amount}; it must be 0 or more")
     set_sum(records, money_key(_ALLOWED, allowance.region.encode(), party), allowance.amount)
@@ -114,7 +112,7 @@ def on_remit(context: Context, content: bytes) -> None:
 
 
 def _addressed(books: RegionIntervals, cargo: Cargo, address: str, party: str, amount: int) -> Shipment:
-    # Older contracts may name any text as their region. The hub then returns the money.
+    # A contract may name any text as its region. The hub then returns the money.
     has_feeders = is_address(address) and Rule.BIDDING_FEEDERS.applies(books.context.view)
     region, *feeders = address.split("/") if has_feeders else (address,)
     return Shipment(cargo, region, party, amount, present_interval(books), route=Route(tuple(feeders)))

@@ -137,8 +137,6 @@ COUNTED_CHANGES: Mapping[str, Callable[[Context, bytes], Amounts]] = {
     "feeder": lambda *given: (_added_collateral(*given),),
     "region": _added_limits,
 }
-CHANGES_OF_CONTROL = ("validators", "participants", "resource")
-"""With these, a sole validator could hand its seat, an account or a resource's revenue to a key without approvers."""
 EXEMPT_CHANGES = frozenset(
     (
         *("replay", "resume", "invoices", "file"),  # Nodes signal these unattended, as they sign bills.
@@ -146,6 +144,8 @@ EXEMPT_CHANGES = frozenset(
         *("terms", "ties", "sites", "departure", "thaw", "version", "frozen", "lost_approvers"),
     )
 )
+"""A sole validator needs approval for all other changes. With `validators`, `participants` and `resource`, it could
+hand its seat, an account or a resource's revenue to a key without approvers."""
 
 
 def order_of(context: Context, kind: str, content: bytes) -> Order | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from docs.generators.text import inline, table
-from gridaccord.strictness import all_codes
+from gridaccord.strictness import RETIRED_CODES, all_codes
 from gridaccord_base.diagnostics import MARKET, Code, Kind
 
 _ALSO_TODAY = {"input-not-judged", "plan-set-before", "unclassified"}
@@ -22,7 +22,11 @@ def code_tables() -> dict[str, str]:
         for kind in Kind
     }
     earlier = (_earlier_row(code) for code in all_codes() if _is_of_earlier_rules(code))
-    return tables | {"codes-earlier": table(["Code", "Kind", "Cause", "Remedy"], earlier)}
+    retired = ([f"`{name}`", inline(cause)] for name, cause in sorted(RETIRED_CODES.items()))
+    return tables | {
+        "codes-earlier": table(["Code", "Kind", "Cause", "Remedy"], earlier),
+        "codes-retired": table(["Code", "Cause"], retired),
+    }
 
 
 def _earlier_row(code: Code) -> list[str]:

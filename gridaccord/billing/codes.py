@@ -85,14 +85,14 @@ PEAK_CHARGED_TWICE = Code(
     "peak-charged-twice",
     Kind.INEXACT_RESULT,
     "by the rules before protocol version 8, each rate of a price per kW has its own peak",
-    "give --reprice, on a chain with protocol version 8",
+    "give --reprice",
     ("invoices",),
 )
 EARLIER_INVOICE_RULES = Code(
     "earlier-invoice-rules",
     Kind.INEXACT_RESULT,
     "the rules before protocol version 9 give other totals for sales, or for formulas with `register`",
-    "give --reprice, on a chain with protocol version 9",
+    "give --reprice",
     ("invoices",),
 )
 CARRIED_VALUE_LOST = Code(
@@ -260,13 +260,6 @@ READINGS_TOO_OLD = Code(
     Kind.SUSPECT_INPUT,
     "values are left out, because they are older than the chain allows",
     "check their dates, or remove them from the file",
-    ("readings", "invoices"),
-)
-READINGS_NEED_AMENDMENTS = Code(
-    "readings-need-amendments",
-    Kind.INEXACT_RESULT,
-    "the chain's protocol version cannot take substitute values or this correction",
-    "ask the validators to signal version 4",
     ("readings", "invoices"),
 )
 READINGS_SUPERSEDED = Code(

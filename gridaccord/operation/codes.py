@@ -2,32 +2,11 @@
 
 from gridaccord_base.diagnostics import MARKET, Code, Kind
 
-PLAN_ON_GENESIS_GRID = Code(
-    "plan-on-genesis-grid",
-    Kind.INEXACT_RESULT,
-    "the hub's protocol version makes a plan ignore announced changes of the grid",
-    "raise the hub's protocol version with `gridaccord signal`",
-    MARKET,
-)
-PLAN_FROM_PLANNED_LEVELS = Code(
-    "plan-from-planned-levels",
-    Kind.INEXACT_RESULT,
-    "the region's protocol version makes stores begin at their planned levels, not at their real ones",
-    "raise the region's protocol version with `gridaccord signal`",
-    MARKET,
-)
 PLAN_IGNORES_GRID_SERIES = Code(
     "plan-ignores-grid-series",
     Kind.INEXACT_RESULT,
     "a forecast has series for the grid, but a plan takes its grid from the chains",
     "announce the changes with `gridaccord grid`, and remove these series",
-    MARKET,
-)
-PLAN_ACROSS_NEW_TERMS = Code(
-    "plan-across-new-terms",
-    Kind.INEXACT_RESULT,
-    "before protocol version 6, a plan ignores new terms that begin during its day",
-    "raise the hub's protocol version with `gridaccord signal`",
     MARKET,
 )
 FORECAST_ENDS_WITH_DAY = Code(

@@ -364,7 +364,7 @@ class DayAccounts:
         missing_w: dict[str, dict[str, tuple[int, int]]] = {}
         given_micro = {}
         for region, priced in day.priced.items():
-            if highest_w is not None:
+            if highest_w is not None and lowest_w is not None:
                 missing_w[region] = missing_reserve_w(
                     day.inputs[region].assets,
                     priced,
@@ -372,7 +372,7 @@ class DayAccounts:
                     timed.duration_s,
                     lambda name: round(highest_w[self._place[name]]),
                     lambda name: round(last_w[self._place[name]]),
-                    None if lowest_w is None else lambda name: int(lowest_w[self._place[name]]),
+                    lambda name: int(lowest_w[self._place[name]]),
                     declared_w,
                 )
                 given_micro[region] = reserve_refunds_micro(priced, after_s, timed.duration_s, missing_w[region])

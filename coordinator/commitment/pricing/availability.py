@@ -6,9 +6,9 @@ A slow unit offers only what its ramps reach, so its owner declares a derate.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from types import MappingProxyType
+from typing import NamedTuple
 
 from coordinator.commitment.bands import Band
 from coordinator.commitment.model import Assets, Output, Unit
@@ -47,39 +47,77 @@ def missing_reserve_w(
     duration_s: int,
     highest_w: Callable[[str], int],
     last_w: Callable[[str], int],
-    lowest_w: Callable[[str], int] | None = None,
-    declared_w: Mapping[str, int] = MappingProxyType({}),
+    lowest_w: Callable[[str], int],
+    declared_w: Mapping[str, int],
 ) -> dict[str, tuple[int, int]]:
     """Return the upward and the downward power that each holder lacks in a real-time interval.
 
     The interval begins `start_s` after the day. A resource offers from `lowest_w` to `highest_w` in it, and `last_w` is
-    its schedule in the interval before. `declared_w` has the derates. Protocol version 5 knows only the highest power.
+    its schedule in the interval before. `declared_w` has the derates.
     """
+    missing = {}
+    for holder in _holders(assets, priced, start_s, duration_s, highest_w, last_w, declared_w):
+        award = holder.award
+        low_w = award.position_w - award.down_w if holder.is_slow else lowest_w(holder.name)
+        lacking_w = _lacking_w(award, Band(low_w, holder.high_w))
+        if sum(lacking_w) > ROUNDING_W:
+            missing[holder.name] = lacking_w
+    return missing
+
+
+def missing_reserve_in_v5_w(
+    assets: Assets,
+    priced: Priced,
+    start_s: int,
+    duration_s: int,
+    highest_w: Callable[[str], int],
+    last_w: Callable[[str], int],
+) -> dict[str, tuple[int, int]]:
+    """Return what holders lack on a day that was planned under protocol version 5. Only their highest power counts."""
+    return {
+        name: _lacking_w(award._replace(expected_lowest_w=None), Band(award.position_w - award.down_w, high_w))
+        for name, award, high_w, _ in _holders(assets, priced, start_s, duration_s, highest_w, last_w, {})
+        if award.position_w + award.up_w - high_w > ROUNDING_W
+    }
+
+
+class _Holder(NamedTuple):
+    """A holder of reserve in a real-time interval, and the highest power that it has available."""
+
+    name: str
+    award: Award
+    high_w: int
+    is_slow: bool
+
+
+def _holders(
+    assets: Assets,
+    priced: Priced,
+    start_s: int,
+    duration_s: int,
+    highest_w: Callable[[str], int],
+    last_w: Callable[[str], int],
+    declared_w: Mapping[str, int],
+) -> Iterator[_Holder]:
     period = start_s // priced.duration_s
     parts = priced.duration_s // duration_s
     awards = awards_in(priced, period)
-    missing = {}
     for place, position in enumerate(priced.positions):
         name = position.name
         if (award := awards.get(name)) is None:
             continue
-        unit = assets.units[place] if place < len(assets.units) else None
-        bottom_w = award.position_w - award.down_w
         top_w = award.position_w + award.up_w
-        low_w = lowest_w(name) if lowest_w else bottom_w
         high_w = highest_w(name)
-        if unit and _is_slow(unit, period, parts):
-            low_w = bottom_w
-            if 0 < high_w < top_w and _ramps_explain(unit, position, period, parts, high_w, last_w(name)):
-                high_w = max(high_w, declared_w.get(name, top_w))
-        if lowest_w is None:
-            award = award._replace(expected_lowest_w=None)
-        up_w, down_w = award.covered_w(Band(low_w, high_w))
-        lacking_w = award.up_w - up_w, award.down_w - down_w
-        short_w = sum(lacking_w) if lowest_w else top_w - high_w
-        if short_w > ROUNDING_W:
-            missing[name] = lacking_w
-    return missing
+        is_slow = place < len(assets.units) and _is_slow(assets.units[place], period, parts)
+        may_be_sound = is_slow and 0 < high_w < top_w
+        if may_be_sound and _ramps_explain(assets.units[place], position, period, parts, high_w, last_w(name)):
+            high_w = max(high_w, declared_w.get(name, top_w))
+        yield _Holder(name, award, high_w, is_slow)
+
+
+def _lacking_w(award: Award, available: Band) -> tuple[int, int]:
+    up_w, down_w = award.covered_w(available)
+    return award.up_w - up_w, award.down_w - down_w
 
 
 def _is_slow(unit: Unit, period: int, parts: int) -> bool:

@@ -53,14 +53,9 @@ class _Borders(Record):
 def with_borders(
     priced: Priced, known: KnownGrid, leader: str, checks: Checks
 ) -> Generator[bytes, Mapping[str, bytes], Priced]:
-    """Take a region through both rounds. Raises MessageError.
-
-    The result stays without borders unless the chain of each region `may_store` them.
-    """
+    """Take a region through both rounds, and return its result with borders. Raises MessageError."""
     terms = priced.terms
     heard = yield _Injections(tuple(_own_injections_w(priced, known.latest))).encode()
-    if not all(heard.values()):
-        return priced
     borders = checks.run(_borders, terms, known, heard, checks.are_shared)
     heard = yield _Borders(tuple(map(_values, borders))).encode() if priced.book.region == leader else b""
     with blaming(leader):

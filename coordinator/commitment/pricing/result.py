@@ -121,7 +121,7 @@ class Border(Record):
 class Terms(Record):
     """The result that all `regions` share. `parts` has an entry for each of them.
 
-    From protocol version 5 on, a result of several regions has `borders`, one for each interval.
+    A result of several regions has `borders`, one for each interval, unless it is from before protocol version 5.
     """
 
     ADDED = 1

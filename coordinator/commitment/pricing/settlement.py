@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
-from coordinator.commitment.costs import shares_micro
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
 from coordinator.commitment.pricing.result import Part, Position, Priced, Terms
 from coordinator.commitment.reserves import NO_SIDES
@@ -74,7 +73,7 @@ def reserve_refunds_micro(
 ) -> tuple[int, ...]:
     """Return the sum that each region of a result gets back for the `missing_w` of this region's holders.
 
-    Regions share it as they share the bill. A result from before protocol version 5 has no refunds between regions.
+    Regions share it as they share the bill. A result without borders has no refunds between regions.
     """
     terms = priced.terms
     if not (missing_w and terms.borders):
@@ -114,26 +113,18 @@ def net_refunds_micro(regions: Sequence[str], given_micro: Mapping[str, Sequence
     return net_micro
 
 
-def any_withdrawal_w(site: str, power_w: int) -> int:
-    """Return what a position withdraws if every site is a bus of one carrier."""
-    return max(0, -power_w)
-
-
 def payments(
     priced: Priced,
     start_s: int,
     duration_s: int,
     real_time_price: Callable[[Position], int],
-    electric_demand_w: Callable[[str, int], int] = any_withdrawal_w,
     missing_w: Mapping[str, tuple[int, int]] = MappingProxyType({}),
-    refund_micro: int = 0,
-    reserve_shares_micro: Sequence[int] | None = None,
+    reserve_shares_micro: Sequence[int] = (),
 ) -> dict[str, Payment]:
     """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
 
     Real-time prices are in 2**-20 micro-units per MWh. `missing_w` has the upward and downward reserve that is not
-    paid. `reserve_shares_micro` has each position's charge for reserve, as a negative amount. Without them, as before
-    protocol version 6, positions share the `reserve_bill_micro` by their `electric_demand_w`.
+    paid. `reserve_shares_micro` has each position's charge for reserve, as a negative amount. Without them, none pays.
     """
     terms = priced.terms
     number = start_s // priced.duration_s
@@ -147,12 +138,8 @@ def payments(
         return earned, sum(award_w * side.price for side, award_w in awards)
 
     withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
-    if reserve_shares_micro is None:
-        bill_micro = reserve_bill_micro(priced, number, duration_s, missing_w, refund_micro)
-        demands_w = [electric_demand_w(position.site, position.power_w[number]) for position in priced.positions]
-        reserve_shares_micro = [-share for share in shares_micro(bill_micro, demands_w)]
     found = {}
-    for position, charge in zip(priced.positions, reserve_shares_micro, strict=True):
+    for position, charge in zip(priced.positions, reserve_shares_micro or [0] * len(priced.positions), strict=True):
         if name := position.name:
             power_w = position.power_w[number]
             earned, asked = for_awards(name, (position.up_w[number], position.down_w[number]))

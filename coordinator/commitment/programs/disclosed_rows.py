@@ -18,8 +18,6 @@ from coordinator.market.flowgate_program import LOSS_ROW
 from gridaccord_base.grouping import grouped
 from topology.arrays import BoolArray, FloatArray, IntArray
 
-LIMIT_DOUBT = 0.1
-"""The share of the doubt about losses that may reach one limit."""
 _CLOSE = 0.1
 """A limit is close if less than this share of its range is left."""
 _ALIKE = 0.9
@@ -68,9 +66,8 @@ class DisclosedRows:
             terms = list(zip(feeds, factors[row].tolist(), strict=True))
             added_row = self._soft.add(number, terms, low[row], high[row], MISSED_BALANCE)
             self.balances[-1].append(Balance(added_row, factors[row]))
-        doubt_mw = sum(period.doubt_w for period in periods) / MILLION
         limits = slice(network.balances, None)
-        margin = np.minimum(self._margin_mw + LIMIT_DOUBT * doubt_mw, (high - low)[limits] / 200)
+        margin = np.minimum(self._margin_mw, (high - low)[limits] / 200)
         added = np.zeros(len(margin), dtype=np.bool_)
         columns = np.array(feeds, dtype=np.int64)
         names = enumerate(row.name for row in network.rows[limits])

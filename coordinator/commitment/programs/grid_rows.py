@@ -98,9 +98,8 @@ class GridRows:
         model_of = {key: NetworkModel(network, rules) for key, network in distinct.items()}
         self.models = [model_of[id(network)] for network in networks]
         self.kinds = [list(first_limits(network)) for network in networks]
-        has_passes = rules.curves_losses and networks[0].resistance is not None
-        self.passes = LossPasses(networks, rules) if has_passes else None
-        """Newton's method, if it finds the losses."""
+        self.passes = None if networks[0].resistance is None else LossPasses(networks, rules)
+        """Newton's method for the losses, if the grid has any."""
         self._has_row = [np.zeros(network.branch_count, dtype=np.bool_) for network in networks]
         self._safe_w = np.full((len(networks), networks[0].bus_count), np.nan)
 
@@ -122,9 +121,7 @@ class GridRows:
                     feeders = tuple(feeder._replace(passes=0, trend=None) for feeder in kind.feeders)
                     kinds[place] = replace(kind, feeders=feeders)
 
-    def extend(
-        self, injection_w: FloatArray, operations: Mapping[int, Operation], *, refines_losses: bool = False
-    ) -> tuple[list[Rows], list[int]]:
+    def extend(self, injection_w: FloatArray, operations: Mapping[int, Operation]) -> tuple[list[Rows], list[int]]:
         """Return the rows that a solution shows to be missing, and the periods whose earlier rows it has changed.
 
         `injection_w` is what is left after the losses in each period. Feeders need the `operations` of their periods.
@@ -144,15 +141,15 @@ class GridRows:
             kinds = self.kinds[period]
             for kind, search in enumerate(model.searches):
                 known = kinds[kind]
-                are_losses = known.withdrawal is not None
+                if known.withdrawal is not None:
+                    continue  # The passes find the losses.
                 if known.follows_dispatch:
                     if period not in operations:
                         continue
                     known = known.at(operations[period])
-                is_searched = not are_losses or (refines_losses and self.passes is None)
-                if is_searched and (better := search(known, flow_w)) is not None:
+                if (better := search(known, flow_w)) is not None:
                     kinds[kind] = better
-                    if are_losses or known.follows_dispatch:
+                    if known.follows_dispatch:
                         changed.append(period)
                     else:
                         added.append(model.rows_of_kind(period, better, len(known)))

@@ -160,7 +160,7 @@ class LookAhead:
         components = self._periods[0].network.components
         is_lone = (np.bincount(components)[components] == 1) & ~self._fixed_mw.reshape(-1, self._buses).any(axis=0)
         is_lone &= ~np.isin(np.arange(self._buses), np.concatenate([period.steps.bus for period in self._periods]))
-        return np.asarray(is_lone[self._store_bus] & ~self._limits.charge_w.any(axis=0) & self._rules.prices_anchors)
+        return np.asarray(is_lone[self._store_bus] & ~self._limits.charge_w.any(axis=0))
 
     def prefer(self, power_w: FloatArray) -> None:
         """Among equal plans, choose the nearest to these powers of the stores in the first periods."""
@@ -200,9 +200,7 @@ class LookAhead:
         An empty store has paid for nothing, and the value of a past shortage must not raise later prices.
         """
         has_energy = self._initial_wh > self._limits.least_wh[0] + _OVERDRAWN_W * self._hours.max()
-        remembers = (
-            has_energy & ~(np.isnan(value_per_mwh) | self._is_scarce(value_per_mwh)) & self._rules.prices_anchors
-        )
+        remembers = has_energy & ~(np.isnan(value_per_mwh) | self._is_scarce(value_per_mwh))
         self.trade_initial_energy(self._initial_wh, self._initial_wh, np.where(remembers, value_per_mwh, np.nan))
         self._anchors = np.append(self._anchors, self._stores.initial[remembers])
 
@@ -296,7 +294,7 @@ class LookAhead:
             balances=balances,
             limits=np.flatnonzero(np.concatenate(self._is_limit)),
             # Anchors carry these prices into the market, so equal lines must rank as they do there.
-            name_of_limit=lambda row: self._row_names.get(row, "") if self._rules.has_anchors else "",
+            name_of_limit=lambda row: self._row_names.get(row, ""),
             supply=Supply.of(sp.csr_matrix(sp.diags(carries_power) @ self._firm_rows)),
             is_offer=is_offer,
             accepted_w=accepted_w,
@@ -554,7 +552,7 @@ class LookAhead:
             for number, (period, columns) in enumerate(zip(self._periods, self._steps, strict=True))
             if period.network.feeders
         }
-        added, changed = self._grid.extend(injection_w, operations, refines_losses=refines_losses)
+        added, changed = self._grid.extend(injection_w, operations)
         has_changed = bool(changed)
         # New limits change the flows, so they come before the losses. The rows of feeders settle along with the losses.
         if refines_losses and not added and (passes := self._grid.passes):

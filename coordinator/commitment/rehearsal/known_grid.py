@@ -100,12 +100,10 @@ class KnownGrid:
     def has_losses(self) -> bool:
         return any(rehearsed.losses is not None for rehearsed in self.latest)
 
-    def with_marginal_losses(
-        self, regions: Sequence[str], *, with_dispatch: bool = False
-    ) -> tuple[list[PrivateRows], list[GridState]]:
+    def with_marginal_losses(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:
         """Return networks and states in which the losses of these regions follow the flows, as last rehearsed.
 
-        `with_dispatch`, the states also have the injections of that rehearsal.
+        The states also have the injections of that rehearsal.
         """
         networks = self.networks
         states = list(self.states)
@@ -115,7 +113,7 @@ class KnownGrid:
             if self._exact_w and site_w is not None:
                 network, site_w = _through_plan(network, site_w, self._exact_w[number], self._market_w[number])
             networks.append(_with_loss_rows(network, [rehearsed], regions, 0))
-            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, site_w if with_dispatch else None)
+            states[number] = GridState(len(networks) - 1, rehearsed.loss_w, site_w)
         return networks, states
 
     def with_tangents(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:
@@ -125,7 +123,7 @@ class KnownGrid:
         states = []
         for number, state in enumerate(self.states):
             networks.append(_with_loss_rows(known[state.network], self._with_losses[number], regions, -NO_LIMIT_W))
-            states.append(GridState(number, state.loss_w, have_tangents=True))
+            states.append(GridState(number, state.loss_w))
         return networks, states
 
     def loss_flows_w(self) -> dict[tuple[str, str], list[int]]:

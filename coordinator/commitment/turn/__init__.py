@@ -9,15 +9,11 @@ from coordinator.commitment.turn.deciding import (
     Say,
     dispatch_again,
     headed,
-    misses_gap,
     next_turn,
     quiet,
     required_reserve_w,
-    with_new_bound,
-    without_loss_margins,
 )
 from coordinator.commitment.turn.reading import OWN_CHECKS, Checks, MessageError, read_disclosures
-from coordinator.commitment.turn.search import effort_for
 
 __all__ = [
     "OWN_CHECKS",
@@ -25,13 +21,9 @@ __all__ = [
     "MessageError",
     "Say",
     "dispatch_again",
-    "effort_for",
     "headed",
-    "misses_gap",
     "next_turn",
     "quiet",
     "read_disclosures",
     "required_reserve_w",
-    "with_new_bound",
-    "without_loss_margins",
 ]

@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TypeVar
 
-from coordinator.commitment.disclosure import Ahead, Decision, Disclosure, Running, Turn
+from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
 from coordinator.commitment.horizon import binding_part
 from coordinator.commitment.model import (
     LARGE_GAP,
@@ -28,7 +27,7 @@ from coordinator.commitment.model import (
     Unused,
     gap_between,
 )
-from coordinator.commitment.programs.day_program import DayProgram, is_in_doubt
+from coordinator.commitment.programs.day_program import DayProgram
 from coordinator.commitment.programs.formulation import Terms
 from coordinator.commitment.programs.solver import Solved
 from coordinator.commitment.programs.store_rows import StoreColumns
@@ -42,7 +41,6 @@ from coordinator.market.offers import MarketRules
 
 _NOTHING_MW = 1e-6
 _NOISE_W = 0.1
-_Span = TypeVar("_Span", Disclosure, Ahead)
 Say = Callable[[str], None]
 """Receives a line about each step that begins."""
 
@@ -64,7 +62,11 @@ def next_turn(
     effort: Effort = USUAL_EFFORT,
     say: Say = quiet,
 ) -> Turn:
-    """Return a region's turn, as `take_turn` does."""
+    """Return a region's turn, given the disclosure of each region and the turn before, if any.
+
+    It has proposals for the regions `later`. The units of any other region that has not decided may be partly on.
+    Raises InfeasibleError, SolverError.
+    """
     before = before or Turn((), (), 0, 0)
     decided = _by_region(before.decisions)
     free = {region, *later}
@@ -100,23 +102,9 @@ def dispatch_again(
     before = Turn.decode(previous)
     turn = replace(_dispatched(disclosures, _by_region(before.decisions), rules), bound_micro=before.bound_micro)
     is_unproved = is_small_day(disclosures) and misses_gap(turn, effort_for(disclosures, effort))
-    if before.bound_micro is not None and (has_new_steps or is_in_doubt(disclosures) or is_unproved):
+    if has_new_steps or is_unproved:
         turn = with_new_bound(turn, disclosures, rules, effort)
     return turn.encode()
-
-
-def without_loss_margins(turn: Turn, disclosures: Sequence[Disclosure], rules: MarketRules, effort: Effort) -> Turn:
-    """Return a last turn whose cost and bound hold for the market.
-
-    A plan keeps a part of each ramp, line and unit free, because its losses may be off. The market may use that room,
-    so it can cost less than the bound of the search.
-    """
-    certain = [replace(_certain(region), ahead=region.ahead and _certain(region.ahead)) for region in disclosures]
-    return with_new_bound(turn, certain, rules, effort)
-
-
-def _certain(span: _Span) -> _Span:
-    return replace(span, periods=tuple(replace(period, doubt_w=0) for period in span.periods))
 
 
 def with_new_bound(turn: Turn, disclosures: Sequence[Disclosure], rules: MarketRules, effort: Effort) -> Turn:
@@ -187,9 +175,9 @@ def dispatch(
 
 
 def _may_be_exact(disclosures: Sequence[Disclosure]) -> bool:
-    """Losses and stored energy are always rounded. For a large day, a second dispatch would take too long."""
+    """Stored energy is always rounded. For a large day, a second dispatch would take too long."""
     has_stores = any(region.assets.stores for region in disclosures)
-    return is_small_day(disclosures) and not has_stores and not is_in_doubt(disclosures)
+    return is_small_day(disclosures) and not has_stores
 
 
 def _has_whole_watts(solved: Solved) -> bool:

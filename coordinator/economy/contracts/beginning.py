@@ -46,7 +46,8 @@ A contract that has ended still counts towards this limit until its payments are
 
 def begin(context: Context, content: bytes) -> None:
     books, contracts = RegionIntervals(context), Contracts.decode(content).contracts
-    check_typed_allowed(context, contracts)
+    for terms in contracts:
+        check_regions(terms)
     for terms in contracts:
         _check_parties(context, books, terms)
         _check_capacity(books, terms)
@@ -57,11 +58,10 @@ def begin(context: Context, content: bytes) -> None:
         add_contract(context, books, terms)
 
 
-def check_typed_allowed(context: Context, contracts: tuple[Terms, ...]) -> None:
-    """Raise Rejected, as earlier releases do, if contracts carry typed terms before their version is in force."""
-    for terms in contracts:
-        check_address(context.view, terms.payer_region)
-        check_address(context.view, terms.payee_region)
+def check_regions(terms: Terms) -> None:
+    """Raise DecodeError unless the regions of both sides are well-formed."""
+    check_address(terms.payer_region)
+    check_address(terms.payee_region)
 
 
 def add_contract(context: Context, books: RegionIntervals, terms: Terms) -> None:
@@ -85,6 +85,11 @@ def add_contract(context: Context, books: RegionIntervals, terms: Terms) -> None
     add_standing(context.records, contract, terms, standing)
     for key in index_keys(contract, terms):
         context.records.put(key, b"\x01")
+    _ask_for_flows(context, books, contract, terms)
+
+
+def _ask_for_flows(context: Context, books: RegionIntervals, contract: bytes, terms: Terms) -> None:
+    """Let bills state injection and withdrawal separately, if the contract needs them."""
     if Rule.FLOWS_IN_BILLS.applies(context.view) and needs_flows(terms):
         context.records.put(BY_FLOWS + contract, b"\x01")
         for resource in terms.resources:
@@ -132,9 +137,11 @@ def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> No
 
 def _check_capacity(books: RegionIntervals, terms: Terms) -> None:
     """Raise Rejected if the contract pays for offered energy, and no connection limits the offers."""
+    if not Rule.AVAILABILITY_NEEDS_CAPACITY.applies(books.context.view):
+        return
     resource = books.resource(terms.resources[0])
     is_unlimited = resource is not None and resource.highest_w == RESOURCE_MAX_W
-    if is_unlimited and terms.uses("available_wh") and Rule.AVAILABILITY_NEEDS_CAPACITY.applies(books.context.view):
+    if is_unlimited and terms.uses("available_wh"):
         remedy = "first state its connection with `gridaccord contract connect --injects-mw`"
         raise Rejected("no_capacity", f"{terms.name}: nothing limits available_wh of {terms.resources[0]}; {remedy}")
 

@@ -15,7 +15,7 @@ version_2                 the first interval that got its schedule under protoco
 mark                      Mark: the price that is currently used to value forward contracts
 bus/<bus> 0x00 <id>       an index of the contracts by the buses whose prices they use
 right/<id>                an index of the contracts that are transmission rights
-flows/<id>                present if the contract began under protocol version 3, and pays by `flows`
+flows/<id>                present if the contract pays by `flows`; none that began before protocol version 3 does
 standing/<id>             Standing, unless the contract is firm
 traded/<resource>         the number of its sales, in 8 bytes; without a resource, that of the region
 claimed/<interval><ahead><id>  Claimed: a contract's claims. `ahead` is 1 for day-ahead positions
@@ -48,7 +48,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int128, Record, Uint32
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import present_name
-from coordinator.ledger.machine.versions import VERSION_1, Rule
+from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_1
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "contracts"
@@ -223,7 +223,7 @@ class RegionContracts:
     def version_of(self, interval: Interval) -> int:
         """Return the protocol version for the formulas of an interval. It also applies to all later corrections."""
         first = self.records.find(FIRST_OF_VERSION_2, Interval)
-        return VERSION_1 if first is None or interval < first else Rule.SYMMETRIC_LOGIC.since
+        return VERSION_1 if first is None or interval < first else NEWEST_VERSION
 
     def bus_prices(self, interval: Interval, terms: Terms) -> dict[str, int]:
         """Return the known prices at the buses that a contract names, in micro-units per MWh."""

@@ -87,10 +87,16 @@ def move(context: Context, contract: bytes, found: Contract, amount: int) -> Con
     payer_gain, payee_gain = min(0, owed) - min(0, found.owed) - amount, amount - max(0, owed) + max(0, found.owed)
     remittances.count(context.records, terms.payer_region, terms.payer, payer_gain)
     remittances.count(context.records, terms.payee_region, terms.payee, payee_gain)
-    if missing and (terms.payer_region if due > 0 else terms.payee_region) and Rule.GUEST_DEBTS.applies(context.view):
-        context.records.put(_guest_debts(present_name(context.view, debtor)) + contract, b"\x01")
+    if missing and (terms.payer_region if due > 0 else terms.payee_region):
+        _note_guest_debt(context, debtor, contract)
     is_older = owed * found.owed > 0
     return replace(found, owed=owed, since_s=found.since_s if is_older else gate_s(context) if owed else 0)
+
+
+def _note_guest_debt(context: Context, debtor: str, contract: bytes) -> None:
+    """Note that a debt is to be collected as soon as the debtor's money arrives from another region."""
+    if Rule.GUEST_DEBTS.applies(context.view):
+        context.records.put(_guest_debts(present_name(context.view, debtor)) + contract, b"\x01")
 
 
 def _guest_debts(debtor: str) -> bytes:

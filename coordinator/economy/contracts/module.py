@@ -14,7 +14,7 @@ from itertools import groupby, permutations
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy import remittances
 from coordinator.economy.claims import Role, standing_of
-from coordinator.economy.contracts.beginning import add_contract, begin, check_typed_allowed
+from coordinator.economy.contracts.beginning import add_contract, begin, check_regions
 from coordinator.economy.contracts.books import (
     CLAIMED,
     DUE,
@@ -141,7 +141,7 @@ def _agreed(agreed: object) -> list[Terms]:
 def _begin_at_genesis(context: Context, agreed: object) -> None:
     """Begin the contracts of the genesis document. They need no signatures: everyone has accepted the genesis."""
     for terms in _agreed(agreed):
-        check_typed_allowed(context, (terms,))
+        check_regions(terms)
         for name in (terms.payer, terms.payee):
             if participant_of(context.view, name) is None:
                 raise GenesisError(f"{NAME}: {terms.name}: {name[:60]!r} is not a participant of this region")

@@ -40,8 +40,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 def on_dispatch(context: Context, payload: bytes) -> None:
     """Store the prices of a new schedule, and its congestion rent."""
     interval, books, records = Dispatch.decode(payload).interval, RegionIntervals(context), context.records
-    if Rule.SYMMETRIC_LOGIC.applies(context.view) and records.get(FIRST_OF_VERSION_2) is None:
-        records.put(FIRST_OF_VERSION_2, interval.encode())
+    _note_first_of_v2(context, interval)
     positions, key, earlier = books.positions(interval), PRICES + interval.encode(), records.find(MARK, Mark)
     at_buses = bus_prices(books, positions) if any(records.items(BUS)) else {}
     for bus, price in at_buses.items():
@@ -63,6 +62,12 @@ def on_dispatch(context: Context, payload: bytes) -> None:
         rent = 0  # The money that is left over pays for imports.
     records.put(MARK, mark.encode())
     records.put(key, Prices(mean, mark.price, earlier, rent, wanted).encode())
+
+
+def _note_first_of_v2(context: Context, interval: Interval) -> None:
+    """Note the first schedule under version 2 or later. Corrections of earlier ones keep the formulas of version 1."""
+    if Rule.SYMMETRIC_LOGIC.applies(context.view) and context.records.get(FIRST_OF_VERSION_2) is None:
+        context.records.put(FIRST_OF_VERSION_2, interval.encode())
 
 
 def _sales(context: Context, interval: Interval, scheduled: Mapping[str, Position]) -> StoredSales:

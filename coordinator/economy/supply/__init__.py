@@ -17,6 +17,7 @@ sharing     divides a community's exports among its members
 rates       chooses the rate of each quarter-hour, by the clock or by register
 series      prices from a supplier's files, and from the chain's market
 counting    the values that a tariff's formulas read, also from earlier invoices
+paid_in_v4  the payments that an invoice deducts under protocol version 4
 pricing     turns a customer's quantities into an invoice
 quantities  the energy, time or peak to which each price applies
 facts       measures a meter's month for its tariff's formulas

@@ -1,4 +1,4 @@
-"""The ledger module for supply. Every chain has it from protocol version 3 on.
+"""The ledger module for supply. Every chain has it.
 
 Transactions  price_list     a supplier's tariffs (`PriceList`)
               price_series   a month of the prices to which its tariffs or communities refer (`PriceSeries`)
@@ -67,7 +67,7 @@ from coordinator.economy.supply.records import (
     Supply,
     months_of,
 )
-from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries, Tariff
+from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries
 from coordinator.interval.chain.region import BILLED_EVENT, RegionIntervals
 from coordinator.interval.chain.region.suppliers import SUPPLIER_KEY, Suppliers
 from coordinator.interval.conduct.meter_names import operator_key
@@ -163,11 +163,6 @@ def _idle_books(context: Context) -> SupplyBooks:
     return books
 
 
-def _refuse_early_terms(view: View, terms: Sequence[Tariff | Community]) -> None:
-    components = [component for entry in terms for component in entry.components]
-    (rate for component in components for rate in component.rates)
-
-
 def _check_supplier(name: str) -> None:
     if is_pseudonym(name):
         raise Rejected("not_supplier", "invoices cost all validators much work; ask one of them to register your name")
@@ -175,7 +170,6 @@ def _check_supplier(name: str) -> None:
 
 def _set_prices(context: Context, content: bytes) -> None:
     prices = PriceList.decode(content)
-    _refuse_early_terms(context.view, prices.tariffs)
     books = _idle_books(context)
     _check_supplier(context.signer)
     known = books.price_list(context.signer)
@@ -197,7 +191,6 @@ def _set_series(context: Context, content: bytes) -> None:
 
 def _set_community(context: Context, content: bytes) -> None:
     community = Community.decode(content)
-    _refuse_early_terms(context.view, [community])
     for one in (community, _idle_books(context).community(community.name) or community):
         if one.manager != context.signer:
             raise Rejected("not_manager", f"the community {one.name!r} belongs to {one.manager[:60]!r}")
@@ -391,13 +384,8 @@ def _book(books: SupplyBooks, supplier: str, customer: str, more: CustomerAccoun
     books.records.put(key_of(ACCOUNT, supplier, customer), changed.encode())
 
 
-def _decoded_payments(view: View, content: bytes) -> tuple[Payment, ...]:
-    payments = Payments.decode(content).payments
-    return payments
-
-
 def _add_payments(context: Context, content: bytes) -> None:
-    payments = _decoded_payments(context.view, content)
+    payments = Payments.decode(content).payments
     books = SupplyBooks(context.records)
     run = books.open_run(context.block.time_ms)
     if run is not None and run.has_components and run.supplier == context.signer:
@@ -415,7 +403,7 @@ def _add_payments(context: Context, content: bytes) -> None:
 
 def _correct_payments(context: Context, content: bytes) -> None:
     books = _idle_books(context)
-    for payment in _decoded_payments(context.view, content):
+    for payment in Payments.decode(content).payments:
         key = payment_key(context.signer, payment)
         recorded = context.records.find(key, Payment)
         if payment.amount:
@@ -474,20 +462,22 @@ def _check(view: View) -> None:
             raise BooksBroken(f"{NAME}: {key.decode()!r} differs from its invoices, credit notes and payments")
 
 
-_HANDLERS = {
-    SET_PRICES: _set_prices,
-    SET_COMMUNITY: _set_community,
-    SET_SHARES: _set_shares,
-    SET_CONNECTIONS: _set_connections,
-    INVOICE_MONTH: _invoice_month,
-    ADD_PAYMENTS: _add_payments,
-}
-_CORRECTIONS = {CORRECT_PAYMENTS: _correct_payments, AMEND: _amend, SKIP_NUMBERS: _skip_numbers}
 SUPPLY = Module(
     name=NAME,
-    handlers=_HANDLERS
-    | _CORRECTIONS
-    | {SET_SERIES: _set_series, SET_ORDERS: _set_orders, INVOICE_CUSTOMERS: _invoice_customers},
+    handlers={
+        SET_PRICES: _set_prices,
+        SET_COMMUNITY: _set_community,
+        SET_SHARES: _set_shares,
+        SET_CONNECTIONS: _set_connections,
+        INVOICE_MONTH: _invoice_month,
+        ADD_PAYMENTS: _add_payments,
+        CORRECT_PAYMENTS: _correct_payments,
+        AMEND: _amend,
+        SKIP_NUMBERS: _skip_numbers,
+        SET_SERIES: _set_series,
+        SET_ORDERS: _set_orders,
+        INVOICE_CUSTOMERS: _invoice_customers,
+    },
     guards={"register_device": guard_device},
     agreements={SET_CONNECTIONS: _set_connections},
     changes={INVOICES: _issue},

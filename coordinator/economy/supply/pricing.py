@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from itertools import compress, product
-from statistics import median_low
 from typing import Annotated, ClassVar, NamedTuple
 
 from coordinator.economy.formula import FormulaError, evaluate
@@ -29,6 +28,7 @@ from coordinator.economy.supply.counting import (
     working,
 )
 from coordinator.economy.supply.open_items import instalments_of
+from coordinator.economy.supply.paid_in_v4 import paid_in_v4
 from coordinator.economy.supply.profiles import Calendar
 from coordinator.economy.supply.rates import counted_times, peak_rates
 from coordinator.economy.supply.records import (
@@ -39,8 +39,6 @@ from coordinator.economy.supply.records import (
     Invoice,
     Item,
     Line,
-    Month,
-    Payment,
     Register,
     Run,
     Supply,
@@ -228,7 +226,7 @@ class Pricing:
         )
 
     def is_peak_by_price(self, component: Component) -> bool:
-        """Return whether `Rule.PEAK_BY_PRICE` holds. Formulas came with it."""
+        """Return whether a price per kW has one unrounded peak for all its windows. With formulas, it always has."""
         return self.prices.has_peak_by_price or component.is_counted
 
     def _when(self, basis: Basis, charge: Charge) -> str:
@@ -265,7 +263,7 @@ class Pricing:
             deduction = Deduction(instalments_of(new, self._receivables.payments(usage.customer)), set_offs)
             new = replace(new, paid=paid)
         elif new is not None and self._run.has_components:
-            new = replace(new, paid=self._paid_in_version_4(usage.customer, old))
+            new = replace(new, paid=paid_in_v4(self._books, self._run, usage.customer, old))
         if old is None:
             return [] if new is None else [new], deduction
         note = _credit_note(old, number, issued_s)
@@ -307,22 +305,6 @@ class Pricing:
         ]
         carried = sorted(named), invoice.untraded
         return invoice.from_s, invoice.until_s, content, carried, invoice.vat, invoice.is_estimated
-
-    def _paid_in_version_4(self, customer: str, replaced: Invoice | None) -> int:
-        """Return the payments that count towards a new invoice."""
-        supplier = self._run.supplier
-        account = self._books.account(supplier, customer)
-        if account.paid <= 0:
-            return 0
-        not_earlier = (self._books.valid_invoice(supplier, name, customer) for name in self._periods_from_now)
-        invoiced_before = account.invoiced - sum(invoice.total for invoice in not_earlier if invoice)
-        payments = self._books.payments(supplier, customer)
-        return paid_towards(self._run.month, payments, invoiced_before, replaced.total if replaced else None)
-
-    @cached_property
-    def _periods_from_now(self) -> list[str]:
-        months = months_of(self._run.month.name)
-        return [name for name in self._books.periods(self._run.supplier) if months_of(name) >= months]
 
     def _invoice(self, usage: Usage, number: int, issued_s: int, *, is_untraded: bool = False) -> Invoice:
         run = self._run
@@ -483,30 +465,15 @@ class Pricing:
         charges = self.charges(measured.basis)
         if measured.rate < len(charges):
             return charges[measured.rate]
-        # Protocol version 3 ignores the rate of an item that has one price, and takes days without a standing charge.
-        if not self._run.has_components and (
-            measured.item in COMMUNITY_ITEMS or measured.rate < len(self.tariff(measured.terms).rates)
-        ):
-            return charges[0] if charges else Charge(0, "", 0, Rate(0), self.prices.vat_ppm, 0, FOREVER_S)
+        if not self._run.has_components and (charge := self._stand_in_charge_in_v3(measured, charges)):
+            return charge
         raise Rejected("no_prices", f"{measured.terms!r} has no such price in {self._run.month.name}")
 
-
-def paid_towards(period: Month, payments: Sequence[Payment], invoiced_before: int, replaced_total: int | None) -> int:
-    """Return how much of a customer's payments an invoice deducts in protocol version 4, whose blocks must replay.
-
-    These are the period's instalments. If it has none, it is the credit at its end, after all earlier invoices.
-    A replacement also counts the money that has settled the replaced invoice.
-    """
-    until_end = [payment for payment in payments if payment.paid_s < period.until_s]
-    instalments = sum(
-        payment.amount for payment in until_end if payment.is_instalment and payment.paid_s >= period.from_s
-    )
-    usable = sum(payment.amount for payment in payments if payment.paid_s < period.until_s or not payment.is_instalment)
-    credit_now = usable - invoiced_before
-    if instalments:
-        return instalments if replaced_total is None else median_low((instalments, credit_now, replaced_total))
-    credit_at_end = sum(payment.amount for payment in until_end) - invoiced_before
-    return max(0, min(max(credit_at_end, replaced_total or 0), credit_now, usable))
+    def _stand_in_charge_in_v3(self, measured: Quantity, charges: Sequence[Charge]) -> Charge | None:
+        """Version 3 ignores the rate of an item that has one price, and takes days without a standing charge."""
+        if measured.item in COMMUNITY_ITEMS or measured.rate < len(self.tariff(measured.terms).rates):
+            return charges[0] if charges else Charge(0, "", 0, Rate(0), self.prices.vat_ppm, 0, FOREVER_S)
+        return None
 
 
 def _named_lines(invoice: Invoice) -> tuple[Line, ...]:

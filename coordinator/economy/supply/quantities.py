@@ -229,7 +229,7 @@ class Measuring:
                 for name, profile in metered.rates.items():
                     yield timetables[name], replace(metered, energy_wh=shares_wh[name], total=profile), by_register
         elif not metered.rates and _has_times(component) and metered.total.is_guessed.mean() > 0.5:
-            remedy = "give hourly values, or a register for each rate (protocol version 4)"
+            remedy = "give hourly values, or a register for each rate"
             remedy = "give hourly values, or each rate its `register`" if component.formula else remedy
             problem = "the energy between readings is spread evenly over the rates"
             self.warn(metered.meter, codes.ENERGY_SPREAD_OVER_RATES(problem, remedy=remedy))

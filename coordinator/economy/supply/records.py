@@ -302,7 +302,7 @@ class Payment(Record):
     is_instalment: bool = False
     """True if it is meant for the invoice of the period in which it was paid."""
     id: Text = ""
-    """Tells it from other payments with its reference. This field and the next ones need `Rule.PAYMENT_TARGETS`."""
+    """Tells it from other payments with its reference."""
     target: Text = ""
     """The invoice or the orders that it is for, written as in a reference."""
     period_s: Height = 0
@@ -419,13 +419,13 @@ class Run(Record):
     height: Height
     until_ms: Height
     has_components: bool = False
-    """Whether `Rule.TARIFF_COMPONENTS` applied when the run began."""
+    """False if the run began before protocol version 4. Its invoices state no registers, dates of lines or payments."""
     has_open_items: bool = False
-    """The same for `Rule.OPEN_ITEMS`."""
+    """False if it began before version 5. Its invoices know no bank orders and no set-offs."""
     customers: tuple[str, ...] = ()
     """If any are given, the others get no invoice."""
     has_sales: bool = False
-    """True if `Rule.LISTED_SALES` applied when the run began."""
+    """False if it began before version 8. Its invoices do not say what trade has saved."""
 
     def covers(self, customer: str) -> bool:
         return not self.customers or customer in self.customers

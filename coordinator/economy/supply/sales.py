@@ -42,28 +42,34 @@ def trade(sales: Sequence[ListedSale], traders: Sequence[Trader], pricing: Prici
     """Take the energy of sales out of what the traders have left, and add their lines. Raises Rejected."""
     by_customer = grouped((trader.supply.customer, trader) for trader in traders)
     supplied = [sale for sale in sales if sale.seller in by_customer and sale.buyer in by_customer]
-    divide = _pro_rata if has_true_quantities else _in_order
+    sell = _sell if has_true_quantities else _sell_before_v9
     for sale, sold_wh in zip(supplied, _granted_wh(supplied, traders, pricing), strict=True):
-        sides = {EXPORT: by_customer[sale.seller], IMPORT: by_customer[sale.buyer]}
-        is_estimated = np.zeros(len(sold_wh), np.bool_)
-        if has_true_quantities:
-            is_estimated = _estimated_steps(sale, sides, pricing)
-        for direction, meters in sides.items():
-            for trader, taken_wh in divide(sold_wh, meters, direction):
-                trader.is_trade_estimated |= is_estimated[trader.steps] & (trader.left_wh[direction] > 0)
-                trader.left_wh[direction] -= taken_wh
-                if trader.is_invoiced:
-                    is_guess = trader.is_estimated[direction] | is_estimated[trader.steps]
-                    trader.lines += _lines(sale, trader, direction, taken_wh, is_guess, pricing)
+        sell(sale, sold_wh, {EXPORT: by_customer[sale.seller], IMPORT: by_customer[sale.buyer]}, pricing)
 
 
-def _in_order(sold_wh: IntArray, meters: Sequence[Trader], direction: int) -> Iterator[tuple[Trader, IntArray]]:
-    """Yield each meter with its part of a sale, before `Rule.TRUE_QUANTITIES`."""
-    open_wh = sold_wh.copy()
-    for trader in meters:
-        taken_wh = np.minimum(open_wh[trader.steps], trader.left_wh[direction])
-        open_wh[trader.steps] -= taken_wh
-        yield trader, taken_wh
+def _sell(sale: ListedSale, sold_wh: IntArray, sides: Mapping[int, Sequence[Trader]], pricing: Pricing) -> None:
+    is_estimated = _estimated_steps(sale, sides, pricing)
+    for direction, meters in sides.items():
+        for trader, taken_wh in _pro_rata(sold_wh, meters, direction):
+            trader.is_trade_estimated |= is_estimated[trader.steps] & (trader.left_wh[direction] > 0)
+            trader.left_wh[direction] -= taken_wh
+            if trader.is_invoiced:
+                is_guess = trader.is_estimated[direction] | is_estimated[trader.steps]
+                trader.lines += _lines(sale, trader, direction, taken_wh, is_guess, pricing)
+
+
+def _sell_before_v9(
+    sale: ListedSale, sold_wh: IntArray, sides: Mapping[int, Sequence[Trader]], pricing: Pricing
+) -> None:
+    """Fill a customer's meters one after the other. An estimate on one side does not mark the other."""
+    for direction, meters in sides.items():
+        open_wh = sold_wh.copy()
+        for trader in meters:
+            taken_wh = np.minimum(open_wh[trader.steps], trader.left_wh[direction])
+            open_wh[trader.steps] -= taken_wh
+            trader.left_wh[direction] -= taken_wh
+            if trader.is_invoiced:
+                trader.lines += _lines(sale, trader, direction, taken_wh, trader.is_estimated[direction], pricing)
 
 
 def _pro_rata(sold_wh: IntArray, meters: Sequence[Trader], direction: int) -> Iterator[tuple[Trader, IntArray]]:

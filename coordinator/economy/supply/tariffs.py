@@ -194,11 +194,6 @@ class Component(Record):
         return bool(self.formula or self.known_as)
 
     @property
-    def needs_formulas(self) -> bool:
-        """True if the component needs `Rule.TARIFF_FORMULAS`."""
-        return self.is_counted or any((rate.at_least, rate.at_most) != (None, None) for rate in self.rates)
-
-    @property
     def counts_registers(self) -> bool:
         return bool(self.formula) and any(rate.registers for rate in self.rates)
 
@@ -338,10 +333,10 @@ class PriceList(Record):
     dated_vat: VatRates = ()
     total_rounding: Uint32 = 0
     has_peak_by_price: bool = False
-    """Whether `Rule.PEAK_BY_PRICE` holds. A period that was invoiced without it keeps its invoices."""
+    """Whether each price per kW has one unrounded peak. A period that was invoiced before version 8 has none."""
     sales: Annotated[tuple[ListedSale, ...], Size(0, LISTED_SALES_MAX)] = ()
     has_true_quantities: bool = False
-    """Whether `Rule.TRUE_QUANTITIES` holds. A period that was invoiced without it keeps its invoices."""
+    """Whether sales fill meters pro rata, and formulas read named registers. Not so if invoiced before version 9."""
 
     @property
     def vat(self) -> VatRates:

@@ -12,7 +12,6 @@ from coordinator.economy.pays import CHAIN_UNITS, Compiler, Number, PaysParser, 
 from coordinator.economy.ratios import Factor, Ratio, TooLongError
 from coordinator.economy.supply.counting import CHARGED, MEASURED, names_of
 from coordinator.economy.supply.tariffs import KNOWN_AS_BYTES, Component, Formula, Unit
-from coordinator.ledger.machine.versions import NEWEST_VERSION
 from gridaccord_base.quantities import ENERGY, MONEY, PLAIN, POWER, Dimension, read_quantity
 
 _STATED = re.compile(r"(?<![\w.])\d+(?:\.\d+)? ?(?:%|(?!(?i:and|or)\b)(?:[^\W\d_]|[€£$¢])+(?:/[^\W\d_]+\b)*)")
@@ -34,7 +33,7 @@ def currencies_of(typed: str) -> set[str]:
 
 def term_of(typed: str, names: Iterable[str]) -> Term:
     """Return the tree of a typed formula. Raises FormulaError."""
-    return _Parser(typed, frozenset(names), NEWEST_VERSION).whole().term
+    return _Parser(typed, frozenset(names)).whole().term
 
 
 def formula_at(typed: str, place: int, components: Sequence[Component]) -> Formula:

@@ -92,7 +92,7 @@ def due_documents(ledger: Ledger, month: Month, customers: tuple[str, ...] = ())
 def doubts_of_earlier_rules(
     ledger: Ledger, tariffs: TariffFile, month: Month, customers: tuple[str, ...], due: Sequence[Invoice]
 ) -> Iterator[Diagnostic]:
-    """Name the totals that `Rule.TRUE_QUANTITIES` would change, if a period is invoiced without it."""
+    """Name the totals that today's rules would change, if a period was invoiced before protocol version 9."""
     prices = ledger.books.price_list(ledger.supplier, month.from_s)
     if prices is None or not lacks_true_quantities(prices):
         return

@@ -12,7 +12,6 @@ from functools import cached_property
 
 from coordinator.economy.supply.open_items import OpenItems, invoices_named_in, references_in
 from coordinator.economy.supply.records import DAY_S, PERIOD, BankOrder, Invoice, Payment, months_of
-from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing.invoices.customers import PAYMENTS
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile
@@ -20,16 +19,10 @@ from gridaccord.billing.invoices.tariffs import TariffFile
 _TARGET = re.compile(r"(?:(invoice|order|period|payment) +)?(.*)", re.IGNORECASE)
 _NEAR_S = 366 * DAY_S
 """A period without an invoice must be so close to its payment. Any other is a typing error, or a number."""
-_NEEDS_VERSION = f"needs protocol version {Rule.PAYMENT_TARGETS.since}"
-_UPGRADE = "run `gridaccord invoice`, which upgrades a folder's own ledger, or let the chain's validators signal it"
 
 
 def payment_error(payment: Payment, problem: str, remedy: str) -> InvoiceError:
     return InvoiceError(f"{PAYMENTS}: {payment.name!r} of {payment.customer} {problem}; {remedy}")
-
-
-def version_error(payment: Payment) -> InvoiceError:
-    return payment_error(payment, _NEEDS_VERSION, _UPGRADE)
 
 
 class Targets:
@@ -72,7 +65,7 @@ class Targets:
         return bool(row.target) and any(other is not row and _names(row, other) for other in rows)
 
     def _as_stated(self, row: Payment) -> Payment | None:
-        """Follow a clear `for`. No cell is refused, because up to release 0.6.0 the column could have any text."""
+        """Follow a clear `for`. No cell is refused, because people also use this column for their own notes."""
         if not row.target:
             return None
         meanings = dict(self._meanings(row))
@@ -178,8 +171,6 @@ class Targets:
         # Issued invoices keep their amounts.
         if is_recorded_unlinked and (any(periods) or not row.is_instalment):
             return None
-        # An older chain takes no link. It is asked for one only if an invoice would otherwise be wrong.
-        row.is_instalment and len(periods) > 1
         return _returning(row, original)
 
     def _invoiced_period(self, at_s: int) -> str:

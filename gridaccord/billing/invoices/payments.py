@@ -15,7 +15,7 @@ from gridaccord.billing import codes
 from gridaccord.billing.invoices.customers import PAYMENTS, is_payment_name, read_addresses, read_payments
 from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.ledger import Ledger
-from gridaccord.billing.invoices.payment_targets import Targets, payment_error, version_error
+from gridaccord.billing.invoices.payment_targets import Targets, payment_error
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.ledgers.verify import money
 from gridaccord_base.diagnostics import Code, Diagnostic
@@ -41,9 +41,6 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
     wanted, of_targets = _with_targets(listed, unlisted.values(), ledger, tariffs)
     new = [row for key, row in wanted.items() if row.amount and key not in recorded]
     changed = [row for key, row in wanted.items() if recorded.get(key, row) != row]
-    for row in ():
-        if row.id or row.is_targeted:
-            raise version_error(row)
     for row in changed:
         if row.amount and row.paid_s != recorded[_key(row)].paid_s:
             remedy = "give this row a new reference or `id`. If the recorded one is wrong, list it with the amount 0"
@@ -57,8 +54,7 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
             continue
         change = f"{PAYMENTS}: {_text(row)} replaces {_text(old)}, of the same date and amount"
         warnings.append(codes.PAYMENT_CORRECTED(change, (row.customer, old.customer), "if both count, list both"))
-    corrections = [*replacements, *changed]
-    for kind, payments in ((CORRECT_PAYMENTS, corrections), (ADD_PAYMENTS, new)):
+    for kind, payments in ((CORRECT_PAYMENTS, [*replacements, *changed]), (ADD_PAYMENTS, new)):
         for part in batched(payments, AT_ONCE):
             await ledger.submit([(kind, Payments(part).encode())])
     if unlisted:
@@ -79,7 +75,7 @@ def _correction(row: Payment) -> Diagnostic:
 def _without_unclear_ids(
     rows: Sequence[Payment], recorded: Mapping[tuple[str, str], Payment]
 ) -> tuple[list[Payment], list[Diagnostic]]:
-    """Clear and report each id that does not name one payment. Up to release 0.6.0, the column could have any text."""
+    """Clear and report each id that does not name one payment. People also use this column for notes."""
     counts = Counter(map(_key, rows))
 
     def is_unclear(row: Payment) -> bool:

@@ -45,7 +45,6 @@ from coordinator.economy.supply.tariffs import (
 from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record
-from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from gridaccord.billing import codes
 from gridaccord.billing.invoices.components import KEYS, RateSettings, Terms, vat_in, vat_rates
@@ -155,8 +154,8 @@ class _Changes:
         self.files_differ |= replace(wanted, vat_ppm=today.vat_ppm, dated_vat=today.dated_vat) != today
         wanted = self._with_vat(wanted, kept)
         wanted = replace(wanted, tariffs=tuple(tariffs[name] for name in sorted(tariffs)))
-        is_final = kept and lacks_true_quantities(kept)
-        if lacks_true_quantities(wanted) and not is_final:
+        was_invoiced_before_v9 = kept and lacks_true_quantities(kept)
+        if lacks_true_quantities(wanted) and not was_invoiced_before_v9:
             wanted = with_true_quantities(wanted, self.tariffs)
         self._add(SET_PRICES, self._with_rule_of_peaks(wanted, kept, used_tariffs), known)
         if self.tariffs.holidays and not any("holiday" in rate.days for rate in self.tariffs.rates()):
@@ -171,16 +170,17 @@ class _Changes:
             self.warnings.append(codes.COARSE_ROUNDING(problem, "round_to", "round_total_to does not"))
 
     def _with_rule_of_peaks(self, prices: PriceList, kept: PriceList | None, used_tariffs: set[str]) -> PriceList:
-        """Ask for one peak for each price where that matters. A period that was invoiced otherwise gets a doubt."""
-        doubled = self._with_double_peaks(prices)
-        is_final = kept and not kept.has_peak_by_price and self._with_double_peaks(kept)
-        if not is_final:
-            is_exact = _has_peaks(prices) and not self._keeps_rounded_peaks(kept)
-            return replace(prices, has_peak_by_price=bool(doubled) or is_exact)
-        for name in sorted(doubled & used_tariffs):
+        """Ask for one exact peak for each price, where that matters and changes no issued invoice."""
+        if kept and not kept.has_peak_by_price and self._with_double_peaks(kept):
+            self._doubt_peaks_before_v8(self._with_double_peaks(prices) & used_tariffs)
+            return prices
+        is_exact = _has_peaks(prices) and not self._keeps_rounded_peaks(kept)
+        return replace(prices, has_peak_by_price=bool(self._with_double_peaks(prices)) or is_exact)
+
+    def _doubt_peaks_before_v8(self, tariffs: set[str]) -> None:
+        for name in sorted(tariffs):
             problem = f"{TARIFFS}: tariffs.{name}: {self.month.name} charges a peak for each rate of per_kw"
             self.warnings.append(codes.PEAK_CHARGED_TWICE(problem, f"tariffs.{name}", codes.PEAK_CHARGED_TWICE.remedy))
-        return prices
 
     def _keeps_rounded_peaks(self, kept: PriceList | None) -> bool:
         """Return whether exact peaks would change an invoice: of this period, or of a later one with its price list."""
@@ -201,8 +201,7 @@ class _Changes:
         self.files_differ |= merged != today
         rates = vat_in(merged, self.month) or merged[:1]
         # A date from before the period changes no amount. It lets a later run see that the rate has moved.
-        ignored_s = 0
-        return replace(prices, vat_ppm=rates[0].vat_ppm, dated_vat=rates if rates[-1].from_s > ignored_s else ())
+        return replace(prices, vat_ppm=rates[0].vat_ppm, dated_vat=rates if rates[-1].from_s > 0 else ())
 
     def _tariff(self, today: Tariff, kept: Tariff | None) -> Tariff:
         components = self._components(f"tariffs.{today.name}", self.tariffs.tariffs[today.name], today, kept)
@@ -258,11 +257,7 @@ class _Changes:
         return components
 
     def _check_formulas(self, place: str, components: Sequence[Component], today: Sequence[Component]) -> None:
-        """Refuse formulas on an older chain, and a new one that reads a name which the invoiced period lacks."""
-        rule = Rule.TARIFF_FORMULAS
-        if any(part.needs_formulas for part in components) and not rule.applies(self.books.records.view):
-            needs = f"need protocol version {rule.since}; let the chain's validators signal it"
-            raise InvoiceError(f"{TARIFFS}: {place}: counts, pays, as, at_least and at_most {needs}")
+        """Refuse a new formula that reads a name which the invoiced period lacks."""
         reads = {name for part in components if part.formula for name, _ in part.formula.reads}
         for known_as in sorted({part.known_as for part in today} - {"", *(part.known_as for part in components)}):
             if reads.intersection(names_of(known_as, Unit.COUNT)):
@@ -435,7 +430,7 @@ class _Changes:
 
 
 def lacks_true_quantities(prices: PriceList) -> bool:
-    """Return whether `Rule.TRUE_QUANTITIES` could change the invoices of a price list that does not have it."""
+    """Return whether `has_true_quantities` could change the invoices of a price list that does not have it."""
     has_registers = any(part.counts_registers for tariff in prices.tariffs for part in tariff.components)
     return not prices.has_true_quantities and (bool(prices.sales) or has_registers)
 

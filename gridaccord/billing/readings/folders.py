@@ -151,7 +151,7 @@ async def import_folder(
 
         save({task.device: task.taken_back for task in tasks})
         result = Imported()
-        unfinished = {}
+        unfinished: dict[str, Sequence[Span]] = {}
         for portion in _portions(tasks, meters.values_at_once):
             registers = _registers(meters, inventory, portion)
             await _send_readings(meters, registers, result, scratch)
@@ -160,8 +160,8 @@ async def import_folder(
                 result.left_out += register.left_out
                 result.warnings += register.warnings
                 inventory.note_outcome(register.task, register.exchanges_s, register.left_out)
-                if register.is_behind or any(values.is_error for values in register.left_out):
-                    unfinished[register.device] = register.task.taken_back if register.is_behind else ()
+                if any(values.is_error for values in register.left_out):
+                    unfinished[register.device] = ()
             result.meters += len(portion)
             progress(f"{result.meters:,} of {len(tasks):,} registers match their files")
         save(unfinished)
@@ -181,7 +181,6 @@ class _Register:
         self.task = task
         self.device = task.device
         self._readings = [np.array([times_s, registers_wh])]
-        self.is_behind = False
         self._sources = sources
         self._log = log_of(view, task.device)
         recorded = recorded_course(self._log.life, times_s, registers_wh)
@@ -314,9 +313,7 @@ async def _send_amendments(meters: OwnMeters, registers: Sequence[_Register], sc
     with meters.ledger.meters() as (_, facts):
         for register in registers:
             register.update_recorded(facts.life(register.device))
-    amendments: list[Amendment] = []
-    for register in registers:
-        amendments += register.amendments()
+    amendments = [amendment for register in registers for amendment in register.amendments()]
     if scratch is None:
         await meters.amend(amendments)
     else:

@@ -37,8 +37,6 @@ _QUARTER_HOUR_S = 900
 """Takes the place of the market's interval on a chain without a market."""
 RIVALS = "rivals"
 OVERRULED = "overruled"
-NO_SUBSTITUTES = "no_substitutes"
-NOT_AMENDED = "not_amended"
 _AGAIN = "with `gridaccord readings`, and import again"
 _ADVICE: Mapping[str, tuple[Code, str, str]] = {
     DIFFERS: (codes.CONFLICTING_READINGS, "the ledger has other values", "give --replace to correct them"),
@@ -47,16 +45,6 @@ _ADVICE: Mapping[str, tuple[Code, str, str]] = {
         codes.READINGS_SUPERSEDED,
         "the second file came later, and corrects the first",
         "remove the wrong values",
-    ),
-    NO_SUBSTITUTES: (
-        codes.READINGS_NEED_AMENDMENTS,
-        "substitute values need protocol version 4",
-        "ask the validators to signal it",
-    ),
-    NOT_AMENDED: (
-        codes.READINGS_NEED_AMENDMENTS,
-        "this correction needs protocol version 4",
-        "ask the validators to signal it",
     ),
     UNPLACED: (
         codes.CONFLICTING_READINGS,
@@ -122,7 +110,7 @@ class LeftOut:
 
     @property
     def is_error(self) -> bool:
-        return self.code not in (ESTIMATED, SUMMED, OVERRULED, NO_SUBSTITUTES)
+        return self.code not in (ESTIMATED, SUMMED, OVERRULED)
 
     def touches(self, from_s: int, until_s: int) -> bool:
         return self.last > time_text(from_s) and self.first <= time_text(until_s)

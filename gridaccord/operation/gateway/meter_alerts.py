@@ -8,9 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 
-from coordinator.interval.chain.region_records import Parameters
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
-from coordinator.ledger.machine.readings import ANY_START_REMEDY, ReadingRules
 from coordinator.node.api.alerts import Kind
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord_base.text import some_of
@@ -20,7 +18,6 @@ _UNDELIVERED_S = 60
 _UNREAD = "unread"
 _REFUSED = "refused"
 _UNDELIVERED = "undelivered"
-_START_TIMES = "start times"
 _CLOCK_REMEDY = "set the clocks of the meter and the gateway by NTP"
 _KEY_REMEDY = "register the meter's key, or start the gateway once with --new-keys"
 _REMEDIES: Mapping[str, str] = {
@@ -83,12 +80,3 @@ class MeterAlerts:
         elif time.time() >= self._undelivered_since_s + _UNDELIVERED_S:
             problem = f"the gateway has delivered no readings since {when(self._undelivered_since_s)} ({error})"
             self._alerts.report(Kind.METER, _UNDELIVERED, problem, "check the node. The gateway keeps the readings")
-
-    def show_start_times(self, parameters: Parameters, rules: ReadingRules) -> None:
-        """Alert if the chain's protocol version refuses all readings of the market's intervals."""
-        if rules.allows_start(parameters.opens_s, parameters.duration_s):
-            self._alerts.clear(Kind.METER, _START_TIMES)
-        else:
-            cause = f"the market's intervals do not begin at multiples of {parameters.duration_s} s in UTC"
-            remedy = f"{ANY_START_REMEDY}. The gateway keeps the readings"
-            self._alerts.report(Kind.METER, _START_TIMES, f"the chain refuses all readings, because {cause}", remedy)

@@ -27,7 +27,7 @@ from coordinator.ledger.formats.envelope import SignedType, decode_envelope
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import METER_EVENTS, MeterEvent, MeterEvents
-from coordinator.ledger.machine.readings import ReadingRules, check_signature, reading_rules
+from coordinator.ledger.machine.readings import check_signature
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed
@@ -37,6 +37,7 @@ from gridaccord.operation.gateway.adapters.adapter import Adapter, DeviceError, 
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.meter_alerts import MeterAlerts
 from gridaccord.operation.gateway.store import Place, Store, place
+from gridaccord.operation.lifting import check_trading
 
 READERS = 32
 """Number of meters that the gateway reads at the same time. A separate task for each meter would be slower."""
@@ -129,8 +130,6 @@ class Metering:
         self._chain_id = calls.genesis.chain_id
         self._by_name = {meter.device: meter for meter in meters}
         self._held: set[Place] = set()
-        self._misaligned: set[Place] = set()
-        """The readings whose start times need a later protocol version."""
         self._jumped: dict[str, Reading] = {}
         self._reported_s: dict[str, int] = {}
         """The start of each meter's last reading whose refusal has been logged."""
@@ -266,7 +265,7 @@ class Metering:
     ) -> tuple[list[SignedColumn], list[SignedColumn], dict[str, MeterEvent]]:
         """Set flawed readings aside. Return the others, a held one of each meter in new trouble, and any rollovers."""
         with self._ledger.meters() as (stored, facts):
-            waiting = self._without_misaligned(waiting, reading_rules(facts.view))
+            check_trading(facts.view, self._calls.genesis.name)
             sieve = Sieve(stored, facts, int(time.time()), self._jumped)
             flaws = {signed: flaw for signed in waiting if (flaw := sieve.check(signed.column))}
             rollovers: dict[str, MeterEvent] = {}
@@ -277,18 +276,6 @@ class Metering:
         troubled = self._set_aside(flaws, log) - rollovers.keys()
         alarming = {sieve.refused_by_chain.get(device) for device in troubled}
         return [one for one in waiting if one not in flaws], [one for one in flaws if one.column in alarming], rollovers
-
-    def _without_misaligned(self, waiting: Sequence[SignedColumn], rules: ReadingRules) -> Sequence[SignedColumn]:
-        """Set all readings aside if the chain refuses the market's start times. Queue them again once it takes them."""
-        self.alerts.show_start_times(self._parameters, rules)
-        if rules.allows_start(self._parameters.opens_s, self._parameters.duration_s):
-            if self._misaligned:
-                self._store.queue_again(self._misaligned)
-                self._misaligned.clear()
-            return waiting
-        self._store.refuse(map(place, waiting), Flaw.BAD_INTERVAL.value)
-        self._misaligned.update(map(place, waiting))
-        return []
 
     def _range_wh(self, device: str) -> int | None:
         """Return the value at which a register rolls over, from the configuration or else from the adapter."""
@@ -337,7 +324,7 @@ class Metering:
         return [signed for signed in waiting if place(signed) not in final]
 
     def _blamed(self, sent: Sequence[SignedColumn], error: CallFailed) -> dict[SignedColumn, InvalidReadings]:
-        """Return the readings for which a node has refused a batch. Nodes of earlier releases send no `refusal`."""
+        """Return the readings for which a node has refused a batch."""
         refusal, flaws = error.refusal, {}
         if refusal is not None and refusal.code not in (Flaw.BAD_SIGNATURE, Flaw.UNKNOWN_DEVICE):
             named = (one for one in sent if place(one) == (refusal.device, refusal.start_s))

@@ -15,7 +15,6 @@ from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.grids import FOREVER_S
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.readings import reading_rules
 from coordinator.market.offers import LOAD
 from coordinator.node.api.alerts import Kind
 from coordinator.node.between.paying import hub_of
@@ -31,7 +30,6 @@ from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.bidding.bidding import Bidding
 from gridaccord.operation.gateway.bidding.resource import offer_settings
 from gridaccord.operation.gateway.day_planning import plan_lines
-from gridaccord.operation.gateway.meter_alerts import MeterAlerts
 from gridaccord.operation.gateway.metering import READERS
 from gridaccord.operation.gateway.offering import checked_curve, next_open, offered_interval, own_resource
 from gridaccord.operation.gateway.region_copy import RegionCopy
@@ -100,9 +98,6 @@ def plan(
         lines += plan_lines(timetable, home.settings.organization, None if is_start else folder, warn)
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
-    if meters:
-        with ledger.view() as view:
-            MeterAlerts(alerts).show_start_times(ledger.parameters, reading_rules(view))
     return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]
 
 

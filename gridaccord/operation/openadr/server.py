@@ -91,7 +91,8 @@ class Server(HttpServer, ThreadingTCPServer):
         if (http.method, path) == ("POST", ["auth", "token"]):
             return 200, self._token(authorization, body)
         name = self._client(authorization)
-        client, query = self.clients[name], parse_qs(http.scope["query_string"].decode(errors="replace"))
+        client = self.clients[name]
+        query = _form(http.scope["query_string"])
         request = Request(name, client.bus, client.resources, http.method, path, query, _parsed(body), client.setpoints)
         try:
             return self.vtn.answer(request)
@@ -111,7 +112,7 @@ class Server(HttpServer, ThreadingTCPServer):
 
     def _token(self, authorization: str, body: bytes) -> Json:
         """Check the client's secret from the form or the Authorization header, and return a token. Raises Problem."""
-        form = {name: values[0] for name, values in parse_qs(body.decode(errors="replace")).items()}
+        form = {name: values[0] for name, values in _form(body).items()}
         if form.get("grant_type") != "client_credentials":
             raise Problem(400, "grant_type must be client_credentials", "unsupported_grant_type")
         name, secret = form.get("client_id", ""), form.get("client_secret", "")
@@ -123,6 +124,13 @@ class Server(HttpServer, ThreadingTCPServer):
             raise Problem(401, "the client is unknown, or its secret is wrong", "invalid_client")
         token = self.tokens.issue(name, time.time())
         return {"access_token": token, "token_type": "Bearer", "expires_in": LIFETIME_S, "scope": _SCOPE}
+
+
+def _form(encoded: bytes) -> dict[str, list[str]]:
+    try:
+        return parse_qs(encoded.decode())
+    except UnicodeDecodeError:
+        raise Problem(400, "the parameters are not UTF-8 text") from None
 
 
 def _parts(path: bytes) -> list[str]:

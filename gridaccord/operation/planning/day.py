@@ -23,7 +23,6 @@ from coordinator.interval.chain.region.feeder_books import FEEDER_KIND
 from coordinator.interval.party.own_grid import OwnGrid, Version
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.day_ahead_calls import (
     Talk,
 )
@@ -121,7 +120,7 @@ class DayInPlanning:
         self._horizon = request.forecast.horizon(request.day)
         self._period_s = self._horizon[0].duration_s
         self.warnings = list(request.forecast.warnings)
-        self._check_rules()
+        self._check_length()
         self._lines = terms.lines_in(request.forecast.case, request.day)
         self._is_whole = terms.border_buses(request.day.start_s) <= request.forecast.case.grid.bus_position.keys()
         self._read_grids()
@@ -136,14 +135,12 @@ class DayInPlanning:
             self._lines,
             first.levels(self._sites.planned),
             first.outages(),
-            has_fine_energy=True,
-            has_true_room=True,
-            feeder_of=feeder_of,
+            feeder_of,
         )
         self.models = self._models(first)
         self.warnings += first.warnings
 
-    def _check_rules(self) -> None:
+    def _check_length(self) -> None:
         longest_s = MARKET_INTERVALS_MAX * self._course.parameters.duration_s
         if self._request.day.duration_s > longest_s:
             problem = f"a plan covers at most {MARKET_INTERVALS_MAX:,} intervals of the market, or {longest_s:,} s"
@@ -153,8 +150,6 @@ class DayInPlanning:
         region = RegionIntervals.of(self._views.region)
         hub = HubIntervals.of(self._views.hub)
         day = self._request.day
-        [region.grids.at(timed.start_s) for timed in self._horizon]
-        summaries = hub.summaries(day.start_s)
         starts_s = [timed.start_s for timed in self._horizon]
         bases_s = {self._terms.basis_s(day, start_s) for start_s in starts_s} - {day.start_s}
         knowledge = {day.start_s: self._known} | {basis_s: self._terms.knowledge(basis_s) for basis_s in bases_s}
@@ -170,9 +165,8 @@ class DayInPlanning:
         if unused and self._known.grid.network.feeders:
             problem = "series [does|do] not change the plan's feeders"
             self.warnings.append(codes.PLAN_IGNORES_GRID_SERIES.counted(problem, unused))
-        self._grids = DayGrids(versions, summaries)
+        self._grids = DayGrids(versions, hub.summaries(day.start_s))
         self._ties_out = [self._terms.ties_out(day, start_s) for start_s in starts_s]
-        any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms())
         occupied = {*self._site_of.values(), *self._lines.buses}
         self._sites = PlanSites(lambda start_s: version_at(start_s).known, starts_s, occupied)
         if vacant := sorted(self._sites.vacant):
@@ -221,7 +215,6 @@ class DayInPlanning:
         request = self._request
         day = self._region_day(on_chain)
         self.warnings += self.store_doubts(day.assets)
-        looking = None
         interchange = self._interchange(day.assets)
         looking = cache(lambda count: with_interchange(self._forecast.looking_ahead(day, count), interchange))
         if day.assets.stores:
@@ -229,21 +222,10 @@ class DayInPlanning:
         # This may take long, so it is done before the other regions wait.
         looking(len(self._horizon) - day.assets.count)
         inputs = self._forecast, self._course, self._known, request.day, day.assets
-        expect = cache(partial(expected_trades, *inputs, is_whole=self._is_whole))
+        expect = None if request.alone else cache(partial(expected_trades, *inputs, is_whole=self._is_whole))
 
         def begin(joined: Collection[str]) -> Talk[Outcome]:
-            has_stand_ins = not request.alone
-            return talk(
-                self._known,
-                day,
-                self._ties_out,
-                joined,
-                looking,
-                True,
-                grids=self._grids,
-                expect=expect if has_stand_ins else None,
-                say=self._say,
-            )
+            return talk(self._known, day, self._ties_out, joined, looking, self._grids, expect=expect, say=self._say)
 
         return begin
 
@@ -275,7 +257,6 @@ class DayInPlanning:
         unfit = {
             "[its owner has|their owners have] not registered [it|them]": self.unregistered(on_chain),
             "the plan's grid lacks [its bus|their buses]": [name for name in names if name in stranded],
-            f"the hub needs protocol version {Rule.ANY_STORE.since}": [store.name for store in assets.stores if False],
             "[it|they] cannot keep [its|their] own limits": [
                 unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
             ],
@@ -293,45 +274,41 @@ class DayInPlanning:
         self._selling = {name: self._site_of[name] for name in names if name not in left_out}
         self._assets = _only(assets, self._selling)
         day = self._forecast.with_assets(self._assets, {name: self._selling[name] for name in names_of(self._assets)})
-        day = with_registered(day, self._registered, self._selling, partial(counted_for, request.forecast.case, ""))
-        return replace(day)
+        return with_registered(day, self._registered, self._selling, partial(counted_for, request.forecast.case, ""))
 
     def _first_assets(self, on_chain: DayAhead) -> Assets:
-        """Return the units and stores in their registered states, or else as the plan before leaves them.
+        """Return the units and stores in the states in which they begin the day.
 
-        Bands hold the units of a plan without prices. Owners with an earlier release register no real states.
+        These are the registered states. But bands hold the units of a plan without prices, so these go on from the
+        plan before.
         """
         registered = self._registered.assets
-        continued = on_chain.assets(self._request.day, self._period_s)
-        is_priced = self._request.forecast.is_priced
-        return registered if is_priced else replace(continued, stores=registered.stores)
+        if self._request.forecast.is_priced:
+            return registered
+        return replace(on_chain.assets(self._request.day, self._period_s), stores=registered.stores)
 
     def plan_of(self, outcome: Outcome) -> DayPlan:
         """Return the plan for the chain. Raises ConfigurationError if it would price a scarcity that is not real."""
-        plan = outcome.planned.plan
-        priced = outcome.planned.priced
-        if priced and outcome.planned.misses and outcome.ignores_trade:
+        day = self._request.day
+        planned = outcome.planned
+        if planned.priced and planned.misses and outcome.ignores_trade:
             problem = f"without trade with {', '.join(outcome.left_out)}, the day would be sold at prices of scarcity"
             raise ConfigurationError(f"{problem}; plan together with them, or let real time settle the whole day")
-        assert outcome.day is not None
-        priced = priced and only_registered(priced, self._registered, self._selling)
-        expects_trade = outcome.expects_trade
-        sharing = outcome.planned.sharing
+        priced = planned.priced and only_registered(planned.priced, self._registered, self._selling)
         reserve_w = tuple(outcome.day.reserve_w)
-        return DayPlan(self._request.day, self._assets, plan, reserve_w, priced, expects_trade, sharing)
+        return DayPlan(day, self._assets, planned.plan, reserve_w, priced, outcome.expects_trade, planned.sharing)
 
     def result_of(self, outcome: Outcome, planned: DayPlan) -> Result:
         """Return the result for the caller."""
         members = self._terms.members(self._request.day.start_s)
         outcome = outcome._replace(left_out={name: why for name, why in outcome.left_out.items() if name in members})
-        assert outcome.day is not None
         if planned.priced and planned.expects_trade:
             message = "regions are absent, so positions and reserve are not paid; real time settles the day"
             self.warnings.append(codes.POSITIONS_NOT_PAID(message, outcome.left_out))
         return Result(
             self.models,
             planned,
-            PlanCost.of(self._horizon[0].time, outcome.day, outcome.planned.for_market or outcome.planned.turn),
+            PlanCost.of(self._horizon[0].time, outcome.day, outcome.planned.turn),
             dict.fromkeys(outcome.left_out, "--alone was given") if self._request.alone else outcome.left_out,
             (*self._diagnose(outcome, outcome.day), *self.warnings),
             outcome.planned.misses,
@@ -361,7 +338,7 @@ class DayInPlanning:
         forecast = self._request.forecast
         in_forecast = {store.name for store in self._forecast.expected.assets.stores}
         stores = {store.name for store in planned.stores if store.name not in self._request.without} & in_forecast
-        if not (stores):
+        if not stores:
             return
         emptied = sorted(stores - reservoirs(forecast.case))
         ends_with_day = forecast.intervals[-1].end_s == self._request.day.end_s

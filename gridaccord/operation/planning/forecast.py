@@ -222,10 +222,7 @@ class RegionForecast:
         lines: AgreedLines,
         levels: Mapping[str, int],
         outages: Values,
-        *,
-        has_fine_energy: bool,
-        has_true_room: bool = False,
-        feeder_of: Mapping[str, BiddingFeeder] | None = None,
+        feeder_of: Mapping[str, BiddingFeeder],
     ) -> None:
         """`sites` are the region's. `levels` has the energy in its stores as the day begins, in `UNITS_PER_WH`.
 
@@ -235,8 +232,7 @@ class RegionForecast:
         self._region = known.grid.name
         self._sites = sites
         self._update = partial(with_outages, outages=outages)
-        market = _market(forecast, day, known, sites, lines, levels, feeder_of or {})
-        self._market = replace(market, planning=market.planning._replace())
+        self._market = _market(forecast, day, known, sites, lines, levels, feeder_of)
         self.region_of_site = self._market.region_of_site
         first = [timed.start_s for timed in self._market.intervals].index(day.start_s)
         self._numbers = range(first, first + len(forecast.numbers(day)))
@@ -254,7 +250,6 @@ class RegionForecast:
     def _span(self, numbers: range) -> RegionDay:
         day = self._market.region_days(numbers.start, len(numbers), self._known, is_whole_market=False)[self._region]
         stores = tuple(replace(store, has_fine_energy=True) for store in day.assets.stores)
-        stores = stores
         return replace(day, assets=replace(day.assets, stores=stores))
 
     def in_state(self, assets: Assets, states: Mapping[str, State]) -> Assets:
@@ -289,7 +284,6 @@ class RegionForecast:
     def looking_ahead(self, day: RegionDay, count: int) -> RegionDay:
         """Return a day with a look-ahead of `count` intervals, and the value of what its stores have left then."""
         later = range(self._numbers.stop, self._numbers.stop + count)
-        # Regions that cannot read fine energy cannot read a day's water value either.
         day_stop = later.start if self._market.planning.is_priced else None
         worth_of = self._market.outlook().recorded_values(later.stop, day_stop) if day.assets.stores else {}
         if not later:

@@ -43,6 +43,7 @@ from coordinator.node.setup.interval_files import FIRST_TERMS
 from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.operation import codes
+from gridaccord.operation.lifting import check_trading
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Begin, DayInPlanning, Request, Result
 from gridaccord.operation.planning.kept_diagnostics import KeptDiagnostics
@@ -116,14 +117,21 @@ class Planner:
         await self.hub.close()
 
     async def views(self) -> Views:
-        """Read the two chains. If no validator of the hub answers, the node's own copy serves."""
+        """Read the two chains. Raises CallFailed while one of them is still raising its protocol version."""
         changes = PREFIX + region_grids.PLANNED_KEY
         of_terms = PROTOCOL, PARAMETERS_PREFIX, PARAMETER + FIRST_TERMS.encode()
         region = await self.calls.view(*of_terms, RESOURCES_PREFIX, PREFIX + GATE_KEY, changes)
+        check_trading(region, self.region)
+        hub = await self._hub_view()
+        check_trading(hub, self.hub.genesis.name)
+        return Views(region, hub)
+
+    async def _hub_view(self) -> View:
+        """Read the hub. If none of its validators answers, the node's own copy serves."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_HUB_ANSWER_S):
-                return Views(region, await self.hub.view(*OF_HUB))
-        return Views(region, await hub_copy(self.home, self.hub.genesis, self.calls.own_node))
+                return await self.hub.view(*OF_HUB)
+        return await hub_copy(self.home, self.hub.genesis, self.calls.own_node)
 
     async def finish(self, planned: DayPlan) -> None:
         """As the operator, repeat the steps that follow a plan, in case they were interrupted."""

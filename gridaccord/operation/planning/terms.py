@@ -42,7 +42,7 @@ class RegionTerms:
         self._folder = folder
         self._hub_folder = hub_folder
         self._hub = HubIntervals.of(views.hub)
-        self._followed = self._hub.all_terms()
+        self._all_terms = self._hub.all_terms()
         self._public = cache(self._read_public)
         self._rebuilding = cache(lambda old_s, new_s: rebuilding(self.knowledge(old_s), self.knowledge(new_s)))
 
@@ -63,8 +63,8 @@ class RegionTerms:
 
     def lines_in(self, case: Case, day: Interval) -> AgreedLines:
         """Return the lines between regions under all terms that the forecast of a day may span."""
-        first_s = max((terms.from_s for terms in self._followed if terms.from_s <= day.start_s - PAST_S), default=0)
-        spanned = (terms for terms in self._followed if terms.from_s >= first_s and self._has_files(terms))
+        first_s = max((terms.from_s for terms in self._all_terms if terms.from_s <= day.start_s - PAST_S), default=0)
+        spanned = (terms for terms in self._all_terms if terms.from_s >= first_s and self._has_files(terms))
         agreed = {terms.from_s: self._public(terms.files).interconnection for terms in spanned}
         return AgreedLines(case, agreed, self._hub.outages.ties_out)
 
@@ -79,13 +79,12 @@ class RegionTerms:
             raise ConfigurationError(f"region {self._region} does not trade at the start of this day; plan another day")
         files = files_of_region(views.hub, self._region, views.region, start_s)
         known = region_knowledge(views.region, self._public(files), self._folder, files)
-        grid = known.grid
-        return replace(known, grid=grid, rules=self._hub.market_rules(known.rules))
+        return replace(known, rules=self._hub.penalties.applied_to(known.rules))
 
     def parts(self, forecast: Forecast, day: Interval) -> list[Interval]:
         """Return the parts of a day that need plans of their own, as far as the region trades in them."""
         edges_s = {day.start_s, day.end_s}
-        for before, terms in pairwise(self._followed):
+        for before, terms in pairwise(self._all_terms):
             if day.start_s < terms.from_s < day.end_s and terms.files != before.files:
                 step_s = forecast.step_s(day, self._hub.parameters.duration_s)
                 if into_step_s := (terms.from_s - day.start_s) % step_s:
@@ -103,7 +102,7 @@ class RegionTerms:
 
     def with_known_grids(self, forecast: Forecast, day: Interval) -> Forecast:
         """Return a forecast whose look-ahead ends before the first terms whose files this node lacks."""
-        for terms in self._followed:
+        for terms in self._all_terms:
             is_needed = terms.from_s >= day.end_s and self.basis_s(day, terms.from_s) == terms.from_s
             if is_needed and not self._has_files(terms):
                 return replace(forecast, look_ahead_most_s=min(forecast.look_ahead_most_s, terms.from_s - day.end_s))
@@ -114,13 +113,13 @@ class RegionTerms:
 
         A region has no grid under terms that leave it out, so the look-ahead then builds on the earlier grids.
         """
-        later = (terms for terms in self._followed if day.start_s < terms.from_s <= start_s)
+        later = (terms for terms in self._all_terms if day.start_s < terms.from_s <= start_s)
         usable_s = (terms.from_s for terms in later if self.members(day.start_s) <= {*terms.members})
         return max(usable_s, default=day.start_s)
 
     def changes_since(self, basis_s: int, start_s: int) -> tuple[GridChange, ...]:
         """Return the change, if any, that the terms of an interval make to the region's grid of `basis_s`."""
-        later = [terms for terms in self._followed if basis_s < terms.from_s <= start_s]
+        later = [terms for terms in self._all_terms if basis_s < terms.from_s <= start_s]
         if not (later and self._region in later[-1].members and self._has_files(later[-1])):
             return ()
         change = self._rebuilding(basis_s, later[-1].from_s)
@@ -130,7 +129,7 @@ class RegionTerms:
         """Return the region's tie-lines and links that work in an interval, but not in the grid of a day's plan."""
         hub = self._hub
         terms = hub.terms(start_s)
-        if terms is None or not self._followed:
+        if terms is None:
             return set()
         own = {line.name for line in (*terms.ties, *terms.links) if self._region in (line.from_region, line.to_region)}
         known = hub.existing(own, replace(day, start_s=self.basis_s(day, start_s)))
@@ -145,7 +144,7 @@ class RegionTerms:
         basis = replace(day, start_s=self.basis_s(day, start_s))
         out = hub.existing(hub.outages.ties_out(start_s), basis)
         used = hub.terms(basis.start_s)
-        if used is None or not self._followed:
+        if used is None:
             return out
         lines = (*used.ties, *used.links)
         planning = self.members(day.start_s)

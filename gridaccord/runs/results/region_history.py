@@ -18,7 +18,6 @@ from coordinator.day_ahead.settling import reserve_charges
 from coordinator.day_ahead.uplift import with_transfers
 from coordinator.economy import origin
 from coordinator.economy.origin import Certificates
-from coordinator.economy.remittances import REMITTED_EVENT, Remitted
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import NEUTRAL, SettlementId, Verdict
 from coordinator.escrow.protocol.types import Event as EscrowEvent
@@ -32,6 +31,7 @@ from coordinator.interval.chain.region.demand import is_demand
 from coordinator.interval.chain.region.letters import BID_EVENT, FEEDER_LETTER, BidOfFeeder, FromFeeder
 from coordinator.interval.chain.region.pools import POOLED_EVENT, Pooled
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
+from coordinator.interval.chain.region.routing import REMITTED_EVENT, Remitted
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.chain.region.sites import has_former_sites
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT

@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.commitment.bands import bands, begun, continued, offers, state_after
 from coordinator.commitment.check import broken_limits, check_assets, check_plan, check_reserve
-from coordinator.commitment.costs import day_cost_micro, shares_micro, side_payment_micro
+from coordinator.commitment.costs import day_cost_micro, shares_micro
 from coordinator.commitment.model import Assets, CommitmentError, Output, Plan, State, Store, Unit, UnitPlan
 from coordinator.commitment.programs.unit_rows import can_follow
 from coordinator.market.offers import MarketRules
@@ -116,13 +116,12 @@ def test_the_next_day_begins_where_the_plan_ends():
     assert state_after(COAL, planned((0, 0, 0), (0, 0, 0))) == State(False, 5)
 
 
-def test_a_side_payment_covers_the_loss_of_the_day():
+def test_the_cost_of_a_day_has_its_start():
     plan = planned()
     production = 5 * 1000 + 20 * (10 + 30 + 30 + 30 + 15) + 30 * (10 + 25)
     assert day_cost_micro(COAL, plan.on, plan.power_w, 3600) == (500 + production) * EUR
     cold = replace(COAL, before=State(False, 4))
-    assert side_payment_micro(cold, plan.on, plan.power_w, 3600, production * EUR) == 900 * EUR
-    assert side_payment_micro(cold, plan.on, plan.power_w, 3600, 2 * production * EUR) == 0
+    assert day_cost_micro(cold, plan.on, plan.power_w, 3600) == (900 + production) * EUR
     assert shares_micro(100, [1, 0, 1, 1]) == [33, 0, 33, 34]
 
 

@@ -16,6 +16,7 @@ from coordinator.commitment.pricing.settlement import payments, worth_of_part
 from coordinator.commitment.pricing.step import Solution
 from coordinator.commitment.reserves import Holder, Requirement, Reserves
 from coordinator.commitment.turn import MessageError
+from coordinator.day_ahead.reserve_charges import ReserveCharges
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
 from tests.coordinator.commitment import test_stage
@@ -52,8 +53,14 @@ def paid(day, field, real_time=lambda site, number: 0):
     found = Counter()
     for priced in results(day):
         for number in range(len(day.intervals)):
+            payers = ReserveCharges(priced, None, number * 3600, 3600, lambda _, power_w: max(0, -power_w))
+            amounts_micro = {part.subject: part.amount_micro for part in payers.parts({}, 0)}
             own = payments(
-                priced, number * 3600, 3600, lambda one, at=number: real_time(one.site, at) * M << PRICE_BITS
+                priced,
+                number * 3600,
+                3600,
+                lambda one, at=number: real_time(one.site, at) * M << PRICE_BITS,
+                reserve_shares_micro=payers.shares_micro(amounts_micro),
             )
             found.update({name: getattr(payment, field) / M for name, payment in own.items()})
     return found

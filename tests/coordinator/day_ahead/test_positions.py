@@ -26,7 +26,6 @@ from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step as OfferStep
 from gridaccord.cli.consortium.contents import encode_content
@@ -186,9 +185,7 @@ def test_the_hub_takes_a_result_once_all_its_regions_have_signed_it(planned):
     assert found["north"].amount + found["south"].amount == 0
 
 
-@pytest.mark.parametrize(("since", "code"), [(NEWEST_VERSION, ""), (NEWEST_VERSION + 1, "planned")])
-def test_the_sales_of_a_region_can_be_replaced_once_it_leaves(planned, monkeypatch, since, code):
-    monkeypatch.setattr(Rule.PLANS_ACROSS_TERMS, "since", since)
+def test_the_sales_of_a_region_can_be_replaced_once_it_leaves(planned):
     names = ("north", "south", "west")
     operators = [{"region": name, "operator": "alice"} for name in names]
     sections = {**Net(names=names).hub.sections, "day_ahead_hub": {"operators": operators, "join_s": 9, "round_s": 9}}
@@ -202,7 +199,7 @@ def test_the_sales_of_a_region_can_be_replaced_once_it_leaves(planned, monkeypat
     assert sign("north", "west") == ""
     assert sign("north", "south") == "planned"
     assert not any(signal(hub, TERMS, MarketTerms(day.start_s, bytes(32), bytes(32), names, ("west",)).encode()))
-    assert sign("north", "south") == code
+    assert sign("north", "south") == ""
 
 
 def test_only_the_operator_instructs_planned_units_in_open_intervals(planned):

@@ -112,9 +112,8 @@ def bill(chain: IntervalChain, interval: Interval, energy_wh: int, version: int 
     }
 
 
-@pytest.mark.parametrize(("version", "code"), [(3, "other_model"), (4, "")])
-def test_a_store_may_begin_at_its_registered_level_from_version_4_on(version: int, code: str) -> None:
-    chain = planning_region(version)
+def test_a_store_may_begin_at_its_registered_level() -> None:
+    chain = planning_region()
 
     def battery(level_wh: int) -> Assets:
         return Assets(2, 3600, (), (Store("battery", 0, M, level_wh, 0, (M, M), (M, M), (0, 0)),))
@@ -125,7 +124,7 @@ def test_a_store_may_begin_at_its_registered_level_from_version_4_on(version: in
 
     assert (register(chain, battery(0)), idle(DAY, 0), register(chain, battery(M), NEXT_DAY)) == ("", "", "")
     assert idle(NEXT_DAY, M // 2) == "other_model"
-    assert idle(NEXT_DAY, M) == code
+    assert idle(NEXT_DAY, M) == ""
 
 
 def test_only_owners_register_models_and_only_the_operator_plans() -> None:
@@ -189,9 +188,8 @@ def test_a_plan_is_final_once_its_first_gate_closes_and_the_next_day_continues_i
     assert plan(chain, UnitPlan((True, False), (6 * M, 0), (0, 0)), continued, NEXT_DAY) == ""
 
 
-def test_a_plan_may_narrow_its_last_band_from_version_3_on() -> None:
-    narrow, chain, old = replace(RUNNING, end_w=(7 * M, 8 * M)), planning_region(), planning_region(VERSION_2)
-    assert (register(old), plan(old, narrow), plan(old)) == ("", "malformed", "")
+def test_a_plan_may_narrow_its_last_band() -> None:
+    narrow, chain = replace(RUNNING, end_w=(7 * M, 8 * M)), planning_region()
     assert (register(chain), plan(chain, replace(RUNNING, end_w=(4 * M, 8 * M - 1)))) == ("", "bad_plan")
     assert (plan(chain, narrow), register(chain, day=NEXT_DAY)) == ("", "")
     assert DayAhead.of(chain.state.view).assets(NEXT_DAY, 3600).units[0].before == State(True, 2, (7 * M, 8 * M))
@@ -255,26 +253,23 @@ def test_a_store_bids_within_its_limits_from_version_4_on(version: int, fitted: 
     assert books(chain).offers(FIRST) == {"battery": fitted}
 
 
-@pytest.mark.parametrize(("version", "code"), [(3, "malformed"), (4, "")])
-def test_long_days_and_fine_energy_need_version_4(version: int, code: str) -> None:
-    chain = planning_region(version)
+def test_a_chain_takes_long_days_and_fine_energy() -> None:
+    chain = planning_region()
     lake = Store("battery", 0, 10**14, 10**14, 0, (0,) * 300, (M,) * 300, (0,) * 300)
-    assert register(chain, Assets(300, 3600, (), (lake,)), Interval(3600, 300 * 3600)) == code
+    assert register(chain, Assets(300, 3600, (), (lake,)), Interval(3600, 300 * 3600)) == ""
     fine = Store("battery", 0, M, 0, 0, (M, M), (M, M), (0, 0), has_fine_energy=True)
-    assert register(chain, Assets(2, 3600, (), (fine,))) == code
+    assert register(chain, Assets(2, 3600, (), (fine,))) == ""
 
 
-@pytest.mark.parametrize(("version", "code"), [(7, "malformed"), (8, "")])
-def test_true_minimum_times_need_version_8(version: int, code: str) -> None:
+def test_a_chain_takes_true_minimum_times() -> None:
     assets = replace(ASSETS, units=(replace(STEAM, min_times_s=(5400, 0)),))
-    chain = planning_region(version)
-    assert (register(chain, assets), plan(chain, assets=assets)) == (code, code)
+    chain = planning_region()
+    assert (register(chain, assets), plan(chain, assets=assets)) == ("", "")
 
 
-@pytest.mark.parametrize(("version", "code"), [(7, "malformed"), (8, "")])
-def test_the_true_room_of_a_store_needs_version_8(version: int, code: str) -> None:
+def test_a_chain_takes_the_true_room_of_a_store() -> None:
     store = Store("battery", 0, M, 0, 0, (M, M), (M, M), (0, 0), has_true_room=True)
-    assert register(planning_region(version), Assets(2, 3600, (), (store,))) == code
+    assert register(planning_region(), Assets(2, 3600, (), (store,))) == ""
 
 
 @pytest.mark.parametrize(("version", "uplift"), [(3, 730), (4, 720)])

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable, Generator, Mapping
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,6 @@ from coordinator.day_ahead.talking import Outcome, talk
 from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.grids import GridChange
-from coordinator.ledger.formats.codec import has_additions
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
@@ -54,7 +53,6 @@ def talked(
     foresight: Mapping[str, int] | None = None,
     trades: Mapping[str, list[Trade]] | None = None,
     changes: Mapping[str, list[tuple[GridChange, ...]]] | None = None,
-    has_one_program: bool = False,
 ) -> dict[str, Outcome]:
     """Carry the messages as the hub does. A region that fails or falls silent has no outcome.
 
@@ -70,25 +68,20 @@ def talked(
         one.name: RegionKnowledge(one, public, rules, secrets[one.name], "EUR", PublicationWindow())
         for one in cut.regions
     }
-    no_outages = [()] * len(given.intervals)
-    talks = {name: talk(own, days[name], no_outages, known, finds_borders=True) for name, own in known.items()}
-    for name in known if has_one_program else ():
-        newest = {"prices_losses": True, "finds_borders": True, "has_one_program": True}
-        talks[name] = talk(known[name], days[name], no_outages, known, lambda _, name=name: days[name], **newest)
 
-    def looking(name: str, count: int) -> RegionDay:
-        return looking_ahead(given.region_days(0, 2)[name], given.region_days(2, count)[name], {})
+    def begin(name: str) -> Generator[bytes, Mapping[str, bytes], Outcome]:
+        day = given.region_days(0, 2)[name] if foresight else days[name]
 
-    for name, count in (foresight or {}).items():
-        talks[name] = talk(
-            known[name], given.region_days(0, 2)[name], [()] * (2 + count), known, partial(looking, name)
-        )
-    for name, announced in (changes or {}).items():
-        grids = DayGrids([*map(OwnGrid(known[name]).version, announced)], ())
-        talks[name] = talk(known[name], days[name], [()] * len(announced), known, grids=grids)
-    if trades:
-        ties_out = [()] * len(given.intervals)
-        talks = {name: talk(known[name], days[name], ties_out, trades, expect=trades[name].copy) for name in trades}
+        def looking(count: int) -> RegionDay:
+            return looking_ahead(day, given.region_days(2, count)[name], {}) if count else day
+
+        horizon = day.assets.count + (foresight[name] if foresight else 0)
+        announced = changes[name] if changes else [()] * horizon
+        grids = DayGrids([*map(cache(OwnGrid(known[name]).version), announced)], ())
+        expect = trades[name].copy if trades else None
+        return talk(known[name], day, [()] * horizon, trades or known, looking, grids, expect=expect)
+
+    talks = {name: begin(name) for name in trades or known}
     heard: dict[str, bytes] = {}
     outcomes = {}
     for number in range(1000):
@@ -106,19 +99,16 @@ def talked(
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("keys", "margin_micro"), [({}, 0), ({"security": "n-1", "losses": True}, 1_200_000 * 15)])
-def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str, object], margin_micro: int) -> None:
-    """Before protocol version 9, a plan with losses leaves 1.2 MW of a ramp unused, which costs 15 per MWh."""
+@pytest.mark.parametrize("keys", [{}, {"security": "n-1", "losses": True}])
+def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str, object]) -> None:
     given = market(tmp_path, **keys)
     (day,) = make_plans(given)
-    earlier = talked(given)
-    assert not any(has_additions(one.planned.turn) for one in earlier.values()), "version 2 could not read it"
-    for outcomes, more_micro in ((talked(given, has_one_program=True), 0), (earlier, margin_micro)):
-        for region, expected in day.stage.planned.items():
-            found = outcomes[region]
-            assert not found.left_out
-            assert [unit.on for unit in found.planned.plan.units] == [unit.on for unit in expected.plan.units]
-            assert found.planned.turn.cost_micro == pytest.approx(expected.turn.cost_micro + more_micro, rel=1e-4)
+    outcomes = talked(given)
+    for region, expected in day.stage.planned.items():
+        found = outcomes[region]
+        assert not found.left_out
+        assert [unit.on for unit in found.planned.plan.units] == [unit.on for unit in expected.plan.units]
+        assert found.planned.turn.cost_micro == pytest.approx(expected.turn.cost_micro, rel=1e-4)
 
 
 @pytest.mark.heavy
@@ -131,7 +121,7 @@ def test_the_others_go_on_without_a_silent_or_invalid_region(
     tmp_path: Path, culprit: str, message: bytes | None
 ) -> None:
     given = market(tmp_path)
-    for first in (1, 3):
+    for first in (3, 5):  # The regions couple from round 2 on.
         outcomes = talked(
             given, lambda number, name, said, first=first: message if name == culprit and number >= first else said
         )  # type: ignore[misc]
@@ -215,11 +205,3 @@ def test_a_region_that_misstates_flows_or_their_worth_is_left_out(culprit, magic
     outcomes = talked(sold_triangle(), spoil)
     assert [*outcomes["y"].left_out] == [culprit]
     assert "positions" in outcomes["y"].left_out[culprit]
-
-
-@pytest.mark.slow
-def test_a_result_has_no_flows_while_one_chain_cannot_store_them():
-    outcomes = talked(
-        sold_triangle(), lambda _, region, said: b"" if (region, said[:10]) == ("z", b"injections") else said
-    )
-    assert not any(outcome.left_out or has_additions(outcome.planned.priced.terms) for outcome in outcomes.values())

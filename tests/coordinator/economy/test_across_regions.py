@@ -34,6 +34,11 @@ from tests.coordinator.ledger.test_changes import signal
 FEE = Terms("fee", "bob", "carol", ("unit-A",), 3600, 7200, "700", payer_region="B", payee_region="C")
 
 
+def escrowed_wh(books: Certificates) -> int:
+    """Return the energy of the hour's certificates that await another region's reply."""
+    return sum(int.from_bytes(value) for _, value in books.records.items(b"escrow/" + HOUR.encode()))
+
+
 class Economy(Net):
     """Alice's unit in A injects 1,000 Wh. Her meter in B withdraws 800 Wh, but only 600 Wh were scheduled."""
 
@@ -98,7 +103,7 @@ class Economy(Net):
         """Return the energy that is held, escrowed and claimed in A."""
         books = Certificates.of(self.regions["A"].state.view)
         assert not objections(history_of(self.regions["A"]), self.shipped)
-        return sum(books.held("alice").values()), books.escrowed_wh(HOUR), books.totals(HOUR).claimed_wh
+        return sum(books.held("alice").values()), escrowed_wh(books), books.totals(HOUR).claimed_wh
 
 
 @pytest.mark.slow
@@ -151,7 +156,7 @@ def test_a_third_region_cannot_release_an_escrow() -> None:
     assert net.relay("C", forged.topic, forged.encode()) == ""
     ((topic, message),) = channel(net.books, 0).due(RegionIntervals.of(net.regions["A"].state.view).shipments).items()
     net.state("A", topic, message)
-    assert Certificates.of(net.regions["A"].state.view).escrowed_wh(HOUR) == 500
+    assert escrowed_wh(Certificates.of(net.regions["A"].state.view)) == 500
 
 
 def test_an_escrow_hides_no_certificates_from_a_correction() -> None:

@@ -83,7 +83,6 @@ def test_offered_energy_is_paid_only_behind_a_stated_connection():
 
 def test_an_interval_keeps_the_rules_of_its_schedule():
     region = Region(version=1, epoch_length=20)
-    assert region.agree(terms_of("tariff")) == ["malformed"]
     terms = terms_of("tariff", formula="1 / injected_wh > 0 || true ? day_s : 0", values=(("day_s", 7),))
     assert not any(region.agree(terms))
     region.clear(hour(1))

@@ -188,11 +188,10 @@ def test_the_compiled_text_stays_the_same_for_parties_with_other_releases():
     )
 
 
-def test_a_chain_stores_and_pays_typed_terms_from_version_6_on():
+def test_a_chain_stores_and_pays_typed_terms():
     period = {"begins": "1970-01-01T01:00Z", "ends": "1970-01-02T00:00Z"}
     terms = written("billed + withdrawn_wh * rate", RATE, COVERING | period).terms()
     terms = replace(terms, payer="bob", payee="carol", resources=("load",))
-    assert Region(version=5).agree(terms) == ["malformed"]
     region = Region()
     region.give("bob", 800 * MILLION)
     assert region.agree(terms) == ["", "", ""]

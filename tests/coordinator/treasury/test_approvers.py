@@ -40,7 +40,7 @@ from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.modules import MODULES
 from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
 from coordinator.treasury.module import TREASURY
-from coordinator.treasury.orders import ALWAYS, CHANGES_OF_CONTROL, COUNTED, COUNTED_CHANGES, EXEMPT, EXEMPT_CHANGES
+from coordinator.treasury.orders import ALWAYS, COUNTED, COUNTED_CHANGES, EXEMPT, EXEMPT_CHANGES
 from coordinator.treasury.surplus import Payout
 from gridaccord.ledgers.orders import order_text
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -54,6 +54,7 @@ PEOPLE = ("cfo", "controller", "deputy")
 VOTER = "alice-validator"
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
+CHANGES_OF_CONTROL = ("validators", "participants", "resource")
 GUIDE = Path(__file__).parents[3] / "docs/guides/approvers.md"
 
 
@@ -222,10 +223,6 @@ def test_the_organization_cannot_propose_an_order_with_other_approvers(chain: Es
     order = Order("alice", "transfer", (("EUR", 400 * EUR),), payment(400 * EUR))
     forged = Agreement(("bob", "carol"), chain.state.header.time_ms + DAY_MS, ORDER, order.encode())
     assert send(chain, PROPOSE, forged.encode()) == "unknown_kind"
-
-
-def test_approvers_need_protocol_version_8() -> None:
-    assert send(with_treasury(EscrowChain(version=7)), APPROVERS, listed("bob", "carol")) == "unknown_kind"
 
 
 def test_a_change_of_the_rule_or_of_the_key_needs_approval(chain: EscrowChain) -> None:

@@ -216,9 +216,9 @@ def test_the_statements_of_a_tree_clear_every_level(tmp_path: Path) -> None:
     assert max(map(abs, (*left, *map(tree.neutral, groups)))) < EUR // 20
 
 
-def test_version_3_has_no_bank_payments_and_no_closings(tmp_path: Path) -> None:
+def test_version_3_has_no_closings(tmp_path: Path) -> None:
     chain = with_treasury(replace(region(), version=3))
-    assert confirm(chain, BankPayment("bob", ISSUER, "x", "EUR", 1), "carol") == "unknown_kind"
+    chain.block()
     day = next_day(chain)
     assert not chain.blocks[-1].applied.receipts[-1].events
     with pytest.raises(RunError, match="protocol version 4"):

@@ -192,6 +192,7 @@ def test_nobody_gets_in_without_a_key(address: tuple[str, int]) -> None:
     assert (status, reply["error"]) == (401, "invalid_client")
     assert call(address, "POST", "/auth/token", urlencode(form | {"client_id": "stranger"}))[0] == 401
     assert call(address, "POST", "/auth/token", "grant_type=password")[1]["error"] == "unsupported_grant_type"
+    assert "not UTF-8" in call(address, "POST", "/auth/token", "client_id=\xe4")[1]["detail"]
     token = token_of(address)
     forged = token.replace("heat-pumps", "school")
     for wrong in ("", "x", "ä.1.2", forged, token[:-1]):

@@ -4,7 +4,6 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from coordinator.commitment.stage import Protocol
 from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas
@@ -76,8 +75,8 @@ def with_a_lossy_store():
 
 
 def test_a_store_that_leaves_the_rehearsed_flows_is_reported(monkeypatch):
-    """Before version 9, a consortium's plan has fixed losses, and leaves the store idle. Its sale then moves it."""
-    plan_privately(monkeypatch, Protocol(has_one_program=False))
+    """A consortium knows the losses only near its rehearsals, and its sale moves the store away from these."""
+    plan_privately(monkeypatch)
     assert "marginal losses" in raised("day-ahead-loss-price", with_a_lossy_store().simulate().diagnostics)
 
 

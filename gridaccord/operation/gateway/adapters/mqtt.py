@@ -127,7 +127,10 @@ class MqttTopic:
         return time.monotonic() - received_s <= self._settings.valid_s
 
     def _fields(self, payload: bytes) -> list[str]:
-        text = payload.decode("utf-8-sig", errors="replace")
+        try:
+            text = payload.decode("utf-8-sig")
+        except UnicodeDecodeError:
+            raise DeviceError(f"{self._settings.topic}: {payload[:40]!r} is not UTF-8 text") from None
         if not self._settings.field:
             return [text]
         try:

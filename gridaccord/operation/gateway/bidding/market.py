@@ -17,7 +17,6 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.view import View
-from coordinator.market.offers import MarketRules
 from gridaccord.simulation.day.positions import anchors_of, period_positions
 
 DAY_S = 86_400
@@ -77,7 +76,6 @@ class Market:
         self.region = RegionIntervals.of(view)
         self.day_ahead = DayAhead.of(view)
         self.parameters = self.region.parameters
-        self.rules = MarketRules(has_anchors=True)
         self.interval = interval
         self.now_s = interval.start_s if self.parameters.stepper else max(now_s, self.parameters.opens_s)
         """The present in the market's own time."""

@@ -148,7 +148,7 @@ class RealStore:
                 target = with_callable_reserve(
                     store, 0, target, sold.up_w[periods[0]], record.at(periods[0]).min_wh, duration_s
                 )
-        return offer_from_target(store, 0, target, level, duration_s, market.rules)
+        return offer_from_target(store, 0, target, level, duration_s, USUAL_RULES)
 
 
 def _registered_store(models: Models, starts_s: range) -> PlannedStore:

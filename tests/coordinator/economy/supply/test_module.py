@@ -12,7 +12,8 @@ from coordinator.economy.supply.books import ACCOUNT, PREFIX, SupplyBooks, key_o
 from coordinator.economy.supply.counting import Facts
 from coordinator.economy.supply.courses import Amendment, blank_marks
 from coordinator.economy.supply.module import SUPPLY, Confirmed, Connections, Payments, Shares
-from coordinator.economy.supply.pricing import Quantity, Usage, paid_towards
+from coordinator.economy.supply.paid_in_v4 import paid_towards
+from coordinator.economy.supply.pricing import Quantity, Usage
 from coordinator.economy.supply.records import (
     DAY_S,
     FOREVER_S,
@@ -174,13 +175,8 @@ def test_the_work_that_a_participant_can_ask_for_is_limited(chain, monkeypatch):
     assert chain.send("price_list", PRICES, "key-1") == "not_supplier"
 
 
-def test_earlier_versions_know_none_of_this():
-    assert Market(version=2).send("price_list", PRICES) == "unknown_kind"
-
-
-@pytest.mark.parametrize("version", [3, 4])
-def test_version_3_refuses_all_that_its_release_cannot_decode(version):
-    chain = Market(version=version)
+def test_a_chain_takes_components_instalments_and_quarters():
+    chain = Market()
     quarter = Month("2030-Q1", FROM_S - 60 * DAY_S, MONTH.until_s, (Offset(FROM_S - 60 * DAY_S, 0),))
     usage = Usage("C1", quantities=(Quantity(Item.MONTHS, "M1", "home", 0, 1, 0),))
     sent = [
@@ -190,8 +186,8 @@ def test_version_3_refuses_all_that_its_release_cannot_decode(version):
         chain.send("invoice_month", quarter),
         chain.send("signal", Change("invoices", Confirmed("alice", MONTH.name, 1, (usage,), True).encode()), "v0"),
     ]
-    assert sent == (["malformed"] * 5 if version == 3 else ["", "", "", "too_late", "no_run"])
-    assert bool(chain.send("price_series", PriceSeries("p.csv", FROM_S, (1,)))) == (version == 3)
+    assert sent == ["", "", "", "too_late", "no_run"]
+    assert chain.send("price_series", PriceSeries("p.csv", FROM_S, (1,))) == ""
     assert Tariff.of("home", PRICES.tariffs[0].components) == PRICES.tariffs[0], "simple tariffs keep their encoding"
 
 
@@ -216,9 +212,8 @@ def test_the_payments_that_an_invoice_deducts(instalments, others, invoiced_befo
     assert paid_towards(MONTH, payments, invoiced_before, replaced_total) == paid
 
 
-@pytest.mark.parametrize("version", [7, 8])
-def test_version_7_refuses_formulas_limits_and_joined_peaks(version):
-    chain = Market(version=version)
+def test_a_chain_takes_formulas_limits_and_joined_peaks():
+    chain = Market()
     energy = constant(Item.FROM_GRID, 1)
     changes = {"formula": Formula("1 Wh", "1", ())}, {"known_as": "use"}, {"rates": (Rate(0, series="p", at_least=0),)}
     lists = [replace(PRICES, tariffs=(Tariff.of("home", [replace(energy, **change)]),)) for change in changes]
@@ -227,13 +222,12 @@ def test_version_7_refuses_formulas_limits_and_joined_peaks(version):
     sent.append(
         chain.send("signal", Change("invoices", Confirmed("alice", MONTH.name, 1, (usage,), True).encode()), "v0")
     )
-    assert sent == (["malformed"] * 5 if version == 7 else ["", "", "", "", "no_run"])
+    assert sent == ["", "", "", "", "no_run"]
 
 
-@pytest.mark.parametrize(("version", "code"), [(8, "malformed"), (9, "")])
-def test_version_8_refuses_true_quantities_and_continued_sales(version, code):
-    chain = Market(version=version)
+def test_a_chain_takes_true_quantities_and_continued_sales():
+    chain = Market()
     continued = ListedSale("C1", "C2", 1, FROM_S, continued_s=0)
     for prices in (replace(PRICES, has_true_quantities=True), replace(PRICES, sales=(continued,))):
-        assert chain.send("price_list", prices) == code
-        assert (chain.send("connections", Connections("alice", (Connection("M9", ()),), quote=prices))) == code
+        assert chain.send("price_list", prices) == ""
+        assert (chain.send("connections", Connections("alice", (Connection("M9", ()),), quote=prices))) == ""

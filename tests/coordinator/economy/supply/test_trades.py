@@ -43,12 +43,6 @@ def test_the_operator_only_carries_a_contract_between_households():
     assert town.cents("anna", "ben", "carol") == [18 + 27, -24 - 27, 0]
 
 
-def test_version_6_decides_as_its_release_does():
-    town = Town(version=6)
-    assert town.contract(sale()) == "not_party"
-    assert town.supply("BEN", town.row("ben")) == "malformed"
-
-
 def test_households_without_money_pay_only_their_invoices():
     town = supplied()
     assert town.contract(sale()) == "not_party"

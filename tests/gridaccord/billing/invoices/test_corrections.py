@@ -13,7 +13,6 @@ import pytest
 
 from coordinator.consensus.signing import VoteKind
 from coordinator.economy.supply.courses import amendments_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.sign_guard import SignGuard, Vote
 from coordinator.node.setup.home import Home
@@ -348,17 +347,6 @@ def test_a_huge_file_is_refused_unread(house, name):
     error = refusal(house, JANUARY)
     (house / name).unlink()
     assert "is larger than 500 MB" in error
-
-
-@slow
-def test_a_chain_without_amendments_refuses_what_it_cannot_take_back(house, monkeypatch):
-    put(house, M1=hourly(STEADY))
-    invoice(house, JANUARY)
-    put(house, M1=daily(10))
-    with monkeypatch.context() as patch:
-        patch.setattr(Rule.AMENDMENTS, "applies", lambda view: False)
-        assert "this correction needs protocol version 4" in raised("readings-need-amendments", refusal(house, JANUARY))
-    assert owed(invoice(house, JANUARY)) == {"A": 93}
 
 
 # Lost and stuck ledgers.

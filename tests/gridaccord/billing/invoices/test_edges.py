@@ -8,7 +8,6 @@ import re
 import pytest
 
 from coordinator.economy.supply.tariffs import ListedSale
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from gridaccord.billing.invoices.sales import SaleSettings
 from tests.gridaccord.billing.invoices.priced import hours, table
 from tests.gridaccord.billing.invoices.support import assert_books_add_up, books_of, edit, invoice, totals
@@ -91,7 +90,7 @@ def final(folder, month=FEBRUARY, *options):
 def by_earlier_rules(folder, monkeypatch, *options):
     """Invoice February as the release before the rule did."""
     with monkeypatch.context() as earlier:
-        earlier.setattr(Rule.TRUE_QUANTITIES, "since", NEWEST_VERSION + 1)
+        earlier.setattr("gridaccord.billing.invoices.prices.with_true_quantities", lambda prices, _: prices)
         return final(folder, FEBRUARY, "--accept", "earlier-invoice-rules", *options)
 
 

@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from gridaccord.billing.invoices.tariffs import read_tariffs
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.billing.invoices.priced import JANUARY, only_invoice, table, write_folder, write_tariff
@@ -153,11 +152,17 @@ def test_windows_and_limits(tmp_path):
     ]
 
 
+def send_prices_as_before_v8(monkeypatch):
+    monkeypatch.setattr(
+        "gridaccord.billing.invoices.prices._Changes._with_rule_of_peaks", lambda _, prices, *__: prices
+    )
+
+
 @pytest.mark.slow
 def test_two_windows_have_one_peak_but_an_invoice_by_the_old_rule_stays(tmp_path, monkeypatch):
     write_folder(tmp_path, f"{{per_kwh: 0, per_kw: [{WINDOWS}, {{price: 0}}]}}", QUICK, "0", M1=PEAKS)
     with monkeypatch.context() as earlier:
-        earlier.setattr(Rule.PEAK_BY_PRICE, "since", NEWEST_VERSION + 1)
+        send_prices_as_before_v8(earlier)
         assert only_invoice(tmp_path)["total"] == 70
     again = invoice(tmp_path, JANUARY)
     assert (totals(again), again.json["credit_notes"]) == ({"A": 70}, [])
@@ -180,7 +185,7 @@ def test_the_peak_of_hourly_values_is_exact_but_an_invoice_by_the_old_rule_stays
         first, again = (only_invoice(tmp_path / name) for _ in range(2))
         assert (first["total"], first["number"]) == (4001, again["number"])
     with monkeypatch.context() as earlier:
-        earlier.setattr(Rule.PEAK_BY_PRICE, "since", NEWEST_VERSION + 1)
+        send_prices_as_before_v8(earlier)
         assert only_invoice(tmp_path / "old")["total"] == 4004
     assert only_invoice(tmp_path / "old")["total"] == 4004
     assert only_invoice(tmp_path / "old", JANUARY, "--reprice")["total"] == 4001

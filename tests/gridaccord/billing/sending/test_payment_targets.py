@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from coordinator.consensus.errors import DecodeError
 from coordinator.economy.supply import module
 from coordinator.economy.supply.books import Receivables, invoice_key
 from coordinator.economy.supply.records import FOREVER_S, BankOrder, Connection, Part, Payment, Supply
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.formats.state_tree import StateTree
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import View
 from gridaccord import GridAccordError
 from gridaccord.billing.invoices.payments import record_payments
@@ -31,7 +31,7 @@ class Account:
         self.folder = House(folder).folder
         self.tariffs = read_tariffs(folder)
         self.ledger = LedgerWithoutBlocks(folder, folder, view, ScratchCalls(view, ME, SimpleNamespace(chain_id=b"")))
-        self.set_version(6)
+        view.put(PROTOCOL, Protocol(NEWEST_VERSION, NEWEST_VERSION, NEWEST_VERSION).encode())
         self.months = [self.tariffs.month(f"2024-0{number}") for number in "1234"]
         supply = Supply(self.months[0].from_s, FOREVER_S, "A", ME, ME, "home")
         self.submit(module.SET_PRICES, self.tariffs.price_list(self.months[0]))
@@ -40,9 +40,6 @@ class Account:
             self.invoice(number)
         order = BankOrder("A", ORDER, self.months[3].until_s, (Part("2024-03", 100 * EURO),), ())
         self.submit(module.SET_ORDERS, module.BankOrders((order,)))
-
-    def set_version(self, version):
-        self.ledger.view.put(PROTOCOL, Protocol(version, version, version).encode())
 
     def submit(self, kind, record):
         asyncio.run(self.ledger.submit([(kind, record.encode())]))
@@ -127,9 +124,8 @@ def test_an_unclear_row_records_nothing(account, rows, message):
     ],
 )
 def test_columns_that_were_unused_keep_their_amounts(account, rows, due, message):
-    account.set_version(5)
-    assert account.due_after(*rows) == due
-    account.set_version(6)
+    """Before protocol version 6, the rows were recorded without `id` and `for`."""
+    assert account.due_after(*(",".join(row.split(",")[:4]) for row in rows)) == due
     for _ in range(2):
         assert account.due_after(*rows) == due
         assert message in str(raised("payment-cell-unused", account.warnings))
@@ -168,17 +164,10 @@ def test_money_for_a_later_period_waits_for_its_invoice(account):
 
 
 def test_a_return_from_version_5_keeps_its_period_until_it_gets_a_target(account):
-    account.set_version(5)
     rows = "01-28,40,January,yes", "02-01,-40,Back,yes"
-    with pytest.raises(GridAccordError, match="needs protocol version 6"):
-        account.due_after(*rows)
     returned = Payment("A", "Back", account.months[1].from_s, -40 * EURO, is_instalment=True)
-    for kind in (module.ADD_PAYMENTS, module.CORRECT_PAYMENTS):
-        with pytest.raises(DecodeError, match="version 6"):
-            account.submit(kind, module.Payments((replace(returned, returns="January"),)))
     account.submit(module.ADD_PAYMENTS, module.Payments((returned,)))
-    for version in (5, 6):
-        account.set_version(version)
+    for _ in range(2):
         assert (account.due_after(*rows), account.warnings) == ([60, 140, 0], [])
     assert account.due_after(rows[0], f"{rows[1]},,January") == [100, 100, 0]
 

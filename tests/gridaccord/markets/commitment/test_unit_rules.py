@@ -4,7 +4,7 @@ A gas engine stands between cheap hydro power and dear oil. A wrong forecast mis
 """
 
 from collections.abc import Callable
-from dataclasses import fields, replace
+from dataclasses import replace
 from functools import cache
 from itertools import groupby, pairwise
 from random import Random
@@ -13,8 +13,6 @@ from typing import NamedTuple, get_type_hints
 import pandas as pd
 import pytest
 
-from coordinator.commitment.model import Store, Unit
-from coordinator.ledger.machine.versions import Rule
 from gridaccord import Study
 from gridaccord.scenario.day_ahead.inputs import committed_units, with_true_times
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
@@ -189,9 +187,3 @@ def test_rules_follow_the_length_of_intervals_and_the_size_of_the_unit():
     longer = UnitRules("gas", 2, 4, 5, 10, 30, 40, 10, 6, True, 7, True, 6, 50, ((8, 200),), False)
     larger = UnitRules("gas", 1, 2, 30, 60, 90, 120, 15, 18, True, 21, True, 3, 150, ((4, 300),), False)
     assert (rules.scaled(time=2), rules.scaled(size=3)) == (longer, larger)
-
-
-@pytest.mark.parametrize("kind", [Unit, Store])
-def test_each_added_field_names_its_rule(kind):
-    named = [field.metadata["rule"] in Rule.__members__ for field in fields(kind) if field.metadata]
-    assert named == [True] * kind.ADDED

@@ -70,18 +70,13 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("version", "code", "end"),
-    [(4, 1, "signal protocol version 5. The gateway keeps the readings"), (5, 0, "offers -20,000,000 to 0 W")],
-)
-def test_intervals_from_an_odd_second_need_protocol_version_5(tmp_path, monkeypatch, version, code, end):
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", version)
+def test_intervals_may_begin_at_an_odd_second(tmp_path):
     examples = shutil.copytree(EXAMPLE.parent, tmp_path / "examples", ignore=shutil.ignore_patterns("rts_gmlc"))
     file = examples / "gateway" / "consortium.yaml"
     file.write_text(file.read_text(encoding="utf-8").replace("T00:00:00+", "T00:00:07+"), encoding="utf-8")
     exit_code, last_line = check(initialized(file, tmp_path / "quick", "valley"))
-    assert exit_code == code
-    assert last_line.endswith(end)
+    assert exit_code == 0
+    assert last_line.endswith("offers -20,000,000 to 0 W")
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ class _Empty:
 class Node:
     """Checks batches like a node. It fails as `failures` say: before or after it has stored the batch."""
 
-    genesis: Any = field(default_factory=lambda: SimpleNamespace(chain_id=CHAIN))
+    genesis: Any = field(default_factory=lambda: SimpleNamespace(chain_id=CHAIN, name="town"))
     pending: PendingReadings = field(default_factory=lambda: PendingReadings(_Empty()))
     final: dict[tuple[str, int], Reading] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
@@ -329,15 +329,16 @@ def test_deliveries_that_fail_for_a_minute_have_an_alert(site: Site) -> None:
     assert not site.alerts.current
 
 
-def test_version_4_names_the_remedy_for_odd_start_times_and_loses_no_reading(site: Site) -> None:
+def test_readings_wait_while_the_chain_raises_its_version(site: Site) -> None:
+    """Version 4 would refuse these start times."""
     site.parameters = replace(PARAMETERS, opens_s=7)
     site.node.version = 4
     site.restart()
-    alert = site.look(7)
-    assert "do not begin at multiples of 60 s in UTC: ask the validators to signal protocol version 5" in alert
-    assert site.look(60) == alert
+    for later_s in (7, 60):
+        with pytest.raises(CallFailed, match="still raising its protocol version"):
+            site.look(later_s)
     assert not site.node.final
-    site.node.version = 5
+    site.node.version = NEWEST_VERSION
     assert not site.look(60)
     site.check(3)
 

@@ -133,6 +133,7 @@ def test_a_message_without_the_number_names_the_cause(meter, port):
             *(("a", f'{{"a": {value}}}', "no number at a") for value in ("null", "NaN")),
             ("a", '{"a": true}', "'True' is not a number"),
             ("a", "[" * 100_000, "is not JSON"),
+            ((), "15 °C".encode("latin-1"), "is not UTF-8 text"),
         ]
     ):
         adapter = meter(topic=str(number), field=field)

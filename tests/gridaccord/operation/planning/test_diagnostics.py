@@ -13,7 +13,6 @@ from coordinator.interval.chain.terms import TERMS, MarketTerms
 from coordinator.interval.statements.grids import BranchChange, GridChange
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE, SIGNAL, Change
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import carry_out
@@ -68,8 +67,7 @@ def test_a_strict_check_of_a_gateway_fails_on_its_forecast(tmp_path):
         assert "add --check" in gridaccord(*command, "--strict").err
 
 
-def test_a_plan_names_what_changes_during_its_day(tmp_path, monkeypatch):
-    monkeypatch.setattr(Rule.PLANS_ACROSS_TERMS, "since", NEWEST_VERSION + 1)
+def test_a_plan_names_what_changes_during_its_day(tmp_path):
     with pilot(tmp_path, series([0.65] * 2)) as live:
         live.send("town", GRID_CHANGE, GridChange("slip", at(0), branches=(BranchChange("none", in_service=False),)))
         with live.view("hub") as view:
@@ -79,7 +77,6 @@ def test_a_plan_names_what_changes_during_its_day(tmp_path, monkeypatch):
         reports = Reports(available_w={"unit-engine": 3 * M // 2, "storage-bat": 0})
         (town,) = live.plan(hours(0, 2), ["town"], alone=True, reports=reports)
         shown = gridaccord("grid", "show", live.programs.home("town"), "--json").json
-    assert raised("plan-across-new-terms", town.diagnostics)
     assert raised("unit-planned-with-outage", town.diagnostics).subjects == ("unit-engine",)
     assert raised("resource-not-planned", town.diagnostics).subjects == ("storage-bat",)
     for diagnostics in (town.diagnostics, shown["diagnostics"]):

@@ -9,6 +9,7 @@ from coordinator.interval.statements.grids import BranchChange, BranchModel, Gri
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from coordinator.node.api.alerts import Kind
+from coordinator.node.setup.errors import CallFailed
 from gridaccord.operation.planning.states import Reports
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
@@ -195,17 +196,15 @@ def test_stores_that_expect_no_trade_get_a_warning(tmp_path):
     assert raised("forecast-lacks-regions", partial.diagnostics).subjects == ("storage-bat",)
 
 
-def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeypatch):
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 3)
+def test_a_planner_waits_while_a_chain_raises_its_version(tmp_path, monkeypatch):
     with pilot(tmp_path, series(PEAKS_MW)) as live:
-        live.plan(hours(0, 4), ["town"], give_up_s=0)
-        live.send("town", GRID_CHANGE, GridChange("heat", at(0), branches=(BranchChange("vale", limits=limits(1)),)))
-        write(tmp_path / "case", series(PEAKS_MW, first=4) | {"stores.csv": STORES.format(0.6)})
-        _, town = live.plan(hours(4, 4), is_priced=False)
-    assert not town.left_out
-    assert town.planned.assets.stores[0].initial_wh < 100
-    assert "the plan ignores grid changes" in raised("plan-on-genesis-grid", town.diagnostics)
-    assert "1 store begins at its planned level" in raised("plan-from-planned-levels", town.diagnostics)
+        with monkeypatch.context() as earlier:
+            earlier.setattr("gridaccord.operation.lifting.in_force", lambda *_: False)
+            with pytest.raises(CallFailed, match="chain town is still raising its protocol version") as failed:
+                live.plan(hours(0, 4), ["town"], alone=True)
+        assert failed.value.is_transient
+        (town,) = live.plan(hours(0, 4), ["town"], alone=True)
+    assert town.planned
 
 
 @pytest.mark.heavy
@@ -228,12 +227,10 @@ def test_a_battery_keeps_its_energy_for_the_hour_in_which_the_voltage_limits_the
     assert any("inside feeders" in line for line in checks.unchecked)
 
 
-@pytest.mark.parametrize(("version", "times_s"), [(7, None), (8, (10_800, 5400))])
-def test_a_plan_with_long_steps_tells_gateways_the_true_minimum_times(tmp_path, monkeypatch, version, times_s):
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", version)
+def test_a_plan_with_long_steps_tells_gateways_the_true_minimum_times(tmp_path):
     header, *rows = series([2] * 4)["series.csv"].splitlines(keepends=True)
     rules = "id,min_up_h,min_down_h\nengine,3,1.5\n"
     with pilot(tmp_path, {"series.csv": header + "".join(rows[::2]), "commitment/units.csv": rules}) as live:
         live.plan(hours(0, 4))
         (engine,) = live.plan_at("town", 0).assets.units
-    assert (engine.min_up, engine.min_down, engine.min_times_s) == (2, 1, times_s)
+    assert (engine.min_up, engine.min_down, engine.min_times_s) == (2, 1, (10_800, 5400))
