@@ -82,8 +82,8 @@ def follow_s(genesis: Genesis, replies: Sequence[pb.BlockReply], *, executes: bo
         with closing(ledger.store):
             started, run = time.process_time(), list[Claim]()
             for reply in replies:
-                claim = decode_block(reply.block), decode_certificate(reply.certificate) if reply.certificate else None
-                run.append(claim if executes else (*claim, reply.results))
+                certificate = decode_certificate(reply.certificate) if reply.certificate else None
+                run.append(Claim(decode_block(reply.block), certificate, None if executes else reply.results))
                 if reply.certificate:
                     ledger.take(run)
                     run = []

@@ -27,7 +27,11 @@ class InvalidTransaction(GridAccordError, ValueError):
     """No block may contain the transaction: its signature, signer or sequence number is wrong, or it has expired."""
 
 
-class SequenceTaken(InvalidTransaction):
+class TryAgain(InvalidTransaction):
+    """A node cannot take the transaction now, but a later attempt can succeed."""
+
+
+class SequenceTaken(TryAgain):
     """The signer has already used this sequence number. Sign the transaction again with a later number."""
 
 

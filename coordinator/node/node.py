@@ -27,6 +27,7 @@ from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.errors import Flaw, GenesisError, KeyFileError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, is_too_old
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_ring
 from coordinator.ledger.storage.tokens import SIGNING, TokenAway
@@ -75,6 +76,7 @@ from coordinator.node.between.catching_up import CatchUp, is_old
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.forks import Watched, report_forks
 from coordinator.node.between.interregional import Interregional
+from coordinator.node.between.lifting import fetch_refusals, lift
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
 from coordinator.node.between.peer_keys import UnderRecentKeys, note_rotations
 from coordinator.node.between.region_seat import RegionSeat
@@ -511,6 +513,9 @@ class Node:
     async def _work(self, stopping: asyncio.Event) -> None:
         services: list[Coroutine[None, None, object]] = [chain.run() for chain in self._chains]
         services += map(self._accuse, self._hosts.values())
+        for host in self._hosts.values():
+            if is_too_old(host.durable_state.view):
+                services += (self._lift(host), fetch_refusals(host, self._peers, self._trust))
         services += (carrier.run() for carrier in self._carriers.values())
         services += [self._watch(), stopping.wait(), self._interregional.run()]
         if not runtime().shares_process:
@@ -558,6 +563,11 @@ class Node:
         own = OwnTransactions(host, self._signer, self._validator)
         await host.accusations.submit_evidence(lambda: host.execution.delivered, own.submit)
 
+    async def _lift(self, host: ChainHost) -> None:
+        """Lift a chain that is too old to trade. Then wait, because the end of a service would stop the node."""
+        await lift(host, OwnTransactions(host, self._signer, self._validator), OLDEST_TRADING_VERSION)
+        await asyncio.Event().wait()
+
     async def _watch(self) -> None:
         """Regularly reload changed certificates and peers, and update alerts, health and metrics."""
         while True:
@@ -579,6 +589,8 @@ class Node:
                 yield f"chain {chain.genesis.name}: {self._adviser.advice(chain).text or 'no new blocks'}"
             elif is_old(chain) or self._interregional.is_restoring(chain.genesis.chain_id):
                 yield f"chain {chain.genesis.name}: catching up"
+            elif is_too_old(chain.durable_state.view):
+                yield f"chain {chain.genesis.name}: {self._adviser.advice(chain).text}"
 
     def _watch_clock(self) -> None:
         if any(host.is_ahead_of_clock for host in self._hosts.values()):

@@ -301,6 +301,8 @@ ESCROW_REGION = Module(
 """A region's part of the protocol."""
 
 GROUP_BOUNDARY = "escrow_hub_boundary"
+PROOF_KINDS = ("escrow_boundary", "escrow_event", "escrow_receipt", GROUP_BOUNDARY, FORK)
+"""The kinds of transactions that a relay submits."""
 ESCROW_GROUP = Module(
     name="escrow_group",
     handlers={"escrow_event": _region_event, GROUP_BOUNDARY: _region_boundary, "escrow_suspense": _region_suspense},

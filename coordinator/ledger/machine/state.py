@@ -50,7 +50,7 @@ from coordinator.ledger.machine.registry import (
     signal,
     validator_set,
 )
-from coordinator.ledger.machine.versions import GATES_FROM, SUPPORTED_VERSIONS, VERSION_1, remedy_for
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, SUPPORTED_VERSIONS, VERSION_1, remedy_for
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
 EPOCH_LENGTH = "epoch_length"
@@ -204,8 +204,11 @@ class Machine:
         """The prefixes in `Module.dated` of all modules, as they appear in the state."""
         return [module.prefix + prefix for module in self.modules for prefix in module.dated]
 
-    def apply(self, state: LedgerState, block: Block, stored: Iterable[Receipt] = ()) -> Applied:
-        """Execute a block and return its result. Raises InvalidBlock if the block does not follow from the state."""
+    def apply(self, state: LedgerState, block: Block, receipts: Iterable[Receipt] = ()) -> Applied:
+        """Execute a block and return its result. Raises InvalidBlock if the block does not follow from the state.
+
+        An old block needs the `refusals_in` its stored receipts. False ones fail, because the header has their root.
+        """
         header = block.header
         self._check_place(state, header)
         if payload_digest(block.payload) != header.payload_digest:
@@ -218,9 +221,8 @@ class Machine:
             raise InvalidBlock("payload", str(error)) from None
         if len(tuple(_few_agreements(transactions))) < len(transactions):
             raise InvalidBlock("payload", f"more than {AGREEMENTS_MAX} transactions propose or accept agreements")
-        older = stored if header.version < GATES_FROM else ()
-        refused = {one.place: one for one in older if one.code not in (DONE, approvals.NEEDS_APPROVAL)}
-        outcome = self._execute(state, header.time_ms, transactions, refused=refused)
+        refusals = {receipt.place: receipt for receipt in refusals_in(header, receipts)}
+        outcome = self._execute(state, header.time_ms, transactions, refusals)
         roots = _roots(state, outcome)
         for name, root in roots.items():
             if getattr(header, name) != root:
@@ -231,7 +233,7 @@ class Machine:
         """Build a block from the candidates in their order. Leave out those that would make the block invalid."""
         considered = tuple(_few_agreements(candidates))
         count = fits(considered, state.view.sizes.block_bytes)
-        outcome = self._execute(state, time_ms, considered[:count], leave_out=True)
+        outcome = self._execute(state, time_ms, considered[:count], refusals={}, leave_out=True)
         payload = encode_payload(outcome.transactions)
         current, following = state.epoch_configs()
         parent = state.header
@@ -301,13 +303,13 @@ class Machine:
         state: LedgerState,
         time_ms: int,
         transactions: Sequence[SignedTransaction],
+        refusals: Mapping[int, Receipt],
         leave_out: bool = False,
-        refused: Mapping[int, Receipt] = {},
     ) -> _Outcome:
         """Carry out the transactions, then run the end-of-block rules.
 
         Transactions that are not valid in this block are left out if `leave_out` is true. Otherwise they raise
-        InvalidBlock.
+        InvalidBlock. Those whose place is in `refusals` are rejected without a call of their handler.
         """
         block, view = self._context(state, time_ms), View(state.tree)
         included: list[SignedTransaction] = []
@@ -316,7 +318,7 @@ class Machine:
             before = view.tree
             try:
                 self._admit(view, block, signed)
-                receipts.append(self._carry_out(view, block, signed, len(included), refused.get(len(included))))
+                receipts.append(self._carry_out(view, block, signed, len(included), refusals.get(len(included))))
             except (InvalidTransaction, Contradiction) as error:
                 if not leave_out:
                     raise InvalidBlock("payload", f"transaction {len(included)}: {error}") from None
@@ -376,7 +378,7 @@ class Machine:
         transaction, before = signed.transaction, view.tree
         head = block.chain_id, block.height, place, signed.digest(block.chain_id)
         try:
-            if refusal:
+            if refusal is not None:
                 raise Rejected(refusal.code, refusal.detail)
             if waiting := self._hold(view, block, transaction):
                 return Receipt(*head, approvals.NEEDS_APPROVAL, (), approvals.instructions(waiting))
@@ -472,6 +474,16 @@ class Machine:
         return Receipt(block.chain_id, block.height, place, END_OF_BLOCK, DONE, tuple(events))
 
 
+def refusals_in(header: Header, receipts: Iterable[Receipt]) -> list[Receipt]:
+    """Return those of a block's receipts that a replay repeats instead of deriving them.
+
+    Under a version that no longer trades, these are all refusals but those of queued orders, which change the state.
+    """
+    if header.version >= OLDEST_TRADING_VERSION:
+        return []
+    return [receipt for receipt in receipts if receipt.code not in (DONE, approvals.NEEDS_APPROVAL)]
+
+
 def check_size(signed: SignedTransaction, sizes: Sizes) -> None:
     """Raise InvalidTransaction if a transaction is too long for a chain with these limits."""
     if not signed.fits(sizes):
@@ -503,7 +515,8 @@ def _find(
     if found is None:
         raise Rejected("unknown_kind", f"this chain has no {name} of kind {kind!r}; it has {', '.join(handlers)}")
     if block.version < (needed := found[0].since.get(kind, VERSION_1)):
-        raise Rejected("unknown_kind", f"this needs protocol version {needed}")
+        remedy = f"the validators must first signal version {needed}"
+        raise Rejected("unknown_kind", f"protocol version {block.version} has no {name} of kind {kind!r}; {remedy}")
     return found
 
 

@@ -219,22 +219,19 @@ class _Auditor:
 
     def _execute(self, state: LedgerState, block: Block) -> Applied:
         height = block.header.height
+        rows = list(self._file.rows("SELECT place, receipt FROM receipts WHERE height = ? ORDER BY place", height))
         try:
             # The header before a block commits to the chain and to its whole state.
             if (applied := self._executed.get((state.header, block))) is None:
-                stored = self._file.rows("SELECT receipt FROM receipts WHERE height = ?", height)
-                with named("receipts", height, "receipt"):
-                    stored = [Receipt.decode(row) for (row,) in stored]
-                applied = self._machine.apply(state, block, stored)
+                applied = self._machine.apply(state, block, _decoded_receipts(rows, height))
                 self._machine.check_modules(applied.state.tree, state.tree if height > 1 else None)
                 self._executed[state.header, block] = applied
         except InvalidBlock as error:
             raise Failure("blocks", height, error.field, error.reason) from None
         except BooksBroken as error:
             raise Failure("blocks", height, "invariants", str(error)) from None
-        rows = self._file.rows("SELECT place, receipt FROM receipts WHERE height = ? ORDER BY place", height)
         expected = [(receipt.place, receipt.encode()) for receipt in applied.receipts]
-        if list(rows) != expected:
+        if rows != expected:
             raise Failure("receipts", height, "receipt", "the receipts do not follow from the block")
         return applied
 
@@ -285,3 +282,9 @@ class _Auditor:
         with named("readings", None, "device"):
             is_pruned = self._file.report.readings_pruned > 0 or first_height(self._file.connection) > 1
             check_devices(self._file.connection, self._batches.oldest_s, is_pruned, logs(state.view))
+
+
+def _decoded_receipts(rows: Sequence[tuple[int, bytes]], height: int) -> Iterator[Receipt]:
+    """Yield the stored receipts of a block. Only an old block asks for them. Raises Failure."""
+    with named("receipts", height, "receipt"):
+        yield from [Receipt.decode(encoded) for _, encoded in rows]

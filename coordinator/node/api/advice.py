@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from coordinator.consensus.epochs import boundary_height
 from coordinator.ledger.formats.records import VALIDATOR
-from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, protocol
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, is_too_old
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Trust
@@ -74,7 +75,7 @@ class Adviser:
         slots = enumerate((CURRENT, NEXT, PENDING))
         epochs_ahead = next((ahead for ahead, slot in slots if self._has_seat(chain, slot)), 0)
         if not epochs_ahead:
-            return Advice()
+            return Advice(_of_lift(chain))
         height = chain.durable_state.header.height
         seat_height = _first_height(chain, height, epochs_ahead)
         text = f"this node's seat begins with block {seat_height:,}, {_in_time(chain, seat_height - height)}"
@@ -122,6 +123,17 @@ class Adviser:
         if absent:
             return f"the chain waits for {some_of(absent)}: ask the operators there to check their nodes"
         return "enough validators answer, but too late: check the clocks, the disks, and the load of the machines"
+
+
+def _of_lift(chain: ChainHost | FollowedChain) -> str:
+    """Return what a chain waits for while it is too old to trade, or an empty text."""
+    view = chain.durable_state.view
+    if not is_too_old(view):
+        return ""
+    lift = f"it trades again once its nodes have lifted it to protocol version {OLDEST_TRADING_VERSION}"
+    if protocol(view).pending_version < OLDEST_TRADING_VERSION:
+        return f"{lift}: install this release on the nodes of a quorum"
+    return f"{lift}, within two epochs: keep them running"
 
 
 def _answers_about(host: ChainHost, statuses: Mapping[bytes, pb.StatusReply]) -> _Answers:

@@ -23,6 +23,7 @@ from coordinator.interval.chain.region.silence import silent_loads_w
 from coordinator.interval.statements.topics import ALONE, Interval
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MarketRules
 from coordinator.node.api.money import money_of
@@ -221,7 +222,7 @@ def _lagging_versions(hosts: Collection[ChainHost], chains: Collection[ChainHost
     for genesis in (host.genesis for host in hosts):
         section = member_section(genesis)
         own = versions[genesis.chain_id].pending_version
-        if section and (hub := versions.get(section.hub_chain_id)) and own < hub.version:
+        if section and (hub := versions.get(section.hub_chain_id)) and OLDEST_TRADING_VERSION <= own < hub.version:
             problem = f"chain {genesis.name} stays at protocol version {own}, but its hub has {hub.version}"
             remedy = f"""run `gridaccord signal HOME version '{{"version": {own + 1}}}' --chain {genesis.name}`"""
             yield Alert(Kind.VERSION, f"{problem}, so it settles by older rules: {remedy}", genesis.name)
@@ -268,6 +269,9 @@ def _departed_regions(chains: Collection[ChainHost | FollowedChain], now: dateti
 
 def _of_chain(host: ChainHost, now: datetime.datetime, departed: Collection[str]) -> Iterator[tuple[Kind, str]]:
     yield from _of_version(host)
+    if missing := host.effects.missing:
+        remedy = "upgrade a validator that has this block; if none has it, first let that release run for a minute"
+        yield Kind.VERSION, f"waits, because {missing}: {remedy}"
     if host.fault:
         remedy = "keep a copy of its ledger, and agree with the other validators on the history that counts"
         yield Kind.HALTED, f"has halted on this node ({host.fault}): {remedy}"

@@ -17,7 +17,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead import board, books, results
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.chain.region.sealing import OPEN, SEAL
-from coordinator.ledger.errors import InvalidTransaction, KeyFileError, SequenceTaken
+from coordinator.ledger.errors import InvalidTransaction, KeyFileError, SequenceTaken, TryAgain
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_signed_part, sign_transaction
 from coordinator.ledger.machine.meter_log import METER_EVENTS, Happened, MeterEvents
 from coordinator.ledger.storage.keys import load_key
@@ -94,7 +94,7 @@ class _GatewayService:
                 if transaction.kind == METER_EVENTS:
                     await self._submit_rollovers(request.chain_id, signed)
                 return pb.SignReply(signature=signed.envelope.signature)
-        except (KeyFileError, SequenceTaken) as error:
+        except (KeyFileError, TryAgain) as error:
             code = grpc.StatusCode.UNAVAILABLE
             reason = str(error)
         except DecodeError as error:

@@ -11,11 +11,11 @@ from typing import Any
 
 import grpc
 
+from coordinator.escrow.ledger.handlers import PROOF_KINDS
 from coordinator.interval.statements.signed import STATEMENT
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.node.api.server import LEDGER_SERVICE
 from coordinator.node.between.own_transactions import Transactions
-from coordinator.node.between.relay import PROOF_KINDS
 from coordinator.node.network.access import IN_PARTS
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.identity import Identity

@@ -12,8 +12,11 @@ from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.history import prove_leaf
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.state import refusals_in
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.ledger.verification.checkpoint import checkpoint_of, sign_note
 from coordinator.ledger.verification.proofs import prove_finality
@@ -49,7 +52,7 @@ class Queries(StoreThread[TransactionIndex]):
             height = final.block.header.height
             self._latest.pop(height - _LATEST_BLOCKS, None)
             if len(final.block.payload) <= _SHORT_BYTES:
-                self._latest[height] = block_reply(final.block, final.certificate)
+                self._latest[height] = block_reply(final.block, final.certificate, final.applied.receipts)
 
     def streamed_block(self, height: int) -> pb.BlockReply:
         """Return a final block. Raises NotFound."""
@@ -67,7 +70,8 @@ class Queries(StoreThread[TransactionIndex]):
         if block is None:
             _check_kept(store, height)
             raise NotFound(f"no final block at height {height}; the chain is at height {store.state.header.height}")
-        return block_reply(block, store.certificate(height))
+        receipts = store.receipts(height) if block.header.version < OLDEST_TRADING_VERSION else ()
+        return block_reply(block, store.certificate(height), receipts)
 
     def batch(self, height: int, place: int) -> bytes:
         """Return the encoded readings of a final transaction. Raises NotFound."""
@@ -198,8 +202,13 @@ class Queries(StoreThread[TransactionIndex]):
         )
 
 
-def block_reply(block: Block, certificate: Certificate | None) -> pb.BlockReply:
-    return pb.BlockReply(block=block.encode(), certificate=b"" if certificate is None else certificate.encode())
+def block_reply(block: Block, certificate: Certificate | None, receipts: Sequence[Receipt]) -> pb.BlockReply:
+    """Return a final block with the refusals among its receipts that its execution needs."""
+    return pb.BlockReply(
+        block=block.encode(),
+        certificate=b"" if certificate is None else certificate.encode(),
+        refusals=[receipt.encode() for receipt in refusals_in(block.header, receipts)],
+    )
 
 
 def _check_kept(store: Store, height: int) -> None:

@@ -20,7 +20,7 @@ _REPLY_BYTES = 7 * 2**20
 
 def reply_with_results(final: Finalized) -> pb.BlockReply:
     """Return a final block with its receipts and its changes of the state. Results that are too long are left out."""
-    reply = block_reply(final.block, final.certificate)
+    reply = block_reply(final.block, final.certificate, final.applied.receipts)
     tree = final.applied.state.tree
     reply.results.receipts.extend(receipt.encode() for receipt in final.applied.receipts)
     for key in final.applied.touched:

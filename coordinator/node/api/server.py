@@ -13,8 +13,10 @@ from cachetools import FIFOCache
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.registration import is_hub
-from coordinator.ledger.errors import InvalidReadings, InvalidTransaction, StoreError
+from coordinator.ledger.errors import InvalidReadings, InvalidTransaction, StoreError, TryAgain
+from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of, protocol
+from coordinator.ledger.machine.versions import is_too_old
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.api.advice import Advice
 from coordinator.node.api.alerts import Kind
@@ -36,6 +38,7 @@ from coordinator.node.setup.home import NodeSettings, PeerSettings
 from coordinator.node.setup.identity import Identity
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import percentile
+from coordinator.node.transactions.old_chains import check_need_not_wait
 from coordinator.runtime import runtime
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -169,9 +172,13 @@ class LedgerService:
         caller = self._identify(context.auth_context())
         code = grpc.StatusCode.FAILED_PRECONDITION
         try:
+            check_need_not_wait(host.durable_state.view, READINGS, b"")
             return reply_of(await self._intakes[first.chain_id].submit(caller, first, parts))
-        except (InvalidReadings, InvalidTransaction, DecodeError) as error:
+        except TryAgain as error:
             refusal: Exception = error
+            code = grpc.StatusCode.UNAVAILABLE
+        except (InvalidReadings, InvalidTransaction, DecodeError) as error:
+            refusal = error
         except Busy as error:
             refusal, code = error, grpc.StatusCode.RESOURCE_EXHAUSTED
         except ServiceError as error:
@@ -194,6 +201,7 @@ class LedgerService:
         for status in chains:
             chain = self._hosts.get(status.chain_id) or self._followed[status.chain_id]
             status.advice, status.awaits_seat, status.seat_height = self._advise(chain)
+            status.catching_up |= is_too_old(chain.durable_state.view)
             # The details come from the disk. If that hangs, the caller must still get the alert.
             if all(details.kind != Kind.HUNG for _, details in alerts):
                 await self._add_details(status, context)

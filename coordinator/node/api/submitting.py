@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.ledger.errors import InvalidTransaction, SequenceTaken
+from coordinator.ledger.errors import InvalidTransaction, TryAgain
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.transaction import Transaction, decode_transaction
 from coordinator.ledger.machine.handlers import READINGS, VERSION
@@ -48,8 +48,8 @@ async def submit_all(
                 digest = host.submit(data)
             except (InvalidTransaction, DecodeError) as error:
                 host.metrics.refused_transactions.inc()
-                is_taken = isinstance(error, SequenceTaken)
-                code = grpc.StatusCode.UNAVAILABLE if is_taken else grpc.StatusCode.FAILED_PRECONDITION
+                is_transient = isinstance(error, TryAgain)
+                code = grpc.StatusCode.UNAVAILABLE if is_transient else grpc.StatusCode.FAILED_PRECONDITION
                 await context.abort(code, f"{place}{error}")
                 raise
             if wait:

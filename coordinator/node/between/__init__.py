@@ -31,4 +31,5 @@ peer_keys           follows the peers that rotate their consensus keys
 forks               reports to the hub that a region has two histories
 retention           drops the blocks that are older than `retain_days`
 catching_up         fetches and checks a snapshot if the peers lack old blocks
+lifting             raises the protocol version of a chain that is too old to trade
 """

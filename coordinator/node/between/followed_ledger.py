@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from coordinator.consensus.certificate import Certificate, verify_certificate
 from coordinator.consensus.errors import InvalidCertificate, SafetyViolation
@@ -29,17 +29,27 @@ from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.chain.host import readings_kept_s
+from coordinator.node.chain.old_blocks import apply_block
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.runtime import runtime
 from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
-Claim = tuple[Block, Certificate | None] | tuple[Block, Certificate | None, pb.BlockResults]
-"""An unverified block from a peer, its certificate (None if a later block's makes it final), and maybe its results."""
 Batches = Mapping[tuple[int, int], bytes]
 """Unverified batches of readings, by the height of their block and the place of their transaction."""
 _PRUNING_BLOCKS = 256
 _T = TypeVar("_T")
+
+
+class Claim(NamedTuple):
+    """An unverified block from a peer."""
+
+    block: Block
+    certificate: Certificate | None
+    """None if the certificate of a later block makes this one final."""
+    results: pb.BlockResults | None = None
+    refusals: Sequence[Receipt] = ()
+    """What the execution of an old block takes from its receipts."""
 
 
 def check_finality(machine: Machine, state: LedgerState, block: Block, certificate: Certificate) -> None:
@@ -57,20 +67,19 @@ def check_finality(machine: Machine, state: LedgerState, block: Block, certifica
 def finalized_run(machine: Machine, state: LedgerState, run: Sequence[Claim]) -> list[Finalized]:
     """Verify consecutive blocks, and execute those without results. The last block must have a certificate.
 
-    Raises InvalidCertificate, PeerRefused if results are false or incomplete, or SafetyViolation if a final block is
-    not valid. A SafetyViolation means that too many validators are faulty, or that this node runs a different software
-    version than they do.
+    Raises InvalidCertificate, RefusalsMissing, PeerRefused if results are false or incomplete, or SafetyViolation if a
+    final block is not valid. A SafetyViolation means that too many validators are faulty, or that this node runs a
+    different software version than they do.
     """
     found: list[Finalized] = []
     waiting: list[Claim] = []
     for claim in run:
         waiting.append(claim)
-        block, certificate = claim[:2]
-        if certificate is not None:
-            check_finality(machine, state, block, certificate)
+        if claim.certificate is not None:
+            check_finality(machine, state, claim.block, claim.certificate)
             for one in waiting:
                 applied = _applied(machine, state, one)
-                found.append(Finalized(one[0], applied, one[1]))
+                found.append(Finalized(one.block, applied, one.certificate))
                 state = applied.state
             waiting = []
     assert not waiting, "the last block of a run has a certificate"
@@ -101,12 +110,13 @@ def proven(state: LedgerState, block: Block, results: pb.BlockResults) -> Applie
 
 
 def _applied(machine: Machine, state: LedgerState, claim: Claim) -> Applied:
-    block = claim[0]
+    block = claim.block
     # Execution refuses a block with another version or history, and says why.
-    if len(claim) == 3 and block.header.version in machine.versions and block.header.history_root == state.history.root:
-        return proven(state, block, claim[2])
+    fits = block.header.version in machine.versions and block.header.history_root == state.history.root
+    if claim.results is not None and fits:
+        return proven(state, block, claim.results)
     try:
-        return machine.apply(state, block)
+        return apply_block(machine, state, block, claim.refusals)
     except InvalidBlock as error:
         raise SafetyViolation(f"block {block.header.height} is final but not valid: {error}") from None
 

@@ -375,14 +375,15 @@ class FollowedChain:
 
     async def _take(self, peer: _Peer, replies: Sequence[pb.BlockReply | Exception]) -> None:
         """Collect a source's next blocks. When one has a certificate, store it and all blocks before it."""
-        peer.run = [claim for claim in peer.run if claim[0].header.height > self.durable_state.header.height]
+        peer.run = [claim for claim in peer.run if claim.block.header.height > self.durable_state.header.height]
         for reply in replies:
             if isinstance(reply, Exception):
                 raise reply
             certificate = decode_certificate(reply.certificate) if reply.certificate else None
-            block, has_results = decode_block(reply.block), reply.HasField("results") and not self._executes
-            self._add(peer, (block, certificate, reply.results) if has_results else (block, certificate))
-        certified = max((number for number, claim in enumerate(peer.run, 1) if claim[1] is not None), default=0)
+            results = reply.results if reply.HasField("results") and not self._executes else None
+            refusals = [Receipt.decode(encoded) for encoded in reply.refusals]
+            self._add(peer, Claim(decode_block(reply.block), certificate, results, refusals))
+        certified = max((number for number, claim in enumerate(peer.run, 1) if claim.certificate), default=0)
         if certified:
             run = peer.run[:certified]
             batches = await _batches_of(run, peer.source) if self._keeps_readings else None
@@ -397,7 +398,7 @@ class FollowedChain:
         """Append a new block to `peer.run`. If the ledger already has a block at this height, compare the two."""
         block, certificate = claim[:2]
         tip, header = self.durable_state.header, block.header
-        before = peer.run[-1][0].header if peer.run else tip
+        before = peer.run[-1].block.header if peer.run else tip
         if header.height > tip.height:
             if header.height != before.height + 1 or header.parent_digest != before.digest:
                 raise self._contradiction(block, certificate, f"does not follow the block of height {before.height}")
@@ -483,11 +484,12 @@ async def _batches_of(run: Sequence[Claim], source: Source | None) -> Batches:
     assert isinstance(source, _Remote), "a mirror is connected to its node"
     return {
         (block.header.height, place): await source.batch(block.header.height, place)
-        for block in (claim[0] for claim in run)
+        for block in (claim.block for claim in run)
         for place, signed in enumerate(decode_payload(block.payload))
         if signed.transaction.kind == READINGS
     }
 
 
 def _size_bytes(claim: Claim) -> int:
-    return len(claim[0].payload) + (claim[2].ByteSize() if len(claim) == 3 else 0)
+    results_bytes = 0 if claim.results is None else claim.results.ByteSize()
+    return len(claim.block.payload) + results_bytes + sum(len(receipt.encode()) for receipt in claim.refusals)

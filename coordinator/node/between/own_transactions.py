@@ -23,6 +23,7 @@ from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.errors import ServiceError
+from coordinator.node.transactions.old_chains import must_wait
 from coordinator.node.transactions.outcomes import Outcome
 
 _VALID_BLOCKS = 256
@@ -64,6 +65,7 @@ class Transactions(ABC):
         `before_again` runs before the transaction is signed again. If it raises an error, no new copy is signed.
         Raises InvalidTransaction or ServiceError.
         """
+        await self._wait_for_lift(kind, content)
         for _ in range(_ATTEMPTS):
             outcome = await self._attempt(*self._sign(kind, content))
             if outcome is not None:
@@ -74,6 +76,11 @@ class Transactions(ABC):
             f"{kind} of {self._participant}: gave up after {_ATTEMPTS} attempts, because each one expired or lost its"
             " sequence number to another transaction; check that no other node signs with the same key"
         )
+
+    async def _wait_for_lift(self, kind: str, content: bytes) -> None:
+        """Wait while the chain is too old for a transaction. If it were signed now, it would block all later ones."""
+        while must_wait(self._chain.durable_state.view, kind, content):
+            await self._chain.new_block.wait()
 
     @abstractmethod
     def _sign(self, kind: str, content: bytes) -> tuple[SignedTransaction, bytes]:
@@ -137,6 +144,7 @@ class ForwardedTransactions(Transactions):
         `before_again` also runs before the first attempt, because earlier transactions may have made this one
         redundant.
         """
+        await self._wait_for_lift(kind, content)
         if self._followed.has_own_node:
             return await self._followed.submit_unsigned(kind, content)
         async with self._turn:

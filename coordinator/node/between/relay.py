@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.finalized import hub_books, member_module, region_books
-from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, FORK, GROUP_BOUNDARY
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, GROUP_BOUNDARY
 from coordinator.escrow.ledger.missing import Item, Kind, check_agreement, missing
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
@@ -175,8 +175,6 @@ _KINDS = {
     Kind.VERDICT: "escrow_receipt",
     Kind.APPLIED: "escrow_receipt",
 }
-PROOF_KINDS = (*dict.fromkeys(_KINDS.values()), GROUP_BOUNDARY, FORK)
-"""The kinds of transactions that a relay submits."""
 
 
 def _has_changed(before: LedgerState, after: LedgerState, escrow: Module) -> bool:

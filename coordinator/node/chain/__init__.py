@@ -3,6 +3,7 @@
 writer        writes to disk in separate threads
 commits       delays each message until the data that it depends on is safely on disk
 deliveries    final blocks that wait for their readings
+old_blocks    takes the refusals of old blocks from their receipts, and waits for missing ones
 execution     executes new blocks and caches the results
 slow_blocks   gives a view more time for a large block
 application   proposes blocks and checks those of others

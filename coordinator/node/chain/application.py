@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from typing import Any
 
 from coordinator.consensus.effects import Build, Certify, TimerKind
@@ -18,6 +19,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.node.chain.execution import Execution, transactions_of
+from coordinator.node.chain.old_blocks import RefusalsMissing
 from coordinator.node.chain.slow_blocks import SlowBlocks
 from coordinator.node.readings.batches import Batches, committed_roots
 from coordinator.node.setup.log import Log
@@ -118,6 +120,7 @@ class Application:
         """Check a proposed block, and answer with `Certified`.
 
         There is no answer if another block has become final instead, or if readings of this block are missing or wrong.
+        Nor is there one for an old block that fails, because only its receipts could tell whether it is valid.
         """
         header = effect.header
         known = self._execution.known(header.digest)
@@ -125,15 +128,17 @@ class Application:
         if known is not None:
             self._answer(Certified(header.digest, True))
         elif candidate is not None and len(candidate[1].payload) <= _INLINE_PAYLOAD_BYTES:
-            self._applied(*candidate, self._execution.apply(*candidate))
+            with suppress(RefusalsMissing):
+                self._applied(*candidate, self._execution.apply(*candidate))
         elif candidate is not None:
             self._spawn(self._certify_apart(*candidate))
 
     async def _certify_apart(self, parent: LedgerState, block: Block) -> None:
         loop = asyncio.get_running_loop()
-        with self._slow_blocks.measuring():
-            applied = await loop.run_in_executor(self._thread, self._execution.apply, parent, block)
-        self._applied(parent, block, applied)
+        with suppress(RefusalsMissing):
+            with self._slow_blocks.measuring():
+                applied = await loop.run_in_executor(self._thread, self._execution.apply, parent, block)
+            self._applied(parent, block, applied)
 
     def _applied(self, parent: LedgerState, block: Block, applied: Applied | None) -> None:
         if applied is not None and committed_roots(applied.receipts):

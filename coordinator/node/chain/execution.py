@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from cachetools import LRUCache
 
@@ -10,9 +10,10 @@ from coordinator.consensus.effects import Build
 from coordinator.consensus.header import Header
 from coordinator.ledger.errors import InvalidBlock
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.formats.receipt import END_OF_BLOCK
+from coordinator.ledger.formats.receipt import END_OF_BLOCK, Receipt
 from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
+from coordinator.node.chain.old_blocks import apply_block
 
 _PAYLOADS_BYTES = LARGE.block_bytes
 
@@ -53,6 +54,8 @@ class Execution:
         self.machine = machine
         self.delivered = state
         self.payloads = payloads
+        self.refusals: dict[int, Sequence[Receipt]] = {}
+        """Unverified refusals from a peer, by the height of their old block."""
         self._applied: dict[bytes, Applied] = {}
 
     def state_after(self, digest: bytes) -> LedgerState | None:
@@ -78,9 +81,12 @@ class Execution:
         return self._applied.get(digest)
 
     def apply(self, parent: LedgerState, block: Block) -> Applied | None:
-        """Execute a block. Return None if it is invalid. All nodes get the same result. Any thread may call this."""
+        """Execute a block. Return None if it is invalid. All nodes get the same result. Any thread may call this.
+
+        Raises RefusalsMissing.
+        """
         try:
-            return self.machine.apply(parent, block)
+            return apply_block(self.machine, parent, block)
         except InvalidBlock:
             return None
 
@@ -91,9 +97,13 @@ class Execution:
             self._applied[header.digest] = applied
 
     def deliver(self, header: Header) -> tuple[Block, Applied]:
-        """Execute the next final block. Raises InvalidBlock, but only if too many validators are faulty."""
+        """Execute the next final block. Raises InvalidBlock, but only if too many validators are faulty.
+
+        Raises RefusalsMissing, and then changes nothing.
+        """
         block = Block(header, self.payloads.get(header.payload_digest))
-        applied = self._applied.get(header.digest) or self.machine.apply(self.delivered, block)
+        refusals = self.refusals.pop(header.height, ())
+        applied = self._applied.get(header.digest) or apply_block(self.machine, self.delivered, block, refusals)
         self.delivered = applied.state
         if transactions_of(applied):
             self.payloads.drop(header.payload_digest)  # No valid block can repeat it, and the disk still has it.

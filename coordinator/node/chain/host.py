@@ -59,6 +59,7 @@ from coordinator.escrow.ledger.registration import member_section, region_sectio
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import InvalidTransaction
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.readings import reading_rules
@@ -75,6 +76,7 @@ from coordinator.node.chain.commits import Commits
 from coordinator.node.chain.deliveries import Deliveries
 from coordinator.node.chain.execution import Execution, Payloads
 from coordinator.node.chain.intake import Intake
+from coordinator.node.chain.old_blocks import EffectQueue
 from coordinator.node.chain.serve_store import serve_block, serve_range
 from coordinator.node.chain.writer import Writer
 from coordinator.node.network.frames import SMALL_BYTES
@@ -88,6 +90,7 @@ from coordinator.node.setup.modules import MODULES
 from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.lingering import Lingering
 from coordinator.node.transactions.mempool import Mempool
+from coordinator.node.transactions.old_chains import may_hurry
 from coordinator.node.transactions.outcomes import Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
 from coordinator.runtime import runtime
@@ -176,8 +179,8 @@ class ChainHost:
         self.is_sole_validator = False
         """True if no other validator checks the time of this node's blocks in this epoch."""
         self._reported_waiting = False
-        self._has_payments_due = False
-        """Contracts go on paying at the end of the next block, which therefore does not wait for the heartbeat."""
+        self._hurries = False
+        """The next block does not wait for the heartbeat, because contracts go on paying, or the chain is lifted."""
         self._awaits_disk = False
         self._lingering = Lingering(is_hub=genesis.has_module(HUB), pace=pace)
         self._reminder: asyncio.TimerHandle | None = None
@@ -198,7 +201,7 @@ class ChainHost:
         self.durable_state: LedgerState
         """State after the last durable block."""
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._handlers = self._effect_handlers()
+        self.effects = EffectQueue(self._effect_handlers())
 
     def _effect_handlers(self) -> dict[type, Callable[[Any], None]]:
         """Return the functions that carry out the effects of the core, by the type of the effect."""
@@ -243,7 +246,8 @@ class ChainHost:
             self.scheme,
             Anchor(store.state.header, recovered.certificate, store.state.epoch_configs()),
         )
-        self._commits.start(self.core.checkpoint)
+        # A checkpoint describes the core, which is ahead of the disk while its effects wait.
+        self._commits.start(lambda: () if self.effects.missing else self.core.checkpoint())
         height, must_rejoin = store.state.header.height, recovered.must_rejoin
         floors = [record.view for record in recovered.records if isinstance(record, FloorRecord)]
         rejoins = must_rejoin or floors[-1:] == [NEVER]  # A restore notes the loss in the journal.
@@ -381,8 +385,6 @@ class ChainHost:
     async def receive(self, peer: bytes, data: bytes) -> None:
         """Queue a consensus message from a validator; wait while its queue is full. Raises DecodeError."""
         message = decode(data)
-        if isinstance(message, Payload) and len(message.payload) > self.execution.delivered.view.sizes.block_bytes:
-            return  # Nodes of earlier releases could not fetch it. After an upgrade, consensus asks for it again.
         self._attendance.note(
             peer, message, self.execution.delivered.header.height, runtime().monotonic_s(), runtime().time_s()
         )
@@ -415,6 +417,12 @@ class ChainHost:
         self._answers.append(event)
         self._wake.set()
 
+    def resume_with(self, height: int, refusals: Sequence[Receipt]) -> None:
+        """Execute the old block at which the chain has paused, with the refusals that a peer claims for it."""
+        self.execution.refusals[height] = refusals
+        self.effects.resume()
+        self._wake.set()
+
     def submit(self, encoded: bytes) -> bytes:
         """Queue a transaction, send it to all peers and return its digest. Raises InvalidTransaction, DecodeError."""
         signed = decode_transaction(encoded)
@@ -429,7 +437,7 @@ class ChainHost:
 
     def _turn(self) -> bool:
         """Process some inputs, taking one from each peer in turn. Return whether there are more."""
-        if not self._read_clock():
+        if self.effects.missing or not self._read_clock():
             # A full queue would block the stream that brings the peer's time. Consensus copes with lost messages.
             for _ in self._intake.messages():
                 pass
@@ -475,8 +483,7 @@ class ChainHost:
             self.fault = str(error)
             self._log.error("halted", reason=self.fault)
             return
-        for effect in effects:
-            self._handlers[type(effect)](effect)
+        self.effects.add(effects)
 
     def _admit_gossip(self) -> None:
         received = list(self._intake.transactions(_TRANSACTIONS_PER_TURN))
@@ -503,7 +510,7 @@ class ChainHost:
         if self._reminder is not None:
             self._reminder.cancel()
         self._reminder = asyncio.get_running_loop().call_later(wait_s, self._report_waiting) if wait_s else None
-        waiting = wait_s == 0 or self._has_payments_due
+        waiting = wait_s == 0 or self._hurries
         if waiting != self._reported_waiting:
             self._reported_waiting = waiting
             self.add_input(WorkWaiting(waiting))
@@ -584,7 +591,7 @@ class ChainHost:
         block, applied = self.execution.deliver(header)
         self._deliveries.add(effect, before, block, applied)
         self.idleness.follow(applied.state, len(block.payload))
-        self._has_payments_due = has_payments_due(applied.state.view)
+        self._hurries = has_payments_due(applied.state.view) or may_hurry(self.genesis, applied.state)
         self.mempool.finalized(applied.state, applied.touched)
         started = self._application.take_build_start(header.digest)
         if started is not None:

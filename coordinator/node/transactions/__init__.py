@@ -1,6 +1,7 @@
 """Transactions on a node: from their arrival to their place in a final block.
 
 signatures         verifies each signature once
+old_chains         the few transactions that a chain takes while its nodes lift it
 mempool            transactions that wait for a block
 lingering          briefly delays some transactions, so that they can share a block
 idleness           decides when a chain can rest between empty blocks

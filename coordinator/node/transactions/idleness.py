@@ -2,7 +2,7 @@
 
 Many waits are measured in blocks. A chain therefore keeps its heartbeat while one of them runs:
 
-- a change of the validators or of the protocol version waits for its epoch;
+- a change of the validators or of the protocol version waits for its epoch, or the chain must be lifted;
 - an interval, a metered exchange, a day-ahead round or a settlement is under way on a hub;
 - finished settlements take up places that new ones may need;
 - a region has closed a gate, and has no schedule for it yet;
@@ -31,6 +31,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import BYTES_PER_BLOCK, CURRENT, NEXT, PENDING, committee, protocol
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.versions import is_too_old
 from coordinator.node.transactions.lingering import awaits_schedule
 from coordinator.settings.chains import Pace
 
@@ -54,7 +55,7 @@ class Idleness:
 
     @property
     def rest_s(self) -> float:
-        """The time for which the chain may rest. Validators of earlier releases would give up on a resting leader."""
+        """The time for which the chain may rest."""
         return self._pace.rest_ms / 1000
 
     def stir(self) -> None:
@@ -76,7 +77,7 @@ class Idleness:
         if self._busy_blocks or self._used_bytes or not self._pace.rest_ms:
             return 0.0
         if self._due_ms is None:
-            self._due_ms = _due_ms(self._genesis, self._state) if self.rest_s else _AT_ONCE_MS
+            self._due_ms = _due_ms(self._genesis, self._state)
         due_ms = min([self._due_ms, *(need_ms() for need_ms in self.needs_ms)])
         return max(0.0, due_ms / 1000 - now_s)
 
@@ -86,7 +87,7 @@ def _due_ms(genesis: Genesis, state: LedgerState) -> float:
     view = state.view
     versions = protocol(view)
     committees = {committee(view, slot).members for slot in (CURRENT, NEXT, PENDING)}
-    if len(committees) > 1 or versions.version != versions.pending_version:
+    if len(committees) > 1 or versions.version != versions.pending_version or is_too_old(view):
         return _AT_ONCE_MS
     if Board.of(view).days() or (is_hub(genesis) and _settlements_need_blocks(hub_books(state))):
         return _AT_ONCE_MS

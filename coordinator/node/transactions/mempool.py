@@ -21,6 +21,7 @@ from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import LedgerState, allowance, check_size
+from coordinator.node.transactions.old_chains import check_need_not_wait
 
 BYTES_MAX = 2 * LARGE.transaction_bytes
 OVERHEAD_BYTES = 3 * 2**10
@@ -120,6 +121,7 @@ class Mempool:
 
     def _check(self, state: LedgerState, signed: SignedTransaction, participant: Participant) -> None:
         transaction = signed.transaction
+        check_need_not_wait(state.view, transaction.kind, transaction.content)
         check_size(signed, state.view.sizes)
         if transaction.kind not in self._kinds:
             raise InvalidTransaction(f"this chain does not support transactions of kind {transaction.kind[:60]!r}")

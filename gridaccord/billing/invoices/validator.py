@@ -11,14 +11,14 @@ from typing import Any
 
 from coordinator.ledger.errors import InvalidReadings, StoreError
 from coordinator.ledger.formats.meter_batch import MeterBatch
-from coordinator.ledger.machine.handlers import READINGS, VERSION
-from coordinator.ledger.machine.registry import CURRENT, NEXT, committee, protocol
-from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.ledger.machine.handlers import READINGS
+from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key, load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.api.submitting import reply_of
+from coordinator.node.between.lifting import lift
 from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.chain.invoicing import Invoicing
@@ -30,7 +30,6 @@ from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
 from coordinator.settings.chains import Pace
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
-from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _ALONE = Pace(delay_ms=60_000, idle_ms=0)
@@ -62,13 +61,7 @@ class OwnValidator:
 
     async def reach_newest_version(self) -> None:
         """Signal each later protocol version, and wait for the two epochs after which it applies."""
-        while (versions := protocol(self._host.durable_state.view)).version < NEWEST_VERSION:
-            if versions.pending_version == versions.version:
-                version = ledger_pb2.Version(version=versions.version + 1).SerializeToString()
-                reply = reply_of(await self._as_validator.submit(SIGNAL, Change(VERSION, version).encode()))
-                if reply.code:
-                    raise StoreError(f"{self._host.writer.folder}: {reply.detail}")
-            await self._host.new_block.wait()
+        await lift(self._host, self._as_validator, NEWEST_VERSION)
 
 
 @asynccontextmanager

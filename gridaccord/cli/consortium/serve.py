@@ -175,7 +175,7 @@ def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
         if not (chain.may_vote or chain.followed):
             return f"{chain.name}: this node does not vote yet"
         if chain.catching_up:
-            return f"{chain.name}: catching up"
+            return f"{chain.name}: {chain.advice or 'catching up'}"
         expected = {one.region for one in regions_of(home, chain.chain_id)}
         expected |= {one.region for one in read_outlines(home.chain_folder(chain.name))}
         missing = expected.difference(chain.regions, chain.frozen_regions)

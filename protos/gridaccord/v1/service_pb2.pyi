@@ -580,14 +580,16 @@ class BlockRequest(_message.Message):
     def __init__(self, chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class BlockReply(_message.Message):
-    __slots__ = ("block", "certificate", "results")
+    __slots__ = ("block", "certificate", "results", "refusals")
     BLOCK_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
     block: bytes
     certificate: bytes
     results: BlockResults
-    def __init__(self, block: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., results: _Optional[_Union[BlockResults, _Mapping]] = ...) -> None: ...
+    refusals: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, block: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., results: _Optional[_Union[BlockResults, _Mapping]] = ..., refusals: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class BlockResults(_message.Message):
     __slots__ = ("receipts", "keys", "values", "deleted_keys")

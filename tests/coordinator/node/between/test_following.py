@@ -24,7 +24,7 @@ from coordinator.ledger.formats.transaction import decode_transaction
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.storage.store import Finalized
 from coordinator.ledger.verification.audit import audit
-from coordinator.node.between.followed_ledger import finalized_run
+from coordinator.node.between.followed_ledger import Claim, finalized_run
 from coordinator.node.between.following import FollowedChain, Source
 from coordinator.node.between.own_transactions import ForwardedTransactions
 from coordinator.node.setup.errors import CallFailed
@@ -164,7 +164,7 @@ def test_blocks_are_final_by_their_own_certificate_or_a_descendants(certified: l
     chain = Chain(epoch_length=4)
     state = chain.state
     made = [chain.make(certified=has_certificate) for has_certificate in (*certified, True)]
-    found = finalized_run(chain.machine, state, [(one.block, one.certificate) for one in made])
+    found = finalized_run(chain.machine, state, [Claim(one.block, one.certificate) for one in made])
     assert [(one.block, one.certificate) for one in found] == [(one.block, one.certificate) for one in made]
     state = found[-1].applied.state
     assert (state.header, state.tree.root) == (chain.state.header, chain.state.tree.root)
@@ -186,7 +186,7 @@ def test_a_certificate_is_valid_only_for_its_block_and_from_the_current_validato
     for certificate in wrong:
         assert certificate is not None
         with pytest.raises(InvalidCertificate):
-            finalized_run(chain.machine, state, [(first.block, certificate)])
+            finalized_run(chain.machine, state, [Claim(first.block, certificate)])
 
 
 def test_a_final_block_with_a_wrong_state_root_is_a_safety_violation() -> None:
@@ -196,7 +196,7 @@ def test_a_final_block_with_a_wrong_state_root_is_a_safety_violation() -> None:
     header = replace(block.header, state_root=bytes(32))
     certificate = chain.certificate(header, state.epoch_configs()[0].validators)
     with pytest.raises(SafetyViolation, match="block 1 is final but not valid: state_root"):
-        finalized_run(chain.machine, state, [(Block(header, block.payload), certificate)])
+        finalized_run(chain.machine, state, [Claim(Block(header, block.payload), certificate)])
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from coordinator.ledger.formats.state_tree import KEY_MAX
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.api import recent_results
 from coordinator.node.api.recent_results import RecentResults, reply_with_results
-from coordinator.node.between.followed_ledger import finalized_run, proven
+from coordinator.node.between.followed_ledger import Claim, finalized_run, proven
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.modules import MODULES
@@ -141,7 +141,7 @@ def test_results_of_an_unknown_protocol_version_are_not_accepted() -> None:
     state, final = chain.state, chain.make()
     header = replace(final.block.header, version=99)
     certificate = chain.certificate(header, state.epoch_configs()[0].validators)
-    claim = Block(header, final.block.payload), certificate, reply_with_results(final).results
+    claim = Claim(Block(header, final.block.payload), certificate, reply_with_results(final).results)
     with pytest.raises(SafetyViolation, match="version"):
         finalized_run(chain.machine, state, [claim])
 

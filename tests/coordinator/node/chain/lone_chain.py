@@ -10,6 +10,7 @@ from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
@@ -25,7 +26,7 @@ def genesis(epoch_length: int = 10_000) -> Genesis:
         "format": FORMAT,
         "name": "lone",
         "time_ms": int(time.time() * 1000) - 1000,
-        "version": 1,
+        "version": NEWEST_VERSION,
         "epoch_length": epoch_length,
         "validators": [{"name": VALIDATOR, "public_key": SIGNER.public_key.hex()}],
         "participants": [{"name": PARTICIPANT, "public_key": PARTICIPANT_SIGNER.public_key.hex()}],
