@@ -21,7 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Annotated
@@ -33,15 +33,19 @@ from benchmarks.cases import Criterion, JsonOption, Row, RowFile, conclude, prin
 from benchmarks.process_clocks import peak_mb
 from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.header import Header
-from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer, VoteKind, vote_bytes
+from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer, Scheme, VoteKind, vote_bytes
+from coordinator.ledger.errors import InvalidReadings
+from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
-from coordinator.ledger.machine.block_readings import check_block_readings
+from coordinator.ledger.machine.block_readings import check_committed_batch, committed_batches
 from coordinator.ledger.machine.genesis import decode_genesis, encode_genesis
 from coordinator.ledger.machine.handlers import CORE
-from coordinator.ledger.machine.readings import PendingReadings
-from coordinator.ledger.machine.state import Machine
+from coordinator.ledger.machine.meter_log import MeterFacts
+from coordinator.ledger.machine.readings import PendingReadings, check_places, reading_rules
+from coordinator.ledger.machine.state import Applied, LedgerState, Machine
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.ledger.verification.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -71,6 +75,32 @@ class LedgerRow:
     file_mb: float | None = None
 
 
+def check_block_readings(
+    before: LedgerState,
+    block: Block,
+    applied: Applied,
+    batches: Mapping[int, MeterBatch],
+    pending: PendingReadings,
+    scheme: Scheme,
+) -> None:
+    """Raise InvalidReadings unless `batches` has every batch that the block refers to, and all of them are valid.
+
+    The keys of `batches` are the indices of the transactions in the block. `pending` must have the readings of all
+    earlier blocks. This function adds the block's own readings to `pending`. After an error, do not use `pending`
+    again.
+    """
+    commitments = committed_batches(block, applied)
+    if sorted(batches) != [place for place, _ in commitments]:
+        raise InvalidReadings(
+            "the batches do not match the block's commitments: a batch is missing, or there is an extra one"
+        )
+    view = before.view
+    for place, commitment in commitments:
+        batch = batches[place]
+        check_committed_batch(before, commitment, batch, scheme)
+        check_places(batch, pending, reading_rules(view), block.header.time_ms // 1000, MeterFacts(view))
+
+
 class Operator:
     """Four validators and a utility with meters in one process. It creates blocks and commits them."""
 
@@ -95,7 +125,7 @@ class Operator:
             "format": "gridaccord-genesis-1",
             "name": "benchmark",
             "time_ms": _START_S * 1000,
-            "version": 1,
+            "version": NEWEST_VERSION,
             "epoch_length": 1000,
             "validators": keys,
             "participants": [{"name": "utility", "public_key": self.utility.public_key.hex()}],

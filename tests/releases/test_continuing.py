@@ -277,9 +277,9 @@ def _operate():
     until(lambda: HubIntervals.of(read_ledger(Path("new/alpha/chains/hub/ledger.sqlite"))).last)
     printed["prove"] = gridaccord("prove", "new/alpha", "delta", "EUR", "--chain", "south", "--json").json
     assert not gridaccord(
-        "submit",
+        "signal",
         "new/alpha",
-        "signal_validators",
+        "validators",
         json.dumps({"validators": [f"{name}-validator" for name in MEMBERS]}),
         "--json",
     ).json["code"]

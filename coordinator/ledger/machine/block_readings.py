@@ -6,7 +6,7 @@ before it votes for the block.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
@@ -17,8 +17,7 @@ from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.formats.records import KEY_SIZE, Device
 from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.meter_log import MeterFacts
-from coordinator.ledger.machine.readings import PendingReadings, check_places, check_signature, reading_rules
+from coordinator.ledger.machine.readings import check_signature
 from coordinator.ledger.machine.state import Applied, LedgerState
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -67,37 +66,6 @@ class Devices:
             return list(range(len(names)))
         own, entries = Device.start_of(owner), self._tree.get_each(map(Device.key, names))
         return [place for place, entry in enumerate(entries) if entry is None or not entry.startswith(own)]
-
-
-def device_keys(state: LedgerState) -> Callable[[str], bytes | None]:
-    """Return a function that looks up a device's public key. The lookup gives None for an unregistered device."""
-    return Devices(state).key
-
-
-def check_block_readings(
-    before: LedgerState,
-    block: Block,
-    applied: Applied,
-    batches: Mapping[int, MeterBatch],
-    pending: PendingReadings,
-    scheme: Scheme,
-) -> None:
-    """Raise InvalidReadings unless `batches` has every batch that the block refers to, and all of them are valid.
-
-    The keys of `batches` are the indices of the transactions in the block. `pending` must have the readings of all
-    earlier blocks. This function adds the block's own readings to `pending`. After an error, do not use `pending`
-    again.
-    """
-    commitments = committed_batches(block, applied)
-    if sorted(batches) != [place for place, _ in commitments]:
-        raise InvalidReadings(
-            "the batches do not match the block's commitments: a batch is missing, or there is an extra one"
-        )
-    view = before.view
-    for place, commitment in commitments:
-        batch = batches[place]
-        check_committed_batch(before, commitment, batch, scheme)
-        check_places(batch, pending, reading_rules(view), block.header.time_ms // 1000, MeterFacts(view))
 
 
 def check_committed_batch(

@@ -13,7 +13,7 @@ reading is refused if
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import pairwise
@@ -27,12 +27,10 @@ from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.column import Column, Reading, SignedColumn
 from coordinator.ledger.formats.column_arrays import NO_READING, ColumnArrays, ReadingArrays, reading_arrays
 from coordinator.ledger.formats.envelope import SignedType, signed_bytes
-from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import UNEVENTFUL, MeterFacts
 from coordinator.ledger.machine.registry import parameter
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
-from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
 SENTINELS_WH = (2**31 - 1, 2**32 - 1, 2**63 - 1)
@@ -49,25 +47,18 @@ class ReadingRules:
     late_limit_s: int = 45 * 86_400
     early_limit_s: int = 60
     clock_limit_ms: int = 120_000
-    allows_any_start: bool = True
-    """If False, an interval must begin at a multiple of its length in UTC. The protocol version decides this."""
-
-    def allows_start(self, start_s: int, duration_s: int) -> bool:
-        """Return whether an interval of this length may begin at this time."""
-        return self.allows_any_start or start_s % duration_s == 0
 
 
 READING_LIMITS = ("late_limit_s", "early_limit_s", "clock_limit_ms")
-ANY_START_REMEDY = f"ask the validators to signal protocol version {Rule.READINGS_AT_ANY_TIME.since}"
 
 
 def reading_rules(view: View) -> ReadingRules:
     """Return the limits of this chain. Any limit that the chain's parameters do not set has its default value."""
-    return _rules(Rule.READINGS_AT_ANY_TIME.applies(view), *[parameter(view, name) for name in READING_LIMITS])
+    return _rules(*[parameter(view, name) for name in READING_LIMITS])
 
 
 @lru_cache(16)
-def _rules(allows_any_start: bool, *texts: str | None) -> ReadingRules:
+def _rules(*texts: str | None) -> ReadingRules:
     names = READING_LIMITS
     given = dict(zip(names, texts, strict=True))
     try:
@@ -76,7 +67,7 @@ def _rules(allows_any_start: bool, *texts: str | None) -> ReadingRules:
         rules = {names[0]: -1}
     if any(limit < 0 for limit in rules.values()):
         raise GenesisError(f"parameters: {', '.join(names)} must be whole numbers, and not negative")
-    return ReadingRules(**rules, allows_any_start=allows_any_start)
+    return ReadingRules(**rules)
 
 
 class ReadingIndex(Protocol):
@@ -136,9 +127,6 @@ def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
     """Raise InvalidReadings if the times of a column are not acceptable in a block with the time `now_s`."""
     if not 0 < column.duration_s <= DURATION_MAX_S:
         raise flawed(Flaw.BAD_INTERVAL, column, f"the interval is {column.duration_s} s long; it may last up to a day")
-    if not rules.allows_start(column.start_s, column.duration_s):
-        problem = f"this chain takes only intervals that start at a multiple of their {column.duration_s} s in UTC"
-        raise flawed(Flaw.BAD_INTERVAL, column, f"{problem}; {ANY_START_REMEDY}")
     if column.start_s < now_s - rules.late_limit_s:
         raise flawed(Flaw.TOO_LATE, column, f"the reading comes too late; it may be at most {rules.late_limit_s} s old")
     if column.end_s > now_s + rules.early_limit_s:
@@ -166,8 +154,6 @@ def timely(columns: ColumnArrays, rules: ReadingRules, now_s: int | IntArray) ->
     """Return True for columns that `check_times` accepts. False means only that it must decide."""
     starts_s, durations_s = columns.starts_s, columns.durations_s
     is_interval = (durations_s > 0) & (durations_s <= DURATION_MAX_S)
-    if not rules.allows_any_start:
-        is_interval &= starts_s % np.maximum(durations_s, 1) == 0
     is_recent = (starts_s >= 0) & (starts_s < _FAR_S) & (starts_s >= now_s - min(rules.late_limit_s, _FAR_S))
     found: BoolArray = is_interval & is_recent & (columns.ends_s <= now_s + min(rules.early_limit_s, _FAR_S))
     return found
@@ -383,49 +369,13 @@ class PendingReadings:
         return self._added[device][starts[place]]
 
 
-def check_batch(
-    batch: MeterBatch,
-    commitment: pb.ReadingsCommitment,
-    pending: PendingReadings,
-    device_key: Callable[[str], bytes | None],
-    *,
-    rules: ReadingRules,
-    now_s: int,
-    chain_id: bytes,
-    scheme: Scheme,
-    facts: MeterFacts | None = None,
-) -> None:
-    """Raise InvalidReadings unless a batch matches its commitment and all its columns are valid.
-
-    The columns are added to `pending`. After an error, do not use `pending` again.
-    `device_key` returns a device's key in the state before the block.
-    """
-    if not same_readings(batch.commitment, commitment):
-        raise InvalidReadings("the batch does not match the hash and summary in its transaction")
-    check_columns(batch, pending, device_key, rules=rules, now_s=now_s, chain_id=chain_id, scheme=scheme, facts=facts)
-
-
-def check_columns(
-    batch: MeterBatch,
-    pending: PendingReadings,
-    device_key: Callable[[str], bytes | None],
-    *,
-    rules: ReadingRules,
-    now_s: int,
-    chain_id: bytes,
-    scheme: Scheme,
-    facts: MeterFacts | None = None,
-) -> None:
-    """Check a batch like `check_batch`, but skip the commitment, because computing the root is slow."""
-    for signed in batch.columns:
-        check_signature(signed, device_key(signed.column.device), chain_id, scheme)
-    check_places(batch, pending, rules, now_s, facts)
-
-
 def check_places(
     batch: MeterBatch, pending: PendingReadings, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
 ) -> None:
-    """Check a batch like `check_columns`, but skip the signatures."""
+    """Raise InvalidReadings unless each column fits the earlier readings. The signatures are not checked.
+
+    The columns are added to `pending`. After an error, do not use `pending` again.
+    """
     columns = batch.arrays
     is_plain, done = plain_sequels(columns, pending.newest(columns.devices), rules, now_s, facts), 0
     for place in np.flatnonzero(~is_plain).tolist():

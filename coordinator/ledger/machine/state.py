@@ -50,7 +50,7 @@ from coordinator.ledger.machine.registry import (
     signal,
     validator_set,
 )
-from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, SUPPORTED_VERSIONS, VERSION_1, remedy_for
+from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, SUPPORTED_VERSIONS, VERSION_1
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
 EPOCH_LENGTH = "epoch_length"
@@ -250,10 +250,6 @@ class Machine:
             **_roots(state, outcome),
         )
         return Block(header, payload), _applied(state, header, outcome)
-
-    def check_admissible(self, state: LedgerState, signed: SignedTransaction) -> None:
-        """Raise InvalidTransaction if the next block could not contain this transaction."""
-        self._admit(View(state.tree), self._context(state, state.header.time_ms + 1), signed)
 
     def check_modules(self, tree: StateTree, before: StateTree | None = None) -> None:
         """Raise BooksBroken if the entries of a module contradict each other.
@@ -490,7 +486,7 @@ def check_size(signed: SignedTransaction, sizes: Sizes) -> None:
         problem = (
             f"the transaction has {len(signed.encoded):,} bytes, and the chain carries {sizes.transaction_bytes:,}"
         )
-        raise InvalidTransaction(f"{problem}; {remedy_for(sizes, 'send less at once')}")
+        raise InvalidTransaction(f"{problem}; send less at once")
 
 
 def allowance(participant: Participant, height: int, sizes: Sizes = SMALL) -> int:

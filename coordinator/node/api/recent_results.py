@@ -15,7 +15,7 @@ _KEPT_BYTES = 16 * 2**20
 _BLOCK_BYTES, _ENTRY_BYTES = 16 * 2**10, 2**10
 """Estimates of the memory for a block without its payload, and for an entry that it has changed."""
 _REPLY_BYTES = 7 * 2**20
-"""Clients of release 0.4.0 refuse replies that are much longer."""
+"""A follower executes a block whose results are longer."""
 
 
 def reply_with_results(final: Finalized) -> pb.BlockReply:

@@ -80,7 +80,7 @@ class UnevenShares:
             return
         rules = Exchanges.of(hub).rules_in(interval)
         parameters = books.parameters
-        if rules and (parameters.stepper):
+        if rules and parameters.stepper:
             return  # Such a chain does not keep its amounts for metered exchange.
         # In any other market, the hub matches all deviations, so the rest has not left the region.
         can_miss_ties = (rules or has_carriers(books)) and books.ties.owners()

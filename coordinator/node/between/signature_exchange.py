@@ -17,7 +17,6 @@ from coordinator.interval.statements.signed import Statement, digest_of
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.codec import Hash, OneOf, Record, Signature
 from coordinator.ledger.formats.sizes import MIB, SMALL, Sizes
-from coordinator.ledger.machine.versions import remedy_for
 
 ASK_AGAIN_S = 1.0
 _REQUESTS = 16
@@ -158,7 +157,7 @@ class SignatureExchange:
         sizes = self._sizes()
         if message is not None and len(message) > sizes.statement_bytes:
             size = f"the message has {len(message)} bytes, but only {sizes.statement_bytes} are allowed"
-            self.fault = f"{topic}: {size}; {remedy_for(sizes, 'split this region into several')}"
+            self.fault = f"{topic}: {size}; split this region into several"
         elif message is not None:
             self.fault = ""
             statement = Statement(validators.chain_id, validators.epoch, topic, message)

@@ -9,7 +9,6 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -25,7 +24,6 @@ from coordinator.node.setup.identity import (
     Credentials,
     Identity,
     Role,
-    authorities_for,
     check_current,
     issuer_id,
     read_identity,
@@ -110,10 +108,6 @@ class Trust:
         if identity.issuer not in self._issuers:
             raise PeerRefused(f"the authority that certified {identity.name} is not trusted any more")
         check_current(identity, self.revoked, runtime().utc_now())
-
-    def credentials_for(self, organization: str) -> Credentials:
-        """Return credentials for a call to one organization. No other member's authority can then pose as it."""
-        return replace(self.credentials, authority=authorities_for(self.credentials.authority, organization))
 
     def server_credentials(self, needs_certificate: bool = True) -> grpc.ServerCredentials:
         """Return server credentials. Each handshake uses the current certificate. By default, clients need one too."""

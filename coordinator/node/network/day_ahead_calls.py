@@ -17,8 +17,7 @@ from coordinator.day_ahead.books import DayAhead, DayPlan, Derates, Instruction,
 from coordinator.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
-from coordinator.ledger.formats.sizes import SMALL, Sizes
-from coordinator.ledger.machine.versions import remedy_for
+from coordinator.ledger.formats.sizes import LARGE
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ServiceError
 
@@ -37,17 +36,16 @@ class DayAheadRefused(ServiceError):
     """A chain refused a transaction of the day-ahead stage."""
 
 
-def check_carried(chain: str, kind: str, content: bytes, sizes: Sizes) -> None:
-    """Raise DayAheadRefused if a transaction is too long for a chain with these limits."""
-    if len(content) > sizes.day_ahead_bytes:
-        problem = f"{kind} has {len(content):,} bytes, and a chain carries {sizes.day_ahead_bytes:,}"
+def check_carried(chain: str, kind: str, content: bytes) -> None:
+    """Raise DayAheadRefused if a transaction is too long for a chain."""
+    if len(content) > LARGE.day_ahead_bytes:
+        problem = f"{kind} has {len(content):,} bytes, and a chain carries {LARGE.day_ahead_bytes:,}"
         remedy = "plan fewer intervals or resources at once, or give quadratic costs few `segments` in a scenario"
-        raise DayAheadRefused(f"chain {chain}: {problem}; {remedy_for(sizes, remedy)}")
+        raise DayAheadRefused(f"chain {chain}: {problem}; {remedy}")
 
 
 async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "") -> None:
-    if len(content) > SMALL.day_ahead_bytes:
-        check_carried(calls.genesis.name, kind, content, (await calls.view(PROTOCOL)).sizes)
+    check_carried(calls.genesis.name, kind, content)
     reply = await calls.send(kind, content)
     if reply.code not in ("", harmless):
         raise DayAheadRefused(f"chain {calls.genesis.name}: {kind}: {reply.code}: {reply.detail}")

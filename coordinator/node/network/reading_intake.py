@@ -125,7 +125,7 @@ class ReadingIntake:
         """Remember the last readings of these columns, which are final now."""
         self._latest.add(ColumnArrays.of(columns))
 
-    def blamed(self, columns: Sequence[SignedColumn], refusal: CallFailed | str) -> list[RefusedReading]:
+    def blamed(self, columns: Sequence[SignedColumn], refusal: CallFailed) -> list[RefusedReading]:
         """Return the devices to leave out after a node has refused a batch.
 
         `refusal` is the node's error. If it is about no device, the result is empty.
@@ -133,8 +133,8 @@ class ReadingIntake:
         The node reports only one device, even if several are faulty. If that device's signature is wrong, this method
         checks all other signatures too. This saves the gateway from resending the batch once for each wrong signature.
         """
-        about = [signed for signed in columns if _names(refusal, signed.column.device)]
-        named = max(about, key=lambda signed: len(signed.column.device), default=None)
+        device = refusal.refusal.device if refusal.refusal else None
+        named = next((signed for signed in columns if signed.column.device == device), None)
         if named is None:
             return []
         forged = self._wrong_signatures(columns) if self._wrong_signatures([named]) else []
@@ -178,10 +178,3 @@ class BatchMaker:
         # The same columns get the same secret seed, so a restarted gateway finds a batch that it has already delivered.
         digest = hashlib.sha256(b"".join(arrays.signatures)).digest()
         return MeterBatch(hashlib.sha256(self._signer.sign(_SEED_DOMAIN + digest)).digest()[:SALT_SIZE], arrays)
-
-
-def _names(error: CallFailed | str, device: str) -> bool:
-    if isinstance(error, CallFailed) and error.refusal is not None:
-        return error.refusal.device == device
-    # Nodes of earlier releases send no fields, and programs of that time pass only the message.
-    return f" {device}:" in f" {error}" or f" {device}," in f" {error}"

@@ -262,10 +262,7 @@ class BatchChecks:
             self._check(copy, wanted, self._roots(above), state, now_s)
 
     def check_block(self, above: Sequence[Above], before: LedgerState, block: Block, applied: Applied) -> None:
-        """Check a block's batches against earlier readings. Raises InvalidReadings if one is missing or invalid.
-
-        This does the same as `block_readings.check_block_readings`, but does not compute the roots again.
-        """
+        """Check a block's batches against earlier readings. Raises InvalidReadings if one is missing or invalid."""
         with snapshot(self._connection):
             below = self._roots(above)
             for _, commitment in committed_batches(block, applied):

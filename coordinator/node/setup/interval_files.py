@@ -154,11 +154,6 @@ def encode_groups(tree: PublicTree) -> bytes:
     return json_text(_GROUPS_FORMAT.stamped({"groups": groups, "regions": regions})).encode()
 
 
-def write_groups(tree: PublicTree, hub: Path) -> None:
-    """Write the groups of a tree into a hub's folder."""
-    (hub / GROUPS).write_bytes(encode_groups(tree))
-
-
 @contextmanager
 def _groups_in(hub: Path) -> Iterator[dict[str, Any]]:
     """Read the file with the groups. Any error about its content becomes a ConfigurationError."""

@@ -145,8 +145,7 @@ class _TimeLine:
         common_s = int(np.gcd.reduce(steps_s))
         longest_s = gcd(_HOUR_S if is_dense else planner.market_s, common_s, *durations_s)
         # Readings begin at multiples of their length, counted in UTC or from the opening of the market.
-        origins_s = (0, planner.opens_s) if reading_rules(planner.facts.view).allows_any_start else (0,)
-        self.duration_s = max(gcd(longest_s, first_s - origin_s) for origin_s in origins_s)
+        self.duration_s = max(gcd(longest_s, first_s - origin_s) for origin_s in (0, planner.opens_s))
 
     def is_marked(self, times_s: IntArray) -> BoolArray:
         return np.isin(times_s, self._times_s)

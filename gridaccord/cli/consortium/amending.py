@@ -104,7 +104,7 @@ async def _signal(client: Client, home: Home, amendment: Amendment, seats: list[
         if sites := amendment.new_sites(chain, view, hub):
             await carry_out(client, home, chain, SIGNAL, Change(NEW_SITES, sites.encode()).encode())
         if chain == amendment.hub.name and amendment.terms is not None and amendment.agreed_from_s(view) is None:
-            await carry_out(client, home, chain, SIGNAL, Change(TERMS, amendment.terms_for(view).encode()).encode())
+            await carry_out(client, home, chain, SIGNAL, Change(TERMS, amendment.terms.encode()).encode())
 
 
 def _summary(amendment: Amendment, agreed_s: int | None) -> dict[str, object]:

@@ -19,6 +19,7 @@ from coordinator.interval.chain.region.feeder_books import parent_of
 from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
 from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
+from coordinator.ledger.machine.versions import check_is_lifted
 from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import feeder_knowledge, files_of_region, read_own_grid, read_terms
 from gridaccord.cli.consortium import codes
@@ -192,10 +193,8 @@ class _Region:
         operator, me = self._books.parameters.operator, self._home.settings.organization
         if operator != me:
             raise ConfigurationError(f"{operator or 'nobody'} operates the grid of {self.name}; only it can change it")
-        for name in (name for name, view in self._views.items() if False):
-            raise ConfigurationError(
-                f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
-            )
+        for name, view in self._views.items():
+            check_is_lifted(name, view)
         planned = (*self.planned, Planned(Announced(0, self.open_s), wanted))
         by_cause: dict[tuple[str, ...], Diagnostic] = {}
         for at_s in self.moments(planned):

@@ -18,6 +18,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
+from coordinator.ledger.machine.versions import check_is_lifted
 from coordinator.ledger.storage.keys import create_key, extend_ring, load_key, load_ring, token_of
 from coordinator.ledger.storage.tokens import Token
 from coordinator.node.between.paying import hub_of
@@ -80,7 +81,9 @@ async def rotate_validator_key(client: Client, home: Home, token: Token | None =
 
     The chains get the new key last, when the running node has it and shows it to its peers.
     """
-    _check_can_rotate(home)
+    # The peers on a chain that is not lifted may run a release that refuses a certificate with two keys.
+    for entry in (*home.settings.chains, *home.settings.follows):
+        check_is_lifted(entry.name, view_of(home, entry.name))
     # The node may be reopening its chains just now, because it has found its new certificate.
     if _has_certificate(home) and await _patiently(partial(_is_in_force, client, home)):
         extend_ring(home.validator_key, token or token_of(load_key(home.validator_key)))
@@ -105,10 +108,6 @@ async def rotate_validator_key(client: Client, home: Home, token: Token | None =
 def _check_place(new: Signer, token: Token | None) -> None:
     if token not in (None, token_of(new)):
         raise ConfigurationError("--pkcs11: an earlier rotation is under way; finish it without this option first")
-
-
-def _check_can_rotate(home: Home) -> None:
-    """Raise ConfigurationError if a peer may run a release that refuses a certificate with two keys."""
 
 
 def _has_certificate(home: Home) -> bool:

@@ -206,13 +206,10 @@ def submit(
     The command normally signs with the organization's key. For transactions that only validators may submit, it uses
     the validator's key.
     """
-    from gridaccord.cli.consortium.contents import SEALED_KINDS, encode_change, encode_content
+    from gridaccord.cli.consortium.contents import SEALED_KINDS, encode_content
     from gridaccord.cli.consortium.remote import remote_region
 
-    if kind in ("signal_validators", "signal_version"):  # The first release had no command `signal`.
-        kind, encoded = "signal", encode_change(kind.removeprefix("signal_"), content)
-    else:
-        encoded = encode_content(kind, content, implied_asset(home, chain, kind))
+    encoded = encode_content(kind, content, implied_asset(home, chain, kind))
 
     async def send(client: Client, opened: Home) -> None:
         genesis = opened.genesis(chain_of(opened, chain))

@@ -56,7 +56,7 @@ def check_sizes(days: Sequence[PlannedDay]) -> None:
             if len(plan.names) > LARGE.planned_assets:
                 problem = f"its plan has {len(plan.names):,} units and stores, and may have {LARGE.planned_assets:,}"
                 raise DayAheadRefused(f"chain {region}: {problem}; divide the grid into more regions")
-            check_carried(region, PLAN, plan.encode(), LARGE)
+            check_carried(region, PLAN, plan.encode())
 
 
 def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:

@@ -20,8 +20,9 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.column import Reading, SignedColumn
 from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
-from coordinator.ledger.machine.readings import PendingReadings, ReadingRules, check_columns
+from coordinator.ledger.machine.readings import PendingReadings, ReadingRules
 from tests.actors.fleet.support import HOURS, genesis_chain, new_fleet, plan
+from tests.support.readings import check_columns
 
 SCHEME = Ed25519Scheme()
 LIES = (Lie.REPEATED, Lie.SENTINEL, Lie.BACKWARDS, Lie.FORGED)

@@ -29,7 +29,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction, Transactio
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis, encode_genesis, start
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.state import Applied, Change, Machine, Module
+from coordinator.ledger.machine.state import LedgerState, Applied, Change, Machine, Module
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.store import Finalized, Store
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -69,6 +69,10 @@ class Chain:
         self.state = start(self.genesis, self.machine)
         if self.path is not None:
             self.store = Store.create(self.path, self.genesis, self.machine)
+
+    def check_admissible(self, state: LedgerState, signed: SignedTransaction) -> None:
+        """Raise InvalidTransaction if the block after a state could not contain this transaction."""
+        self.machine._admit(state.view, self.machine._context(state, state.header.time_ms + 1), signed)
 
     def signer(self, name: str) -> Signer:
         if name not in self.signers:

@@ -32,7 +32,7 @@ def test_a_participant_that_lost_its_key_gets_a_new_one() -> None:
     assert signal(chain, "participants", new_key(chain, "alice", "alice2")) == ["", "", ""]
     assert codes(chain.add(chain.pay("alice", "bob", 1, key="alice2"))) == [""]
     with pytest.raises(InvalidTransaction):
-        chain.machine.check_admissible(chain.state, chain.pay("alice", "bob", 1, key="alice"))
+        chain.check_admissible(chain.state, chain.pay("alice", "bob", 1, key="alice"))
     assert accounts.balance(chain.state.view, "alice", "EUR") == before - 1
 
 
@@ -44,7 +44,7 @@ def test_a_change_needs_a_quorum_for_exactly_this_change() -> None:
     assert codes(chain.add(chain.pay("alice", "bob", 1))) == [""]
     assert signal(chain, "frozen", freeze, VALIDATORS[2:3]) == [""]
     with pytest.raises(InvalidTransaction, match="alice is frozen"):
-        chain.machine.check_admissible(chain.state, chain.pay("alice", "bob", 1))
+        chain.check_admissible(chain.state, chain.pay("alice", "bob", 1))
     assert signal(chain, "frozen", release) == ["", "", ""]
     assert codes(chain.add(chain.pay("alice", "bob", 1))) == [""]
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from benchmarks.ledger import check_block_readings
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings
 from coordinator.ledger.formats.column import SignedColumn, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
 from coordinator.ledger.formats.transaction import SignedTransaction
-from coordinator.ledger.machine.block_readings import check_block_readings
 from coordinator.ledger.machine.gateway_batches import gateway_batch
 from coordinator.ledger.machine.readings import PendingReadings
 from coordinator.ledger.machine.registry import set_frozen

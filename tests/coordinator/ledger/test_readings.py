@@ -12,17 +12,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from benchmarks.ledger import check_block_readings
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.column import Column, Reading, SignedColumn, sign_column
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree, leaf_hash, revealed_salts, verify_opening
 from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, MeterBatch, decode_batch
-from coordinator.ledger.machine.block_readings import check_block_readings
+from coordinator.ledger.machine.block_readings import check_committed_batch
 from coordinator.ledger.machine.readings import (
     SENTINELS_WH,
     PendingReadings,
     ReadingRules,
-    check_batch,
     check_places,
     reading_rules,
 )
@@ -32,6 +32,7 @@ from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, VALIDATORS, Chain, change, codes
+from tests.support.readings import check_columns
 
 NOW_S = TIME_MS // 1000 + 1
 LAST = NOW_S // QUARTER_S * QUARTER_S - QUARTER_S
@@ -58,9 +59,8 @@ def check(chain: Chain, batch: MeterBatch, *, pending: PendingReadings | None = 
         device = device_of(chain.state.view, name)
         return None if device is None else device.public_key
 
-    check_batch(
+    check_columns(
         batch,
-        batch.commitment,
         pending or PendingReadings(chain.store.readings),
         device_key,
         rules=replace(ReadingRules(), **rules),
@@ -202,16 +202,7 @@ def test_readings_are_checked_against_uncommitted_ones(chain: Chain) -> None:
             pending = PendingReadings(chain.store.readings)
     with pytest.raises(InvalidReadings, match="does not match the hash"):
         good, other = batch_of(at(chain, 2, [160])), batch_of(at(chain, 2, [161]))
-        check_batch(
-            good,
-            other.commitment,
-            pending,
-            lambda name: None,
-            rules=ReadingRules(),
-            now_s=NOW_S,
-            chain_id=chain.chain_id,
-            scheme=chain.scheme,
-        )
+        check_committed_batch(chain.state, other.commitment, good, chain.scheme)
 
 
 @pytest.mark.heavy

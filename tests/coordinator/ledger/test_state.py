@@ -109,12 +109,12 @@ def test_transactions_are_not_replayed() -> None:
         (other.pay("alice", "bob", 1), "signature"),
     ):
         with pytest.raises(InvalidTransaction, match=reason):
-            chain.machine.check_admissible(chain.state, signed)
+            chain.check_admissible(chain.state, signed)
         assert codes(chain.machine.build(chain.state, [signed], chain.state.header.time_ms + 1)[1]) == []
         _refuses_block(chain, signed, reason)
     chain.add(first)
     with pytest.raises(InvalidTransaction, match="sequence number is 0, but alice must use 1 next"):
-        chain.machine.check_admissible(chain.state, first)
+        chain.check_admissible(chain.state, first)
 
 
 def _refuses_block(chain: Chain, signed: SignedTransaction, reason: str) -> None:
@@ -165,7 +165,7 @@ def test_a_rotated_key_can_never_be_used_again() -> None:
     ).SerializeToString()
     assert codes(chain.add(chain.transaction("alice", "rotate_key", content))) == [""]
     with pytest.raises(InvalidTransaction, match="signature"):
-        chain.machine.check_admissible(chain.state, chain.transaction("alice", "transfer", b""))
+        chain.check_admissible(chain.state, chain.transaction("alice", "transfer", b""))
     pay = pb.Transfer(to="bob", asset="EUR", amount=1).SerializeToString()
     assert codes(chain.add(chain.transaction("alice", "transfer", pay, key="alice2"))) == [""]
     back = pb.NewKey(
@@ -379,7 +379,7 @@ def test_reputation_counts_and_frozen_participants_are_refused() -> None:
     registry.set_frozen(view, "alice", True)
     frozen = replace(chain.state, tree=view.tree)
     with pytest.raises(InvalidTransaction, match="frozen"):
-        chain.machine.check_admissible(frozen, chain.pay("alice", "bob", 1))
+        chain.check_admissible(frozen, chain.pay("alice", "bob", 1))
 
 
 @pytest.mark.heavy

@@ -316,7 +316,7 @@ def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(ru
 
     monkeypatch.setattr(Client, "call", disturbed)
     validators = json.dumps({"validators": [f"{name}-validator" for name in ORGANIZATIONS]})
-    ran = gridaccord("submit", running.home("gamma"), "signal_validators", validators)
+    ran = gridaccord("signal", running.home("gamma"), "validators", validators)
     digests = set(re.findall(r"^transaction (\w+)", ran.err, re.MULTILINE))
     assert len(digests) == signed, ran.err
     assert [(reply.height > 0, reply.digest.hex() in digests) for reply in takers] == [(True, False)] * (signed - 1)

@@ -12,7 +12,7 @@ import yaml
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.gates import are_offers_final
-from coordinator.interval.chain.region.sealing import UNOPENED_EVENT
+from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine import accounts
@@ -183,14 +183,13 @@ def has_sealed_offers_to_open(pilot):
 
 def test_an_owner_can_open_its_sealed_offers_during_the_lift(tmp_path):
     """The nodes stop just after a gate. The lift takes more blocks than the owner has for opening."""
-    with simulated(), Pilot(tmp_path, MEMBERS, duration_s=300, gate_closure_s=200, opening_s=10) as pilot:
+    with simulated(), Pilot(tmp_path, MEMBERS, duration_s=120, gate_closure_s=100, opening_s=10) as pilot:
         with earlier_release(8):
             pilot.init()
             pilot.serve(*MEMBERS)
             pilot.gateway("east")
-            gate_s = (time.time() + 200) // 300 * 300 + 100
-            time.sleep(gate_s - 1 - time.time())
-            pilot.stop("east")
+            time.sleep(10)
+            pilot.processes.pop("east").kill()  # A gateway that ends in order would withdraw its offers.
             pilot.until(lambda: has_sealed_offers_to_open(pilot))
             for name in MEMBERS:
                 pilot.stop(name)
@@ -204,7 +203,5 @@ def test_an_owner_can_open_its_sealed_offers_during_the_lift(tmp_path):
         assert not has_sealed_offers_to_open(pilot)
         with Store.open(pilot.ledger("east"), read_only=True) as store:
             assert not store.receipts_with(UNOPENED_EVENT.encode())
-            (opening,) = (
-                block for block in map(store.block, range(store.state.header.height)) if b"open_" in block.payload
-            )
-    assert opening.header.version == 8
+            blocks = [store.block(height) for height in range(store.state.header.height + 1)]
+    assert [block.header.version for block in blocks if OPEN.encode() in block.payload] == [8]

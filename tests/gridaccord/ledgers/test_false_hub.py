@@ -15,7 +15,7 @@ from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, 
 from coordinator.interval.statements.groups import Results, Watched
 from coordinator.interval.statements.topics import HUB_STEPS, Interval, Step
 from coordinator.market.tree.layout import TOP
-from coordinator.node.setup.interval_files import write_groups
+from coordinator.node.setup.interval_files import GROUPS, encode_groups
 from coordinator.node.setup.interval_genesis import public_files, write_files
 from gridaccord.ledgers.joint_optimum import HubReplay, joint_optimum
 from protos.gridaccord.v1 import coupling_pb2, tree_pb2
@@ -60,7 +60,7 @@ class Market:
         for name, hub in self.hubs.items():
             write_files(folder / name, public_files(public.interconnection, public.equivalents))
             if liar != "flat":
-                write_groups(net.tree, folder / name)
+                (folder / name / GROUPS).write_bytes(encode_groups(net.tree))
             self.replays[name] = HubReplay(folder / name, hub.state.view)
         self.said = {}
         self._lies = {topic: false}

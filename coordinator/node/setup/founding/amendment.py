@@ -20,7 +20,6 @@ from coordinator.interval.statements.sites import NewSites
 from coordinator.ledger.machine.file_digests import FILE_PREFIX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.bound_files import PRIVATE_DIGEST
@@ -154,13 +153,8 @@ class Amendment:
         ]
         starts_s = [from_s for from_s, own in self._terms_since(hub) if own == files] or unchanged
         meters = {one.from_s: one.tie_meters for one in HubIntervals.of(hub).all_terms()}
-        wanted = self.terms_for(hub).tie_meters
+        wanted = self.terms.tie_meters
         return next((from_s for from_s in starts_s if meters.get(from_s) == wanted), None)
-
-    def terms_for(self, hub: View) -> MarketTerms:
-        """Return the change for the hub, without what its protocol version cannot take."""
-        assert self.terms is not None, "only a market has terms"
-        return self.terms
 
     def _terms_since(self, hub: View) -> list[tuple[int, str]]:
         """Return the terms that the hub has got since the members prepared their parts."""
@@ -180,7 +174,7 @@ class Amendment:
         """Compare the terms with a node's chains, and return warnings. Raises ConfigurationError."""
         hub = views.get(self.hub.name)
         if hub is not None and self.agreed_from_s(hub) is not None:
-            return [*self._check_sites(views, hub)]
+            return []
         if hub is not None and self._terms_since(hub):
             raise ConfigurationError("the hub has got other terms since these parts were made; all must prepare again")
         terms = self.charter.terms
@@ -200,22 +194,14 @@ class Amendment:
                 warnings += self._check_resources(chain.name, views[chain.name])
                 warnings += _check_stepper(chain.name, wanted, views[chain.name])
         if hub is not None:
-            warnings += self._check_sites(views, hub)
             warnings += self._check_tie_meters(hub)
         if hub is not None and self.terms and self.terms.from_s < HubIntervals.of(hub).first_open_s:
             problem = "intervals.opens has passed, so the terms begin as soon as a quorum has signalled them"
             warnings.append(codes.TERMS_BEGIN_LATE(problem, ["opens"]))
         return warnings
 
-    def _check_sites(self, views: Views, hub: View) -> Iterator[Diagnostic]:
-        pass
-
     def _check_tie_meters(self, hub: View) -> Iterator[Diagnostic]:
         settings = self.charter.terms.intervals
-        if self.terms is not None and self.terms != self.terms_for(hub):
-            needed = Rule.LATER_METERS_AND_CLOCK.since
-            remedy = f"raise the hub's protocol version to {needed}, and repeat this"
-            yield codes.SETTING_NOT_AMENDED("intervals.tie_meters: is not used", ["tie_meters"], remedy)
         if settings is not None and settings.tie_meters is None and Exchanges.of(hub).rules is not None:
             problem = "intervals.tie_meters: is missing, so the section of the first terms applies"
             yield codes.SETTING_NOT_AMENDED(problem, ["tie_meters"])

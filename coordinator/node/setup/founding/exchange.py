@@ -204,7 +204,7 @@ def prepare_part(
         if not any(path.exists() for path in _secret_files(home, name)):
             remedy = f"ask one of its validators for chains/{name}/{SECRET}, and save it under this name"
             raise ConfigurationError(f"{_secret_files(home, name)[0]}: region {name} must keep its secret; {remedy}")
-    parts = {name: _region_part(home, terms.consortium, *one, views) for name, one in own.items()}
+    parts = {name: _region_part(home, terms.consortium, *one) for name, one in own.items()}
     for name, (settings, path) in own.items():
         diagnostics += (warning.at(f"region {name}") for warning in parts[name].warnings)
         if (agreed := terms.consortium.intervals) is not None and (case := parts[name].case) is not None:
@@ -265,12 +265,10 @@ def _own_regions(terms: Consortium, member: str, files: Sequence[Path]) -> dict[
     return given
 
 
-def _region_part(home: Path, terms: Consortium, own: RegionFile, path: Path, views: Views) -> RegionPart:
+def _region_part(home: Path, terms: Consortium, own: RegionFile, path: Path) -> RegionPart:
     secret = _secret(home, own.region)
-    # Nodes of earlier releases cannot read a grid with a negative resistance.
-    is_signed = all(True for chain in terms.chains if chain.name in views)
     with refused_at(path, ConfigurationError, GridError):
-        return prepare_region(terms, own, path.parent, secret, drops_negative_resistance=not is_signed)
+        return prepare_region(terms, own, path.parent, secret)
 
 
 def _secret_files(home: Path, region: str) -> tuple[Path, Path]:

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from cryptography import x509
 
-from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.files import install_replacement, write_replacement
 from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations, trust
 from coordinator.node.setup.errors import PeerRefused
@@ -125,7 +124,7 @@ def changed_files(home: Path, amendment: Amendment, organization: str) -> dict[s
         if path.exists() and path.read_bytes() == data:
             continue
         if path.exists() and (home.joinpath(*Path(name).parts[:2]) / _LEDGER).exists():
-            remedy = f"use the parts that made it; new private data need a hub at version {Rule.BOUND_FILES.since}"
+            remedy = "use the parts that made it, or let all members prepare new terms"
             raise ConfigurationError(f"{path}: the chain has run, and these parts would change this file; {remedy}")
         changed[name] = data
     return changed

@@ -96,9 +96,7 @@ class RegionPart:
     """The region's grid as the market operates it."""
 
 
-def prepare_region(
-    terms: Consortium, own: RegionFile, base: Path, secret: bytes, *, drops_negative_resistance: bool = False
-) -> RegionPart:
+def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes) -> RegionPart:
     """Return a region's part. Paths are relative to `base`. Raises ConfigurationError and GridError."""
     salt = hashlib.sha256(b"gridaccord/genesis-salt" + secret).hexdigest()[:32]
     if terms.intervals is None:
@@ -108,7 +106,6 @@ def prepare_region(
     _check_keys(own, terms.intervals)
     settings = own.market_settings(terms.intervals)
     case = market_case(settings, base, can_import=len(terms.regions) > 1)
-    case = replace(case, grid=replace(case.grid, drops_negative_resistance=drops_negative_resistance))
     region_of_bus = _regions_of_buses(case.grid, own, base, [*terms.regions])
     cut = cut_network(_network(case.grid, settings, own, region_of_bus), region_of_bus)
     grid = cut.regions[cut.interconnection.region_names.index(own.region)]

@@ -17,6 +17,7 @@ from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
 from coordinator.ledger.machine.registry import CURRENT, PENDING, committee, participant_of
+from coordinator.ledger.machine.versions import check_is_lifted
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.authorities import trusted_in
 from coordinator.node.setup.bound_files import PRIVATE_DIGEST
@@ -54,7 +55,7 @@ class Running(Strict):
     authority: str
     """The certificate of the members' common authority, or empty if they have none."""
     names_private_parts: bool = False
-    """Whether the digest of new terms covers the private parts. Nodes of earlier releases know only the public grid."""
+    """Whether the digest of new terms covers the private parts. Parts for a hub before version 7 lack this."""
 
     @property
     def hub(self) -> Genesis:
@@ -87,15 +88,15 @@ def describe_running(home: Path, views: Views) -> Running | None:
         if (stored := home / "chains" / hub.name / private).exists():
             files[private.as_posix()] = stored.read_bytes().hex()
     common = trusted_in(home).get("")
-    running = Running(
+    return Running(
         genesis=hub.encoded.decode(),
         registered=tuple(key.removeprefix(REGION).decode() for key, _ in books.escrow.records.items(REGION)),
         numbered=books.parameters.regions if has_market else (),
         terms=tuple((one.from_s, one.files.hex()) for one in books.all_terms()),
         files=files,
         authority="" if common is None else certificate_pem(common).decode(),
+        names_private_parts=True,
     )
-    return running.model_copy(update={"names_private_parts": True})
 
 
 def check_market(terms: Consortium, running: Running) -> None:
@@ -130,6 +131,7 @@ def check_chains(terms: Consortium, keys: Mapping[str, tuple[str, str]], views: 
     warnings = []
     for chain in (one for one in terms.chains if one.name in views):
         view = views[chain.name]
+        check_is_lifted(chain.name, view)
         seated = {*committee(view, CURRENT).names, *committee(view, PENDING).names}
         listed = {validator_of(name): name for name in terms.seats(chain)}
         for name in (listed[one] for one in sorted(listed.keys() - seated)):

@@ -106,7 +106,7 @@ def test_three_of_four_cannot_dismiss_a_running_validator_unless_they_force_it(t
         assert gridaccord("tls", "revoke", cluster.folder, issued / "delta.pem").code == 0
         only_delta = json.dumps({"validators": ["delta-validator"]})
         assert gridaccord("signal", alpha, "validators", only_delta, "--force").code == 0
-        assert gridaccord("submit", alpha, "signal_validators", only_delta, "--force").code == 0
+        assert gridaccord("signal", alpha, "validators", only_delta, "--force").code == 0
         assert chosen_after("gamma", "--force") == ["alpha", "beta", "delta"]
         assert chosen_after("delta") == ["alpha", "beta"]
 

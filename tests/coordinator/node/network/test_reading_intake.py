@@ -6,6 +6,8 @@ from dataclasses import replace
 
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
+from coordinator.ledger.errors import Flaw, Refusal
+from coordinator.node.setup.errors import CallFailed
 from coordinator.node.network.reading_intake import ReadingIntake
 
 CHAIN, HOUR_S = bytes(32), 3600
@@ -50,12 +52,16 @@ def test_what_was_delivered_is_not_sent_again() -> None:
     assert "delivered before" in refused[0].reason
 
 
+WRONG_SIGNATURE = CallFailed(
+    "failed_precondition: m.1: the signature was not made by this device for this chain",
+    refusal=Refusal(Flaw.BAD_SIGNATURE, "m.1"),
+)
+
+
 def test_the_device_that_a_node_names_is_found_and_its_signature_checked_from_then_on() -> None:
     gateway = intake()
     columns = [column("m", 0, 1), column("m.1", 0, 1), column("m.10", 0, 1)]
-    named = gateway.blamed(
-        columns, "failed_precondition: m.1: the signature was not made by this device for this chain"
-    )
+    named = gateway.blamed(columns, WRONG_SIGNATURE)
     assert [one.device for one in named] == ["m.1"]
     forged = replace(column("m.1", 1, 2), signature=bytes(64))
     passed, refused = gateway.sift([forged, column("m", 1, 2)])
@@ -67,9 +73,7 @@ def test_one_wrong_signature_that_a_node_names_finds_all_others() -> None:
     gateway = intake()
     forged = [replace(column(name, 0, 1), signature=bytes(64)) for name in ("m", "m.1")]
     columns = [forged[0], column("m.10", 0, 1), forged[1]]
-    named = gateway.blamed(
-        columns, "failed_precondition: m.1: the signature was not made by this device for this chain"
-    )
+    named = gateway.blamed(columns, WRONG_SIGNATURE)
     assert [one.device for one in named] == ["m", "m.1"]
     assert all("signature" in one.reason for one in named)
     passed, _ = gateway.sift(columns)
@@ -77,4 +81,4 @@ def test_one_wrong_signature_that_a_node_names_finds_all_others() -> None:
 
 
 def test_a_refusal_that_is_about_no_device_blames_none() -> None:
-    assert intake().blamed([column("m", 0, 1)], "resource_exhausted: too much at once") == []
+    assert intake().blamed([column("m", 0, 1)], CallFailed("resource_exhausted: too much at once")) == []

@@ -17,6 +17,7 @@ from coordinator.node.setup.members import Member, add_peer
 from gridaccord_base.settings import read_settings
 from tests.coordinator.node.setup.three_regions import write_yaml
 from tests.gridaccord.support import gridaccord
+from tests.support.credentials import credentials_for
 
 NAMES = ("alpha", "beta", "gamma")
 
@@ -144,6 +145,6 @@ def test_a_running_node_stops_trusting_a_member(folder):
 
 
 def test_a_call_to_one_member_trusts_only_its_authority(folder):
-    narrowed = Trust(Home(folder / "alpha")).credentials_for("beta")
+    narrowed = credentials_for(folder / "alpha", "beta")
     assert narrowed.key_file is None, "a client would widen its trust again"
     assert narrowed.authority == (folder / "beta/authority/authority.pem").read_bytes()

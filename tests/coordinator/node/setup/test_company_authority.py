@@ -28,6 +28,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.setup import test_authorities
 from tests.coordinator.node.setup.test_authorities import NAMES, certificate, check, succeeds
 from tests.gridaccord.support import gridaccord
+from tests.support.credentials import credentials_for
 
 original = test_authorities.original
 folder = test_authorities.folder
@@ -113,7 +114,7 @@ async def connects(folder, caller, server_name, trusted_for=None):
     server = grpc.aio.server()
     port = server.add_secure_port("127.0.0.1:0", Trust(Home(folder / server_name)).server_credentials())
     await server.start()
-    own = Trust(Home(folder / caller)).credentials_for(trusted_for or server_name)
+    own = credentials_for(folder / caller, trusted_for or server_name)
     tls = grpc.ssl_channel_credentials(own.authority, own.key, own.certificate)
     options = [("grpc.ssl_target_name_override", identity.ANY_NODE), ("grpc.enable_http_proxy", 0)]
     try:

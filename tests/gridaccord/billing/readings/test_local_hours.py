@@ -26,16 +26,16 @@ def test_the_readings_of_a_gateway_are_billed(utility, shift_s):
     site.check()
 
 
-@pytest.mark.heavy(keep=["1800-4-1800"])
-@pytest.mark.parametrize(("shift_s", "version", "length_s"), [(1800, 5, 3600), (7, 5, 3600), (1800, 4, 1800)])
-def test_registers_that_were_read_near_the_local_hour_count_for_it(utility, shift_s, version, length_s):
-    site = utility(shift_s=shift_s, version=version, **HOURLY)
+@pytest.mark.heavy(keep=["1800"])
+@pytest.mark.parametrize("shift_s", [1800, 7])
+def test_registers_that_were_read_near_the_local_hour_count_for_it(utility, shift_s):
+    site = utility(shift_s=shift_s, **HOURLY)
     for _ in range(3):
         site.interval()
     site.load_file(METER, "register", {0: 1000, 1.01: 1070, 1.99: 1200})
     assert site.billed_wh() == [70, 130, 100]
     assert estimates(site) == [False, False, True]
-    assert {reading.duration_s for reading in site.chain.store.readings.between(METER, 0, 2**40)} == {length_s}
+    assert {reading.duration_s for reading in site.chain.store.readings.between(METER, 0, 2**40)} == {3600}
     site.check()
 
 

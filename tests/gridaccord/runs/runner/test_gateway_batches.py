@@ -9,7 +9,7 @@ import pytest
 
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.meter_batch import commitment_of
-from coordinator.ledger.machine.block_readings import device_keys
+from coordinator.ledger.machine.block_readings import Devices
 from coordinator.ledger.machine.gateway_batches import binds_signatures
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.storage.store import Store
@@ -35,6 +35,6 @@ def test_gateways_sign_every_batch_of_a_run_unless_a_device_has_not_signed(tmp_p
         batches = [store.readings.batch(*place) for place in recorded]
     assert [commitment.gateway for commitment in recorded.values()] == ["bravo", "bravo"]
     assert all(batch and binds_signatures(batch) for batch in batches)
-    maker, keys, (good, other, *_) = BatchMaker(home, "south"), device_keys(store.state), batches[0].columns
+    maker, keys, (good, other, *_) = BatchMaker(home, "south"), Devices(store.state).key, batches[0].columns
     assert maker.batch([good, other], keys).gateway == "bravo"
     assert maker.batch([good, replace(other, signature=good.signature)], keys).gateway == ""
