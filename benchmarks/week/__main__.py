@@ -26,7 +26,7 @@ from benchmarks.week.retention import Retention
 from benchmarks.week.upkeep import FEWEST_DAYS, YEAR_DAYS
 from benchmarks.week.year import YEAR_CHECKS, run_year
 from coordinator.interval.chain.region.charges import Reason
-from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_VERSION
 
 _BAD_WEEKS = 20
 _INTERVAL_H = 6
@@ -99,7 +99,9 @@ def main(
     seeds: Annotated[list[int] | None, typer.Option("--seed", min=0, help="Repeat it. Default: 0 to 20.")] = None,
     days: Annotated[int, typer.Option(min=1, max=YEAR_DAYS, help="More than 7 have upkeep instead of mishaps.")] = 7,
     interval_h: Annotated[int, typer.Option(min=1, max=6, help="A divisor of 24.")] = _INTERVAL_H,
-    version: Annotated[int, typer.Option(min=3, max=NEWEST_VERSION, help="The protocol version.")] = NEWEST_VERSION,
+    version: Annotated[
+        int, typer.Option(min=OLDEST_TRADING_VERSION, max=NEWEST_VERSION, help="The protocol version.")
+    ] = NEWEST_VERSION,
     report: Annotated[bool, typer.Option(help="The report and its audits take a fifth of the time.")] = True,
     keep: Annotated[Path | None, typer.Option(help="A new folder for the ledgers and the log of each seed.")] = None,
     retain_days: Annotated[int | None, typer.Option(min=6, help="For the nodes of the market with upkeep.")] = None,

@@ -9,8 +9,9 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
-from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import MICRO
+from tests.coordinator.node.test_lifting import earlier_release
 from tests.gridaccord.pilot import OWNERS, selling, succeed
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_flows_between_regions import DURATION_S, MEMBERS, METER, importing_pilot, iso, opening_in
@@ -108,44 +109,34 @@ def test_each_interval_keeps_the_efficiency_of_its_terms(tmp_path):
 
 
 @simulated()
-def test_a_chain_of_version_5_takes_the_boiler_after_its_upgrade(tmp_path, monkeypatch):
+def test_a_chain_of_version_5_takes_the_boiler_after_its_lift(tmp_path, monkeypatch):
     monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 5)
     opens_s = opening_in(20)
     with importing_pilot(tmp_path, opens_s) as pilot:
         pilot.init()
         pilot.serve(*MEMBERS)
         write_boiler(pilot, 0.5)
-        parts = prepared(pilot, opens_s)
-        problem = "2 converters or buses have a new carrier or efficiency that bills ignore"
-        assert f"{problem} (steam, boiler); raise the chain's protocol version" in amend(pilot, parts)
-        assert heat_per_100_wh(pilot, opens_s) is None
-        succeed("signal", pilot.home("grid"), "version", '{"version": 6}', "--chain", "east")
-        pilot.until(lambda: Rule.NEW_SITES.applies(pilot.view("east")))
-        assert "setting-not-amended" not in amend(pilot, parts)
+        succeed("status", pilot.home("grid"), "--wait")
+        assert "setting-not-amended" not in amend(pilot, prepared(pilot, opens_s))
         assert heat_per_100_wh(pilot, opens_s) == 50
 
 
 @simulated()
-def test_a_region_that_stays_behind_its_hub_alerts(tmp_path, monkeypatch):
-    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 6)
-    opens_s = opening_in(400)
-    with importing_pilot(tmp_path, opens_s) as pilot:
+def test_a_region_that_stays_behind_its_hub_alerts(tmp_path):
+    older = NEWEST_VERSION - 1
+    signal = ("version", f'{{"version": {NEWEST_VERSION}}}')
+    with earlier_release(older), importing_pilot(tmp_path, opening_in(400)) as pilot:
         pilot.init()
         pilot.serve(*MEMBERS)
         home = pilot.home("grid")
-        write_boiler(pilot, 0.5)
-        amend(pilot, prepared(pilot, opens_s))
-        write_boiler(pilot, 0.75)
-        assert "need a hub at version 7" in gridaccord("amend", home, *prepared(pilot, opens_s + DURATION_S)).err
         assert "protocol version" not in gridaccord("status", home).out
         for name in MEMBERS:
-            gridaccord("signal", pilot.home(name), "version", '{"version": 7}', "--chain", "hub")
-        pilot.until(lambda: "protocol 7" in gridaccord("status", home).out)
+            gridaccord("signal", pilot.home(name), *signal, "--chain", "hub")
+        pilot.until(lambda: f"protocol {NEWEST_VERSION}" in gridaccord("status", home).out)
         status = gridaccord("status", home, "--json").json
         versions = {chain["name"]: chain["protocol_version"] for chain in status["chains"]}
-        assert (versions["hub"], versions["east"]) == (7, 6)
-        assert "chain east stays at protocol version 6, but its hub has 7" in " ".join(status["alerts"])
-        succeed("signal", home, "version", '{"version": 7}', "--chain", "east")
+        assert (versions["hub"], versions["east"]) == (NEWEST_VERSION, older)
+        alert = f"chain east stays at protocol version {older}, but its hub has {NEWEST_VERSION}"
+        assert alert in " ".join(status["alerts"])
+        succeed("signal", home, *signal, "--chain", "east")
         assert "protocol version" not in gridaccord("status", home).out
-        amend(pilot, prepared(pilot, opens_s + DURATION_S))
-        assert [heat_per_100_wh(pilot, opens_s + later_s) for later_s in (0, DURATION_S)] == [50, 75]

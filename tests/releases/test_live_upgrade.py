@@ -1,10 +1,11 @@
-"""A consortium of an earlier release keeps its market running while it takes today's code and then the next rules."""
+"""A consortium of the last release trades while it takes today's code. An older one stops, and lifts itself."""
 
 import re
 import subprocess
 import sys
 import time
 from datetime import UTC, datetime
+from itertools import takewhile
 
 import pytest
 import yaml
@@ -12,18 +13,22 @@ import yaml
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT
 from coordinator.economy.contracts import RegionContracts
+from coordinator.escrow.ledger.finalized import hub_books
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.suspension import unsettled
+from coordinator.ledger.formats.records import ACCOUNT
 from coordinator.ledger.machine.registry import protocol
-from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
-from coordinator.market.offers import MICRO
-from gridaccord.ledgers.run_ledgers import read_ledger
+from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_VERSION, in_force
+from coordinator.ledger.storage.store import Store
+from gridaccord.ledgers.ledger_blocks import replay
+from gridaccord.ledgers.run_ledgers import chain_file, read_ledger
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
 from gridaccord.runs.results.checks.economy import check_contracts
 from gridaccord.runs.results.checks.verdict import Check
 from tests.coordinator.node.feeders.test_joining import MARKET, TIE_METER, VILLAGE
-from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succeed
+from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import (
     FORMAT_3,
@@ -34,6 +39,7 @@ from tests.releases.stored import (
     RELEASE_0_7,
     RELEASE_0_8,
     RELEASE_0_9,
+    RELEASE_0_10,
 )
 from tests.support.programs import program
 from tests.support.shortcuts import shortcuts
@@ -49,6 +55,7 @@ OLDER_UPGRADES = (
     (RELEASE_0_6, 5),
     (RELEASE_0_7, 6),
     (RELEASE_0_8, 7),
+    (RELEASE_0_9, 8),
 )
 """Each release with the protocol version of its chains."""
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
@@ -83,21 +90,6 @@ def audit_all(pilot):
 
 def versions_on_all_nodes(pilot):
     return {protocol(read_ledger(ledger)).version for ledger in pilot.folder.glob("homes/*/chains/*/ledger.sqlite")}
-
-
-def price_while_west_is_off(pilot, source=ROOT):
-    """Stop the west's node until the east has billed an interval alone. Return the load's price per MWh in it."""
-    since_s = time.time()
-    pilot.stop("rival")
-
-    def lone_bills():
-        bills = measured_bills(pilot)
-        schedules = pilot.history("east").schedules
-        return [bill for at, bill in bills.items() if at.start_s > since_s and schedules[at].is_alone and bill.power_w]
-
-    bill = pilot.until(lone_bills)[0]
-    pilot.serve("rival", source=source)
-    return (bill.credited / MICRO) / (bill.metered_wh / 10**6)
 
 
 def measured_bills(pilot):
@@ -157,45 +149,119 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
-@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_9])
+def accounts_of(view):
+    return dict(view.items(ACCOUNT))
+
+
+def is_settled(pilot):
+    """Return whether no money is on its way between the chains."""
+    with Store.open(pilot.ledger("hub"), read_only=True) as store:
+        books = hub_books(store.state)
+        records = [books.record(number) for number in books.unclosed()]
+        is_clearing = HubIntervals.of(store.state.view).running is not None
+    return not is_clearing and all(record.outcome is not None and all(record.applied) for record in records)
+
+
+def stop_between_settlements(pilot, source):
+    """Stop all programs at a moment at which every balance is final."""
+    for region in OWNERS:
+        pilot.stop(region)
+    while True:
+        pilot.until(lambda: is_settled(pilot))
+        for name in MEMBERS:
+            pilot.processes[name].terminate()
+        for name in MEMBERS:
+            pilot.stop(name)
+        if is_settled(pilot):
+            return
+        pilot.serve(*MEMBERS, source=source)
+
+
+def accounts_after_lift(ledger):
+    """Return the accounts after the last block of a version that no longer trades."""
+    states = (applied.state for _, applied in replay(chain_file(ledger)))
+    *_, last = takewhile(lambda state: state.header.version < OLDEST_TRADING_VERSION, states)
+    return accounts_of(last.view)
+
+
+def check_contracts_of_the_east(pilot):
+    assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0
+    check, history = Check("contracts", 0.0, ""), pilot.history("east")
+    check_contracts(check, history, settled_intervals(history))
+    assert not check.failures
+
+
+def agree_on_daily_charge(pilot):
+    accept = ("contract", "accept", pilot.home("grid"), propose_daily_charge(pilot).out.split()[0])
+    pilot.until(lambda: gridaccord(*accept).code == 0, 20)
+
+
+@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_4, RELEASE_0_9])
 @pytest.mark.parametrize(
     ("commit", "old_version"),
     [
-        *(pytest.param(*older, marks=pytest.mark.processes) for older in OLDER_UPGRADES),
-        pytest.param(RELEASE_0_9, 8, marks=pytest.mark.processes(ci="upgrade")),
+        pytest.param(
+            *older, marks=pytest.mark.processes(ci="upgrade") if older[0] == RELEASE_0_4 else pytest.mark.processes
+        )
+        for older in OLDER_UPGRADES
     ],
 )
-def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path):
-    """Without new rules, both releases must still agree on every block, and continue each other's books."""
-    version = min(old_version + 1, NEWEST_VERSION)
-    has_new_rules = version > old_version
-    signal = ("version", f'{{"version": {version}}}')
+def test_a_stopped_market_lifts_itself_keeps_its_money_and_trades_again(released, old_version, tmp_path):
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
-        if brings_suspension := version == Rule.SUSPENSION.since:
-            pilot.devices["east"]["unit-chp"] = selling(2, 50)  # The east imports the rest, at the west's price of 90.
         pilot.init(released)
-        if checks_gateways := old_version >= 7:
-            give_gateway_key(pilot, released)
-            pilot.devices["east"]["unit-chp"]["control"] = CONTROL
+        pilot.serve(*MEMBERS, source=released)
+        for region in OWNERS:
+            pilot.gateway(region, released)
+        couple(pilot)
+        old_bills = pilot.until(lambda: bills_of_shared_intervals(pilot))
+        stop_between_settlements(pilot, released)
+        assert versions_on_all_nodes(pilot) == {old_version}
+        old_accounts = {chain: accounts_of(pilot.view(chain)) for chain in ("hub", *OWNERS)}
+
+        for name in MEMBERS:
+            pilot.start(name, "serve", pilot.home(name))
+        for region in OWNERS:
+            pilot.gateway(region)
+        pilot.until(lambda: versions_on_all_nodes(pilot) == {OLDEST_TRADING_VERSION})
+        lifted_s = time.time()
+        agree_on_daily_charge(pilot)
+        couple(pilot)
+        pilot.until(lambda: any(at.start_s > lifted_s for at in bills_of_shared_intervals(pilot)))
+        assert set(pilot.until(lambda: payments(pilot, "daily"))) == {7}
+        for name in (*OWNERS, *MEMBERS):
+            pilot.stop(name)
+
+    for chain, accounts in old_accounts.items():
+        assert accounts_after_lift(pilot.ledger(chain)) == accounts
+    assert {at: pilot.bills("load-e2")[at] for at in old_bills} == old_bills
+    audit_all(pilot)
+    check_contracts_of_the_east(pilot)
+
+
+@pytest.mark.processes(ci="upgrade")
+@pytest.mark.parametrize("commit", [RELEASE_0_10])
+def test_a_live_market_is_upgraded_node_by_node(released, tmp_path):
+    """Both releases must agree on every block, and continue each other's books."""
+    old_version = OLDEST_TRADING_VERSION
+    has_new_rules = old_version < NEWEST_VERSION
+    signal = ("version", f'{{"version": {NEWEST_VERSION}}}')
+    with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
+        pilot.init(released)
+        give_gateway_key(pilot, released)
+        pilot.devices["east"]["unit-chp"]["control"] = CONTROL
         pilot.serve(*MEMBERS, source=released)
         for region in OWNERS:
             pilot.gateway(region, released)
         refused = gridaccord("signal", pilot.home("grid"), "version", f'{{"version": {old_version + 1}}}')
         assert f"{old_version}, not {old_version + 1}; install" in refused.err
         couple(pilot)
-        if brings_suspension:
-            assert price_while_west_is_off(pilot, released) == pytest.approx(10_000)
         old_bills = pilot.until(lambda: bills_of_shared_intervals(pilot))
-        if has_deviations := version >= Rule.DEVIATIONS.since:
-            old_whole_bills = whole_bills(pilot, old_bills)
-
+        old_whole_bills = whole_bills(pilot, old_bills)
         old_files = gateway_files(pilot)
 
         # With two nodes of each release, every block and every statement needs both releases to agree.
         for name in MEMBERS[:2]:
             pilot.serve(name)
-        if version == Rule.DAY_FACTS.since:
-            assert "must first signal version 2" in propose_daily_charge(pilot).err
         before = pilot.bills("load-e2")
         couple(pilot)
         couple(pilot)  # The rounds of the first interval may have ended before the two restarts.
@@ -211,43 +277,33 @@ def test_a_live_market_is_upgraded_node_by_node(released, old_version, tmp_path)
 
         # Each chain switches at its own moment, and the market goes on in between.
         for chain, seats in (("east", MEMBERS[:3]), ("hub", MEMBERS[:3]), ("west", ["rival"])):
-            assert in_force(pilot.view(chain), version) != has_new_rules
+            assert in_force(pilot.view(chain), NEWEST_VERSION) != has_new_rules
             for name in seats if has_new_rules else ():
                 succeed("signal", pilot.home(name), *signal, "--chain", chain)
-            pilot.until(lambda chain=chain: in_force(pilot.view(chain), version))
+            pilot.until(lambda chain=chain: in_force(pilot.view(chain), NEWEST_VERSION))
             last_mixed_gate = RegionIntervals.of(pilot.view("east")).gate
             if chain == "east":
-                accept = ("contract", "accept", pilot.home("grid"), propose_daily_charge(pilot).out.split()[0])
-                pilot.until(lambda accept=accept: gridaccord(*accept).code == 0, 20)
+                agree_on_daily_charge(pilot)
             if has_new_rules or chain == "west":
                 couple(pilot)
         assert set(pilot.until(lambda: payments(pilot, "daily"))) == {7}
-        if brings_suspension:
-            assert price_while_west_is_off(pilot) == pytest.approx(90)
-            couple(pilot)
-        if has_deviations:
-            # The load has taken a fifth more than its bid all along.
-            pilot.until(lambda: any(at > last_old_gate for at in stated_deviations(pilot)))
-            assert (min(stated_deviations(pilot)) > last_old_gate) == (old_version < Rule.DEVIATIONS.since)
+        # The load has taken a fifth more than its bid all along.
+        pilot.until(lambda: any(at > last_old_gate for at in stated_deviations(pilot)))
+        assert min(stated_deviations(pilot)) <= last_old_gate
         # A new rule could touch the old bills only once both regions bill with it.
         pilot.until(lambda: any(at > last_mixed_gate for at in bills_of_shared_intervals(pilot)))
-        if checks_gateways:
-            # The old gateway may have stored the instructions of two more intervals.
-            pilot.until(lambda: plant_follows(pilot, upgraded_s + 2 * DURATION_S))
-            assert gateway_files(pilot) == old_files
+        # The old gateway may have stored the instructions of two more intervals.
+        pilot.until(lambda: plant_follows(pilot, upgraded_s + 2 * DURATION_S))
+        assert gateway_files(pilot) == old_files
         for name in (*OWNERS, *MEMBERS):
             pilot.stop(name)
 
-    assert versions_on_all_nodes(pilot) == {version}
+    assert versions_on_all_nodes(pilot) == {NEWEST_VERSION}
     for earlier_bills in (old_bills, bills_under_old_rules):
         assert {at: pilot.bills("load-e2")[at] for at in earlier_bills} == earlier_bills
-    if has_deviations:
-        assert whole_bills(pilot, old_bills) == old_whole_bills
+    assert whole_bills(pilot, old_bills) == old_whole_bills
     audit_all(pilot)
-    assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0
-    check, history = Check("contracts", 0.0, ""), pilot.history("east")
-    check_contracts(check, history, settled_intervals(history))
-    assert not check.failures
+    check_contracts_of_the_east(pilot)
 
 
 class County(Pilot):
@@ -307,7 +363,7 @@ class County(Pilot):
 
 @pytest.mark.processes
 @pytest.mark.parametrize("commit", [RELEASE_0_9])
-def test_a_feeder_a_mirror_and_approvers_are_upgraded_node_by_node(released, tmp_path):
+def test_a_feeder_a_mirror_and_approvers_are_lifted(released, tmp_path):
     with County(tmp_path, released) as county:
         beta, mirror, before = county.home("beta"), county.home("mirror"), county.before
         county.init(released)
@@ -342,21 +398,13 @@ def test_a_feeder_a_mirror_and_approvers_are_upgraded_node_by_node(released, tmp
         county.trade()
         old_bills = county.feeder_bills()
 
-        # The mirror works with its node, whichever of them is upgraded first.
-        county.serve("mirror")
-        county.trade()
-        county.serve("mirror", source=released)
-        county.serve("beta")
-        county.trade()
-        assert "runs 0.9.0" in county.status("beta")["mirror"]
-        county.serve("mirror", "alpha")
-        county.serve("coop")
+        assert versions_on_all_nodes(county) == {8}
+        for name in (*(f"{owner}-gateway" for owner in owners), *owners, "mirror"):
+            county.stop(name)
+        county.serve(*owners, "mirror")
         for name in owners:
             county.start(f"{name}-gateway", "gateway", county.gateway_file(name))
-        assert versions_on_all_nodes(county) == {8}
-        for name, chain in (("beta", "south"), ("alpha", "hub"), ("alpha", "north"), ("coop", "village")):
-            succeed("signal", county.home(name), "version", '{"version": 9}', "--chain", chain)
-        county.until(lambda: versions_on_all_nodes(county) == {9}, 400)
+        county.until(lambda: versions_on_all_nodes(county) == {OLDEST_TRADING_VERSION}, 400)
         county.trade()
         assert "needs_approval" in gridaccord("submit", beta, *payment).err
         succeed("contract", "accept", tmp_path / "deputy", order)

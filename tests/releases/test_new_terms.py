@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from coordinator.ledger.machine.versions import Rule, in_force
 from tests.gridaccord.backup.test_recovery import agree
 from tests.gridaccord.pilot import MEMBERS, OWNERS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
@@ -62,14 +61,13 @@ def test_a_region_joins_and_two_disks_are_lost(released, tmp_path):  # noqa: F81
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14) as pilot:
         pilot.init(released)
         pilot.serve(*MEMBERS, source=released)
+        succeed("member", "keys", pilot.home(NEWCOMER), "--address", pilot.spare_address)
+        assert "its nodes must first lift it" in prepare(pilot, 1_893_456_000)[0][0].err
+        for name in MEMBERS:
+            pilot.stop(name)
         pilot.serve(*MEMBERS)
         for region in OWNERS:
             pilot.gateway(region)
-        succeed("member", "keys", pilot.home(NEWCOMER), "--address", pilot.spare_address)
-        assert "knows no new terms; a quorum must run `gridaccord signal" in prepare(pilot, 1_893_456_000)[0][0].err
-        for name in MEMBERS:
-            succeed("signal", pilot.home(name), "version", f'{{"version": {Rule.NEW_TERMS.since}}}')
-        pilot.until(lambda: all(in_force(pilot.view(chain), Rule.NEW_TERMS.since) for chain in ("hub", *OWNERS)))
         couple(pilot)
 
         opens_s = (int(time.time()) // DURATION_S + 4) * DURATION_S

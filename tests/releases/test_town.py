@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.ledger.machine.registry import protocol
-from coordinator.ledger.machine.versions import NEWEST_VERSION, in_force
+from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_VERSION, in_force
 from gridaccord.ledgers.run_ledgers import read_ledger
 from tests.gridaccord.billing.invoices.support import invoice, totals
 from tests.gridaccord.pilot import succeed
@@ -34,10 +33,10 @@ def test_a_running_contract_pays_as_its_release_would_have(since_0_8):
             serve(since_0_8 / "town" / name)
         for name in MEMBERS:
             succeed("status", f"town/{name}", "--wait")
-        for version in range(protocol(read_ledger(ledgers[0])).version + 1, NEWEST_VERSION + 1):
+        for version in range(OLDEST_TRADING_VERSION + 1, NEWEST_VERSION + 1):
             for name in MEMBERS:
                 succeed("signal", f"town/{name}", "version", json.dumps({"version": version}))
-            until(lambda version=version: all(in_force(read_ledger(ledger), version) for ledger in ledgers), "grid")
+        until(lambda: all(in_force(read_ledger(ledger), NEWEST_VERSION) for ledger in ledgers), "grid")
         # The release asked 97.38 instead of 95.56, because the market had cleared only a part of the contract's time.
         assert "`accept: [contract-not-cleared]`" in invoice(since_0_8 / "neighbours", "2025-06").err
         kept = invoice(since_0_8 / "neighbours", "2025-06", "--accept", "contract-not-cleared")

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from coordinator.node.network.access import Trust
-from coordinator.node.setup.identity import authorities_for
 from coordinator.node.setup.home import Home
+from coordinator.node.setup.identity import authorities_for
 
 
 def credentials_for(home, organization):

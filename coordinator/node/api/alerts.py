@@ -23,7 +23,7 @@ from coordinator.interval.chain.region.silence import silent_loads_w
 from coordinator.interval.statements.topics import ALONE, Interval
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
-from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION
+from coordinator.ledger.machine.versions import is_too_old
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MarketRules
 from coordinator.node.api.money import money_of
@@ -219,10 +219,10 @@ def alerts(
 def _lagging_versions(hosts: Collection[ChainHost], chains: Collection[ChainHost | FollowedChain]) -> Iterator[Alert]:
     """Yield an alert for each own chain whose validators have not chosen the version that its hub has in force."""
     versions = {chain.genesis.chain_id: protocol(chain.durable_state.view) for chain in chains}
-    for genesis in (host.genesis for host in hosts):
+    for genesis in (host.genesis for host in hosts if not is_too_old(host.durable_state.view)):
         section = member_section(genesis)
         own = versions[genesis.chain_id].pending_version
-        if section and (hub := versions.get(section.hub_chain_id)) and OLDEST_TRADING_VERSION <= own < hub.version:
+        if section and (hub := versions.get(section.hub_chain_id)) and own < hub.version:
             problem = f"chain {genesis.name} stays at protocol version {own}, but its hub has {hub.version}"
             remedy = f"""run `gridaccord signal HOME version '{{"version": {own + 1}}}' --chain {genesis.name}`"""
             yield Alert(Kind.VERSION, f"{problem}, so it settles by older rules: {remedy}", genesis.name)

@@ -29,7 +29,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction, Transactio
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis, encode_genesis, start
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.state import LedgerState, Applied, Change, Machine, Module
+from coordinator.ledger.machine.state import Applied, Change, LedgerState, Machine, Module
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.store import Finalized, Store
 from protos.gridaccord.v1 import ledger_pb2 as pb

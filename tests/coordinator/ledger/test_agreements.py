@@ -61,14 +61,13 @@ def test_a_party_alone_needs_nobody_else() -> None:
     assert collected(chain) == 7
 
 
-@pytest.mark.parametrize(("version", "for_others"), [(6, "not_party"), (7, "same_account")])
-def test_an_impossible_agreement_is_refused_at_once(version: int, for_others: str) -> None:
-    chain = Chain(modules=(CORE, TEST), version=version)
+def test_an_impossible_agreement_is_refused_at_once() -> None:
+    chain = Chain(modules=(CORE, TEST))
     refused = {
         "nothing": agreement(b"0"),
         "insufficient_balance": agreement(b"9" * 15),
         "unknown_participant": agreement(parties=("alice", "zoe")),
-        for_others: agreement(parties=("bob", "carol")),
+        "same_account": agreement(parties=("bob", "carol")),
         "malformed": agreement(parties=("bob", "alice")),
         "bad_time": agreement(until_ms=TIME_MS + OPEN_MAX_MS + DAY_MS),
         "unknown_kind": Agreement(("alice",), TIME_MS + DAY_MS, "dance", b""),

@@ -17,7 +17,6 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.records import Account
-from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.database import TABLES
 from coordinator.ledger.verification.audit import AuditReport, audit
 from tests.coordinator.ledger.support import DEVICES, QUARTER_S, TIME_MS, Chain
@@ -326,7 +325,6 @@ def test_a_hostile_genesis_is_a_finding(tmp_path: Path, text: str) -> None:
     [
         (46 * 86_400, QUARTER_S, "comes too late"),
         (-10 * QUARTER_S, QUARTER_S, "has not ended"),
-        (40 * QUARTER_S, 999, "start at a multiple"),
         (40 * 86_400, 3 * 86_400, "may last up to a day"),
     ],
 )
@@ -334,7 +332,7 @@ def test_readings_that_no_validator_should_have_voted_for_are_found(
     tmp_path: Path, ago_s: int, duration_s: int, reason: str
 ) -> None:
     """The blocks are certified anyway, by a quorum that does not check when readings were delivered."""
-    chain = Chain(path=tmp_path / "ledger.sqlite", version=4 if "multiple" in reason else NEWEST_VERSION)
+    chain = Chain(path=tmp_path / "ledger.sqlite")
     start_s = TIME_MS // 1000 - ago_s
     column = Column("meter-a", start_s, duration_s, 0, ((start_s + duration_s) * 1000,), (5,))
     batch = MeterBatch(bytes(16), (sign_column(chain.signer("meter-a"), chain.chain_id, column),))

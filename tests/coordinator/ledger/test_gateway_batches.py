@@ -168,7 +168,5 @@ def test_a_batch_that_comes_again_without_its_faulty_column_is_not_verified_twic
 def test_wrong_choices_and_signatures_are_refused_with_a_reason(node: Node) -> None:
     with pytest.raises(GenesisError, match="write owners or none"):
         Chain(parameters={"gateway_batches": "yes"})
-    with pytest.raises(GenesisError, match="needs protocol version 2"):
-        Chain(parameters={"gateway_batches": "owners"}, version=1)
     with pytest.raises(DecodeError, match="a signature of 64 bytes"):
         decode_batch(replace(node.signed(node.column(OWN)), gateway_signature=b"short").encode())

@@ -154,15 +154,11 @@ def test_overlapping_intervals_are_refused(chain: Chain) -> None:
 
 
 @pytest.mark.parametrize("shift_s", [1, 1800, 2700])
-def test_an_hour_may_begin_at_any_second_from_version_5_on(tmp_path: Path, shift_s: int) -> None:
+def test_an_hour_may_begin_at_any_second(tmp_path: Path, shift_s: int) -> None:
     start_s = LAST // 3600 * 3600 - 7200 + shift_s
     hour = Column("meter-a", start_s, 3600, 0, ((start_s + 3600) * 1000,), (70,))
-    old, new = (Chain(path=tmp_path / f"{version}.sqlite", version=version) for version in (4, 5))
-    assert old.store is not None
+    new = Chain(path=tmp_path / "ledger.sqlite")
     assert new.store is not None
-    batch = batch_of(sign(old, hour))
-    with pytest.raises(InvalidReadings, match=r"multiple of their 3600 s in UTC; .* signal protocol version 5"):
-        check_places(batch, PendingReadings(old.store.readings), reading_rules(old.state.view), NOW_S)
     batch = batch_of(sign(new, hour))
     check_places(batch, PendingReadings(new.store.readings), reading_rules(new.state.view), NOW_S)
     commit(new, *batch.columns)

@@ -172,23 +172,18 @@ def test_a_settlement_that_cannot_be_applied_again_raises_an_alert_and_fails_the
 
 
 @simulated()
-def test_without_consent_or_version_5_a_node_alerts_but_takes_no_money(tmp_path):
-    with patch("coordinator.node.setup.consortium.NEWEST_VERSION", 4):
-        (tmp_path / "old").mkdir()
-        old = Pair(tmp_path / "old")
-    (tmp_path / "new").mkdir()
-    for pair, remedy in ((old, "signal protocol version 5"), (None, "`gridaccord recover --accept-loss` again")):
-        pair = pair or Pair(tmp_path / "new")
-        pair.back_up("ann")
-        pair.pay("ann", 300, "--wait")
-        with patch("gridaccord.cli.recovering.note_accepted_loss"):
-            pair.go_on_from_backup("ann")
-        time.sleep(2 * LASTING_S)
-        assert pair.balances_eur() == [1000, 1300]
-        (alert,) = pair.alerts("ann")
-        assert "300.00 EUR too much" in alert
-        assert remedy in alert
-        pair.stop("ann", "bob")
+def test_without_consent_a_node_alerts_but_takes_no_money(tmp_path):
+    pair = Pair(tmp_path)
+    pair.back_up("ann")
+    pair.pay("ann", 300, "--wait")
+    with patch("gridaccord.cli.recovering.note_accepted_loss"):
+        pair.go_on_from_backup("ann")
+    time.sleep(2 * LASTING_S)
+    assert pair.balances_eur() == [1000, 1300]
+    (alert,) = pair.alerts("ann")
+    assert "300.00 EUR too much" in alert
+    assert "`gridaccord recover --accept-loss` again" in alert
+    pair.stop("ann", "bob")
     pair.recover("ann", "--accept-loss")
     pair.start("ann", "bob")
     assert pair.balances_eur() == [700, 1300]

@@ -6,7 +6,6 @@ import shutil
 import signal
 import time
 from collections import Counter
-from unittest.mock import patch
 
 import pytest
 import yaml
@@ -177,15 +176,10 @@ def test_a_community_joins_trades_falls_silent_and_leaves(tmp_path):
 
 @simulated()
 def test_both_sides_refuse_what_does_not_fit(tmp_path):
-    with patch("coordinator.node.setup.consortium.NEWEST_VERSION", 7):
-        story = Story(tmp_path, value_of_lost_load=12000)
+    story = Story(tmp_path, value_of_lost_load=12000)
     for home in (tmp_path / "county" / "alpha", story.beta):
         story.serve(home)
     done("status", story.beta, "--wait")
-    assert "feeders need protocol version 8" in refusal(*story.card())
-    done("signal", story.beta, "version", '{"version": 8}', "--chain", "south")
-    while gridaccord(*story.card()).code:
-        time.sleep(10)
     assert "region south has no electric bus plant" in refusal(*story.card("plant"))
     done(*story.card())
     lost_load = {"value_of_lost_load": 12000}

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.ledger.errors import Flaw, Refusal
-from coordinator.node.setup.errors import CallFailed
+from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.node.network.reading_intake import ReadingIntake
+from coordinator.node.setup.errors import CallFailed
 
 CHAIN, HOUR_S = bytes(32), 3600
 START_S = 2_064_610_800

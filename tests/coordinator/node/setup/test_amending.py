@@ -234,10 +234,8 @@ def test_terms_that_begin_in_the_past_and_leave_out_a_validator_say_so(grown):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [5, 6])
-def test_new_terms_have_a_negative_resistance_only_from_version_6_on(grown, monkeypatch, version):
-    monkeypatch.setattr("coordinator.ledger.machine.versions.in_force", lambda _, since: since <= version)
+def test_new_terms_keep_a_negative_resistance(grown):
     grown.grid["branches"][0]["resistance_pu"] = -0.001
     Founding(grown.folder, grown.grid, losses=True, **LATER).prepare_all()
     _, private = read_parts(grown.folder / "alpha", grown.parts)
-    assert (private["north"].market.grid.network.resistance.min() < 0) == (version == 6)
+    assert private["north"].market.grid.network.resistance.min() < 0

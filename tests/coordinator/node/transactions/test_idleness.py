@@ -35,8 +35,8 @@ def settled(genesis: Genesis, last: LedgerState, at_s: int | None = None) -> Idl
     return idleness
 
 
-def test_only_a_chain_of_version_4_rests() -> None:
-    new, old = Chain(), Chain(version=3)
+def test_a_chain_that_must_be_lifted_never_rests() -> None:
+    new, old = Chain(), Chain(version=8)
     assert settled(new.genesis, new.state).idle_for_s(0) == math.inf
     assert settled(old.genesis, old.state).idle_for_s(0) == 0
 
