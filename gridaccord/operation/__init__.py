@@ -1,7 +1,6 @@
 """Operation: the programs that a member of a consortium runs beside its node.
 
 codes      the codes of diagnostics
-lifting    waits for a chain that is raising its protocol version
 planning/  plans a day in a consortium
 gateway/   connects meters and devices to a node
 serving/   serves an application over HTTP, with TLS and limits

@@ -62,7 +62,7 @@ def test_a_region_joins_and_two_disks_are_lost(released, tmp_path):  # noqa: F81
         pilot.init(released)
         pilot.serve(*MEMBERS, source=released)
         succeed("member", "keys", pilot.home(NEWCOMER), "--address", pilot.spare_address)
-        assert "its nodes must first lift it" in prepare(pilot, 1_893_456_000)[0][0].err
+        assert "once its nodes have lifted it" in prepare(pilot, 1_893_456_000)[0][0].err
         for name in MEMBERS:
             pilot.stop(name)
         pilot.serve(*MEMBERS)

@@ -20,6 +20,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import statuses_of
 from coordinator.node.setup.home import PeerSettings
+from coordinator.node.setup.trading import UNTIL_LIFTED
 from gridaccord_base.text import some_of
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -130,10 +131,9 @@ def _of_lift(chain: ChainHost | FollowedChain) -> str:
     view = chain.durable_state.view
     if not is_too_old(view):
         return ""
-    lift = f"it trades again once its nodes have lifted it to protocol version {OLDEST_TRADING_VERSION}"
     if protocol(view).pending_version < OLDEST_TRADING_VERSION:
-        return f"{lift}: install this release on the nodes of a quorum"
-    return f"{lift}, within two epochs: keep them running"
+        return f"it {UNTIL_LIFTED}: install this release on the nodes of a quorum"
+    return f"it {UNTIL_LIFTED}, within two epochs: keep them running"
 
 
 def _answers_about(host: ChainHost, statuses: Mapping[bytes, pb.StatusReply]) -> _Answers:

@@ -3,6 +3,7 @@
 This package also has the log, the metrics and the errors, which all parts of a node share.
 
 errors             the errors of a node
+trading            refuses work on a chain that is too old to trade
 pauses             keeps garbage collection from stalling a node, and returns free memory
 log                structured logs
 metrics            metrics for Prometheus

@@ -22,6 +22,7 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.state import SIGNAL, Change, LedgerState
 from coordinator.ledger.machine.versions import OLDEST_TRADING_VERSION, is_too_old
 from coordinator.ledger.machine.view import View
+from coordinator.node.setup.trading import UNTIL_LIFTED, WAIT_FOR_LIFT
 
 
 def must_wait(view: View, kind: str, content: bytes) -> bool:
@@ -34,8 +35,7 @@ def must_wait(view: View, kind: str, content: bytes) -> bool:
 def check_need_not_wait(view: View, kind: str, content: bytes) -> None:
     """Raise TryAgain if a transaction must wait until its chain is lifted. Raises DecodeError."""
     if must_wait(view, kind, content):
-        problem = f"the chain trades again once its nodes have lifted it to protocol version {OLDEST_TRADING_VERSION}"
-        raise TryAgain(f"{problem}; wait for `gridaccord status HOME --wait`")
+        raise TryAgain(f"the chain {UNTIL_LIFTED}; {WAIT_FOR_LIFT}")
 
 
 def may_hurry(genesis: Genesis, state: LedgerState) -> bool:

@@ -38,6 +38,7 @@ from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.consortium import Consortium, ConsortiumChain, create_consortium, unfinished
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import Organization
+from coordinator.node.setup.trading import check_trading
 from gridaccord.billing.invoices.scratch import ScratchCalls, scratch_view
 from gridaccord.billing.invoices.tariffs import TARIFFS
 from gridaccord.billing.invoices.validator import OwnValidator, has_one_validator, own_validator, upgrade
@@ -205,6 +206,8 @@ async def open_ledger(
         else:
             calls = await stack.enter_async_context(node_calls(home, chain))
         view = stored_view(stack.enter_context(closing(open_database(path, read_only=True))))
+        if isinstance(calls, NodeCalls):
+            check_trading(view, chain)
         yield await _ready(Ledger(home_path, path, view, calls), after_number)
 
 
@@ -223,6 +226,7 @@ async def preview_ledger(folder: Path, after_number: int = 0) -> AsyncIterator[L
         view = stack.enter_context(scratch_view(stack.enter_context(open_view(path))))
         if _is_alone(folder):
             view.put(PROTOCOL, Protocol(NEWEST_VERSION, NEWEST_VERSION, NEWEST_VERSION).encode())
+        check_trading(view, chain)
         calls = ScratchCalls(view, home.settings.organization, home.genesis(chain))
         yield await _ready(Ledger(home_path, path, view, calls), after_number)
 

@@ -13,7 +13,7 @@ from coordinator.ledger.errors import InvalidReadings, StoreError
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
-from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.machine.versions import NEWEST_VERSION, OLDEST_TRADING_VERSION
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key, load_ring
 from coordinator.ledger.storage.sign_guard import SignGuard
@@ -66,7 +66,10 @@ class OwnValidator:
 
 @asynccontextmanager
 async def own_validator(home: Home, chain: str, pace: Pace | None = None) -> AsyncIterator[OwnValidator]:
-    """Run a chain's validator while the block of code runs. Raises StoreError, also if the chain stands still."""
+    """Run a chain's validator while the block of code runs. Raises StoreError, also if the chain stands still.
+
+    Like a node, it lifts a chain that is too old to trade. Transactions wait for that.
+    """
     signer, name, log = load_ring(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
     metrics = ChainMetrics(NodeMetrics(), chain)
     host = ChainHost(
@@ -86,7 +89,7 @@ async def own_validator(home: Home, chain: str, pace: Pace | None = None) -> Asy
     try:
         async with asyncio.TaskGroup() as tasks:
             duties = host.run(), Invoicing(host, own.submit, name, log).run(), _watch_progress(host)
-            running = [tasks.create_task(duty) for duty in duties]
+            running = [tasks.create_task(duty) for duty in (*duties, lift(host, own, OLDEST_TRADING_VERSION))]
             yield OwnValidator(home, host, own)
             for task in running:
                 task.cancel()

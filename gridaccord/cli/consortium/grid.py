@@ -19,9 +19,9 @@ from coordinator.interval.chain.region.feeder_books import parent_of
 from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
 from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
-from coordinator.ledger.machine.versions import check_is_lifted
 from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import feeder_knowledge, files_of_region, read_own_grid, read_terms
+from coordinator.node.setup.trading import check_trading
 from gridaccord.cli.consortium import codes
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
@@ -194,7 +194,7 @@ class _Region:
         if operator != me:
             raise ConfigurationError(f"{operator or 'nobody'} operates the grid of {self.name}; only it can change it")
         for name, view in self._views.items():
-            check_is_lifted(name, view)
+            check_trading(view, name)
         planned = (*self.planned, Planned(Announced(0, self.open_s), wanted))
         by_cause: dict[tuple[str, ...], Diagnostic] = {}
         for at_s in self.moments(planned):

@@ -221,7 +221,7 @@ def join(
     folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `member admit -o`.")],
     quiet: Quiet = False,
 ) -> None:
-    """Set up your node's folder with the files that other members created for you with `admit`.
+    """Set up your node's folder with the files that other members created for you with `member admit`.
 
     If the folders have snapshots, this command checks them, and the node begins with them instead of genesis.
     A running node takes up its new chains by itself.

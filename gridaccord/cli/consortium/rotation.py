@@ -18,7 +18,6 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
-from coordinator.ledger.machine.versions import check_is_lifted
 from coordinator.ledger.storage.keys import create_key, extend_ring, load_key, load_ring, token_of
 from coordinator.ledger.storage.tokens import Token
 from coordinator.node.between.paying import hub_of
@@ -36,6 +35,7 @@ from coordinator.node.setup.members import (
     rewrite_member,
     validator_of,
 )
+from coordinator.node.setup.trading import check_trading
 from coordinator.runtime import runtime
 from gridaccord.cli.consortium.serve import (
     FINAL_WITHIN_S,
@@ -83,7 +83,7 @@ async def rotate_validator_key(client: Client, home: Home, token: Token | None =
     """
     # The peers on a chain that is not lifted may run a release that refuses a certificate with two keys.
     for entry in (*home.settings.chains, *home.settings.follows):
-        check_is_lifted(entry.name, view_of(home, entry.name))
+        check_trading(view_of(home, entry.name), entry.name)
     # The node may be reopening its chains just now, because it has found its new certificate.
     if _has_certificate(home) and await _patiently(partial(_is_in_force, client, home)):
         extend_ring(home.validator_key, token or token_of(load_key(home.validator_key)))

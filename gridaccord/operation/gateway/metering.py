@@ -32,12 +32,12 @@ from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
+from coordinator.node.setup.trading import check_trading
 from gridaccord.ledgers.node_ledger import RegionLedger, interval_at
 from gridaccord.operation.gateway.adapters.adapter import Adapter, DeviceError, MessageSource, problem_of
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.meter_alerts import MeterAlerts
 from gridaccord.operation.gateway.store import Place, Store, place
-from gridaccord.operation.lifting import check_trading
 
 READERS = 32
 """Number of meters that the gateway reads at the same time. A separate task for each meter would be slower."""

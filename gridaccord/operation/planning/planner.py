@@ -40,10 +40,10 @@ from coordinator.node.setup.credential_files import has_gateway_key
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import FIRST_TERMS
+from coordinator.node.setup.trading import check_trading
 from gridaccord.ledgers.meter_keys import state_folder
 from gridaccord.ledgers.run_ledgers import LEDGER, open_view
 from gridaccord.operation import codes
-from gridaccord.operation.lifting import check_trading
 from gridaccord.operation.planning.course import Course
 from gridaccord.operation.planning.day import Begin, DayInPlanning, Request, Result
 from gridaccord.operation.planning.kept_diagnostics import KeptDiagnostics

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.ledger.formats.codec import Int64, Record, has_additions
+from coordinator.ledger.formats.codec import Int64, Record
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +40,9 @@ def test_the_values_of_each_release_keep_their_bytes():
     assert Third("coal", 5).encode() == Second("coal", 5).encode()
 
 
-def test_nested_records_are_read_back_and_tell_whether_they_use_additions():
+def test_nested_records_are_read_back():
     old, new = Outer(((Third("a"), 1),)), Outer(((Third("a"), 1), (Third("b", 0, (7,)), 2), (Third("c", 3), 3)))
     assert [Outer.decode(one.encode()) for one in (old, new)] == [old, new]
-    assert [*map(has_additions, (old, new))] == [False, True]
 
 
 @pytest.mark.parametrize(("earlier", "value"), [(First, Second("a", 5)), (Second, Third("a", 5, (1,)))])

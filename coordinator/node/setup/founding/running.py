@@ -17,7 +17,6 @@ from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
 from coordinator.ledger.machine.registry import CURRENT, PENDING, committee, participant_of
-from coordinator.ledger.machine.versions import check_is_lifted
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.authorities import trusted_in
 from coordinator.node.setup.bound_files import PRIVATE_DIGEST
@@ -30,6 +29,7 @@ from coordinator.node.setup.interval_files import read_terms, terms_folder
 from coordinator.node.setup.interval_genesis import public_files
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.roles import ChainRole
+from coordinator.node.setup.trading import check_trading
 from coordinator.settings.security import PENALTY_KEYS
 from gridaccord_base.diagnostics import Diagnostic
 from gridaccord_base.errors import ConfigurationError
@@ -131,7 +131,7 @@ def check_chains(terms: Consortium, keys: Mapping[str, tuple[str, str]], views: 
     warnings = []
     for chain in (one for one in terms.chains if one.name in views):
         view = views[chain.name]
-        check_is_lifted(chain.name, view)
+        check_trading(view, chain.name)
         seated = {*committee(view, CURRENT).names, *committee(view, PENDING).names}
         listed = {validator_of(name): name for name in terms.seats(chain)}
         for name in (listed[one] for one in sorted(listed.keys() - seated)):

@@ -48,6 +48,7 @@ def alerts(
 ) -> list[str]:
     chain = chain or Chain()
     host: Any = SimpleNamespace(genesis=chain.genesis, machine=chain.machine, durable_state=chain.state, fault="")
+    host.effects = SimpleNamespace(missing=None)
     host.clock_ahead_s, host.mempool = clock_ahead_s, queue or queue_of(chain)
     now = datetime.datetime.fromtimestamp(now_s, datetime.UTC)
     return [alert.text for alert in module.alerts([host], [], now, folder, market_fault)]

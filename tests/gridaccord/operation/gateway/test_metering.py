@@ -335,7 +335,7 @@ def test_readings_wait_while_the_chain_raises_its_version(site: Site) -> None:
     site.node.version = 4
     site.restart()
     for later_s in (7, 60):
-        with pytest.raises(CallFailed, match="still raising its protocol version"):
+        with pytest.raises(CallFailed, match="once its nodes have lifted it"):
             site.look(later_s)
     assert not site.node.final
     site.node.version = NEWEST_VERSION

@@ -200,7 +200,7 @@ def test_a_planner_waits_while_a_chain_raises_its_version(tmp_path, monkeypatch)
     with pilot(tmp_path, series(PEAKS_MW)) as live:
         with monkeypatch.context() as earlier:
             earlier.setattr("gridaccord.operation.lifting.in_force", lambda *_: False)
-            with pytest.raises(CallFailed, match="chain town is still raising its protocol version") as failed:
+            with pytest.raises(CallFailed, match="chain town trades again once its nodes have lifted it") as failed:
                 live.plan(hours(0, 4), ["town"], alone=True)
         assert failed.value.is_transient
         (town,) = live.plan(hours(0, 4), ["town"], alone=True)
