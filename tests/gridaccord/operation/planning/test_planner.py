@@ -199,7 +199,7 @@ def test_stores_that_expect_no_trade_get_a_warning(tmp_path):
 def test_a_planner_waits_while_a_chain_raises_its_version(tmp_path, monkeypatch):
     with pilot(tmp_path, series(PEAKS_MW)) as live:
         with monkeypatch.context() as earlier:
-            earlier.setattr("gridaccord.operation.lifting.in_force", lambda *_: False)
+            earlier.setattr("coordinator.node.setup.trading.is_too_old", lambda _: True)
             with pytest.raises(CallFailed, match="chain town trades again once its nodes have lifted it") as failed:
                 live.plan(hours(0, 4), ["town"], alone=True)
         assert failed.value.is_transient
