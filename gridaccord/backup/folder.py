@@ -125,7 +125,10 @@ def _encrypted_bytes(plain_bytes: int) -> int:
 def decrypt(source: Path, plain: BinaryIO, identity: Path) -> None:
     """Read the encrypted form of the file `source`. `identity` is a file from `age-keygen`."""
     age = _age()
-    words = identity.read_text(encoding="utf-8-sig", errors="replace").split()
+    try:
+        words = identity.read_text("utf-8-sig").split()
+    except UnicodeDecodeError:
+        raise BackupError(f"{identity}: is not UTF-8; give the file that `age-keygen -o` wrote") from None
     with open(f"{source}{AGE}", "rb") as stream:
         try:
             keys = [age.x25519.Identity.from_str(word) for word in words if word.startswith("AGE-SECRET-KEY-")]

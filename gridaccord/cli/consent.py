@@ -179,7 +179,10 @@ def _row(visitor: Visitor, number: int, permission: Permission) -> dict[str, Any
 
 
 def _opened(link: str, checkpoint: Path | None = None) -> Visitor:
-    text = Path(link).read_text("utf-8-sig", "replace") if "://" not in link and Path(link).is_file() else link
+    try:
+        text = Path(link).read_text("utf-8-sig") if "://" not in link and Path(link).is_file() else link
+    except UnicodeDecodeError:
+        raise LinkError(f"{link}: the file is not UTF-8; save the link as UTF-8, or give the link itself") from None
     return Visitor(text, None if checkpoint is None else TrustedCheckpoint.read(checkpoint))
 
 

@@ -79,7 +79,10 @@ def _stored_token(file: Path) -> str:
         create_private(file, secrets.token_urlsafe(24).encode() + b"\n")
     if not is_private(file.stat()):
         raise ConfigurationError(f"{file}: other users can read the token; run chmod 600, and consider a new token")
-    token = file.read_text("utf-8-sig", "replace").strip()
+    try:
+        token = file.read_text("utf-8-sig").strip()
+    except UnicodeDecodeError:
+        raise ConfigurationError(f"{file}: the token is not UTF-8; delete the file for a new one") from None
     if not re.fullmatch(r"[!-~]{20,200}", token):
         raise ConfigurationError(f"{file}: a token has 20 to 200 characters; delete the file for a new one")
     return token

@@ -17,14 +17,14 @@ from coordinator.ledger.storage.tokens import SCHEME, Token, TokenSigner
 from coordinator.runtime import runtime
 
 _SEED_SIZE = 32
-_FILE_BYTES_MAX = 2**20
+_FILE_MAX = 2**20
 
 
 def create_key(path: Path, token: Token | None = None) -> Signer:
     """Create a key in a new file with mode 0600, and sync it to disk. Raises KeyFileError if the file exists."""
     line = _new_line(token)
     try:
-        create_private(path, line + b"\n")
+        create_private(path, f"{line}\n".encode())
     except FileExistsError:
         raise KeyFileError(f"{path}: there is a file already; keys are never overwritten") from None
     return _signer(line, path)
@@ -58,9 +58,9 @@ def move_into_ring(path: Path, prepared: Path) -> None:
     prepared.unlink()
 
 
-def _put_first(path: Path, line: bytes) -> None:
+def _put_first(path: Path, line: str) -> None:
     target = path.resolve()  # The keys may be on another disk, and must stay there.
-    os.close(write_replacement(target, line + b"\n\n" + target.read_bytes()))
+    os.close(write_replacement(target, f"{line}\n\n".encode() + target.read_bytes()))
     install_replacement(target)
 
 
@@ -69,34 +69,35 @@ def load_seed(path: Path) -> bytes:
     return _parse_seed(_lines(path)[0], path)
 
 
-def _new_line(token: Token | None) -> bytes:
-    return (token.create_key() if token else runtime().random.randbytes(_SEED_SIZE).hex()).encode()
+def _new_line(token: Token | None) -> str:
+    return token.create_key() if token else runtime().random.randbytes(_SEED_SIZE).hex()
 
 
-def _signer(line: bytes, path: Path) -> Signer:
-    text = line.decode(errors="replace")
-    return TokenSigner(text, path) if text.startswith(SCHEME) else Ed25519Signer(_parse_seed(line, path))
+def _signer(line: str, path: Path) -> Signer:
+    return TokenSigner(line, path) if line.startswith(SCHEME) else Ed25519Signer(_parse_seed(line, path))
 
 
-def _lines(path: Path) -> list[bytes]:
+def _lines(path: Path) -> list[str]:
     try:
-        with path.open("rb") as stream:
+        with path.open(encoding="utf-8") as stream:
             status = os.fstat(stream.fileno())
-            text = stream.read(_FILE_BYTES_MAX)
+            text = stream.read(_FILE_MAX)
     except FileNotFoundError:
         raise KeyFileError(f"{path}: there is no key; create one, or check the path") from None
+    except UnicodeDecodeError:
+        raise KeyFileError(f"{path}: not a private key, because it is not UTF-8; restore it from a copy") from None
     if not is_private(status):
         mode = stat.S_IMODE(status.st_mode)
         raise KeyFileError(
             f"{path}: other users can access the key (mode {mode:04o}); run chmod 600, and consider a new key"
         )
-    newest, _, former = text.strip().replace(b"\r\n", b"\n").partition(b"\n\n")
+    newest, _, former = text.strip().partition("\n\n")
     return [newest, *former.split()]
 
 
-def _parse_seed(text: bytes, path: Path) -> bytes:
+def _parse_seed(text: str, path: Path) -> bytes:
     try:
-        seed = bytes.fromhex(text.decode("ascii").strip())
+        seed = bytes.fromhex(text)
     except ValueError:
         seed = b""
     if len(seed) != _SEED_SIZE:

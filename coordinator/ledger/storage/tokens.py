@@ -101,7 +101,10 @@ class Token:
                 return session
         if not is_private(Path(self.pin_file).stat()):
             raise TokenAway(f"{self.pin_file}: other users can read the PIN; run chmod 600")
-        pin = Path(self.pin_file).read_text(encoding="utf-8", errors="replace").rstrip("\r\n")
+        try:
+            pin = Path(self.pin_file).read_text("utf-8-sig").rstrip("\r\n")
+        except UnicodeDecodeError:
+            raise TokenAway(f"{self.pin_file}: the PIN is not UTF-8; save the file as UTF-8") from None
         if (self, pin) not in _refused_pins:
             tokens = [*filter(self._matches, pkcs11.lib(self.module).get_tokens(token_label=self.label))]
             if len(tokens) != 1:

@@ -249,6 +249,9 @@ def test_keys_are_private_and_never_overwritten(tmp_path: Path) -> None:
         path.write_text(text)
         with pytest.raises(KeyFileError, match="not a private key"):
             load_key(path)
+    path.write_text("ab" * 32, "utf-16")
+    with pytest.raises(KeyFileError, match=r"not a private key, because it is not UTF-8; restore it from a copy$"):
+        load_key(path)
     with pytest.raises(KeyFileError, match="no key"):
         load_key(tmp_path / "other")
 

@@ -214,7 +214,10 @@ def test_a_token_keeps_its_key_and_gets_a_wrong_pin_only_once(hsm, tmp_path, mon
     with monkeypatch.context() as patched, pytest.raises(TokenAway, match="refuses this PIN"):
         patched.setattr(pkcs11, "lib", None)
         token.create_key()
-    hsm.pin_file.write_text(tokens.PIN)
+    hsm.pin_file.write_text(tokens.PIN, "utf-16")
+    with pytest.raises(TokenAway, match=r"the PIN is not UTF-8; save the file as UTF-8$"):
+        token.create_key()
+    hsm.pin_file.write_text(tokens.PIN, "utf-8-sig")
     (tmp_path / "keys").mkdir()
     create_key(tmp_path / "keys/participant.key", token)
     with pytest.raises(TokenAway, match="AttributeSensitive"):
@@ -283,6 +286,8 @@ def test_an_encrypted_backup_leaves_nothing_plain_and_needs_its_identity(tmp_pat
     refused("give its key with --identity", "restore", "backup", "again")
     for wrong in ("other", home / "node.yaml"):
         refused("cannot be decrypted", "restore", "backup", "again", "--identity", wrong)
+    Path("wide").write_text(Path("first").read_text(), "utf-16")
+    refused("wide: is not UTF-8; give the file", "restore", "backup", "again", "--identity", "wide")
     do("restore", "backup", "again", "--identity", "first")
     assert Home(Path("again")).credentials() == Home(home).credentials()
     do("restore", "backup", "again", "--identity", "second", "--chain", "x")

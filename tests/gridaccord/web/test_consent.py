@@ -244,3 +244,11 @@ def test_the_chain_itself_refuses_forged_and_repeated_acts(street: Path) -> None
             fetch(consent.READS_PER_DAY + 1, now_s)
     fetch(consent.READS_PER_DAY + 1, wish.expires_s - 1)
     assert consents.permission(Holder("supplier", "C2", 1)).reads == consent.READS_PER_DAY + 1
+
+
+def test_a_file_with_a_link_must_be_utf_8(tmp_path: Path) -> None:
+    file = tmp_path / "link.txt"
+    file.write_text(f"http://localhost/account#{'a' * 26}", "utf-16")
+    ran = gridaccord("consent", "list", file)
+    assert ran.code == 1
+    assert ran.err == f"error: {file}: the file is not UTF-8; save the link as UTF-8, or give the link itself\n"

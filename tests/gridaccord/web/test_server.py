@@ -135,12 +135,15 @@ def test_wrong_options_get_one_line(village: Village, tmp_path: Path) -> None:
     (tmp_path / "open").write_text(TOKEN)
     (tmp_path / "open").chmod(0o644)
     (tmp_path / "short").touch(0o600)
+    (tmp_path / "wide").touch(0o600)
+    (tmp_path / "wide").write_text(TOKEN, "utf-16")
     for reason, arguments in {
         "give the folder of a node or a run": (tmp_path,),
         "add --tls": (village.home, "--listen", "0.0.0.0:0"),
         "needs a certificate": (village.home, "--tls-key", tmp_path / "key.pem"),
         "run chmod 600": (village.home, "--token-file", tmp_path / "open"),
         "a token has 20 to 200 characters": (village.home, "--token-file", tmp_path / "short"),
+        "wide: the token is not UTF-8; delete the file": (village.home, "--token-file", tmp_path / "wide"),
     }.items():
         ran = gridaccord("web", *arguments)
         assert (ran.code, ran.err.count("\n")) == (1, 1)
