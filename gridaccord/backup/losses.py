@@ -22,6 +22,7 @@ from gridaccord.backup.report_files import Filed
 from gridaccord.ledgers.reconciliation import compared_settlements, hub_ledger
 from gridaccord_base.text import utc_text
 
+_APPLIED_AGAIN = "the nodes apply them again"
 _IN_SUSPENSE = "settle the payments that `gridaccord bank statement` then lists in the suspense account"
 
 
@@ -67,8 +68,7 @@ def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple
         )
         if parent := parent_of(RegionIntervals.of(store.state.view)):
             problem = f"not restored: the schedules of the lost intervals, and the payments to and from {parent.name}"
-            remedy = _IN_SUSPENSE
-            return (*lines, f"{problem}; {remedy}", *_balances(store.state))
+            return (*lines, f"{problem}; {_IN_SUSPENSE}", *_balances(store.state))
         if store.genesis.has_module(INTERVAL_REGION.name):
             lines.append(
                 "not restored: the prices and positions of the lost intervals; they are billed at the suspension price,"
@@ -93,9 +93,8 @@ def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterat
     section = member_section(store.genesis)
     if section is None:
         return
-    fate = "the nodes apply them again"
     unknown = (
-        f"the amount of the hub's settlements since then is unknown, but {fate};"
+        f"the amount of the hub's settlements since then is unknown, but {_APPLIED_AGAIN};"
         " they do not restore the payments of contracts across regions;"
         " to see it first, let a validator of the hub run this command with the same folder"
     )
@@ -124,7 +123,7 @@ def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterat
         amount_micro = amounts_micro[asset]
         amount = f"{abs(amount_micro) / MICRO:,.2f} {asset}"
         direction = "received" if amount_micro > 0 else "paid"
-        yield f"since then, the region has {direction} {amount} in the hub's settlements; {fate}"
+        yield f"since then, the region has {direction} {amount} in the hub's settlements; {_APPLIED_AGAIN}"
     yield from contracts
 
 
@@ -138,7 +137,6 @@ def _contracts(own: LedgerState, newest: Filed, region: str) -> Iterator[str]:
     sent, received = (f"{sums_micro[key] / MICRO:,.2f} {asset}" for key in ("sent", "received"))
     yield (
         f"not restored: since then, contracts have sent {sent} to other regions, and received {received};"
-        f" the region's {'suspense' if True else 'neutral'} account takes the place of their parties,"
-        " and new bills pay these contracts again;"
-        f" {_IN_SUSPENSE if True else 'settle this with the parties outside the chains'}"
+        " the region's suspense account takes the place of their parties,"
+        f" and new bills pay these contracts again; {_IN_SUSPENSE}"
     )

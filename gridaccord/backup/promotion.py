@@ -68,7 +68,9 @@ def mirror_set_aside(path: Path) -> Iterator[bool]:
 
     def pause() -> None:
         if runtime().monotonic_s() > deadline_s:
-            raise BackupError(f"{path}: another `recover` runs there, or a mirror of 0.9.0; stop it first")
+            raise BackupError(
+                f"{path}: another `recover` runs there, or the mirror keeps its files open; stop it first"
+            )
         time.sleep(_LOOK_S)
 
     is_running = has_open_files()

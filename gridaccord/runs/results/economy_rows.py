@@ -10,7 +10,7 @@ from actors.fleet.roles import Identity
 from coordinator.commitment.bands import bands
 from coordinator.commitment.costs import as_operated, store_costs_micro_per_h, switches, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Output
+from coordinator.commitment.model import Output, Store
 from coordinator.commitment.pricing.result import Priced
 from coordinator.day_ahead.books import DayPlan, SettledLine
 from coordinator.day_ahead.history import PlannedDay
@@ -121,9 +121,19 @@ def _planned(day: PlannedDay) -> Iterator[tuple[str, Sequence[tuple[int | None, 
         columns = zip(own.on, own.power_w, own.reserve_w, bands(unit, own), strict=True)
         yield unit.name, [(*values, *band) for *values, band in columns]
     for store, planned_w in zip(planned.assets.stores, planned.plan.stores, strict=True):
-        bids = day.rules.has(Rule.PLANNED_STORES_BID)
-        limits_w = ([-power_w for power_w in store.charge_w], store.discharge_w) if bids else (planned_w, planned_w)
-        yield store.name, [(None, power_w, 0, *band) for power_w, *band in zip(planned_w, *limits_w, strict=True)]
+        bands_w = _store_bands_w(day, store, planned_w)
+        yield store.name, [(None, power_w, 0, *band) for power_w, band in zip(planned_w, bands_w, strict=True)]
+
+
+def _store_bands_w(day: PlannedDay, store: Store, planned_w: Sequence[int]) -> list[tuple[int, int]]:
+    """Return the lowest and the highest power that a planned store may offer in each interval."""
+    if not day.rules.has(Rule.PLANNED_STORES_BID):
+        return _store_bands_before_v4_w(planned_w)
+    return [(-charge_w, discharge_w) for charge_w, discharge_w in zip(store.charge_w, store.discharge_w, strict=True)]
+
+
+def _store_bands_before_v4_w(planned_w: Sequence[int]) -> list[tuple[int, int]]:
+    return [(power_w, power_w) for power_w in planned_w]
 
 
 def _priced(region: RegionHistory) -> Iterator[tuple[DayPlan, Priced]]:

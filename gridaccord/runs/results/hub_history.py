@@ -166,9 +166,9 @@ class Shipments:
     """The shipments that the hub has forwarded or returned to each region."""
     unnetted_micro: dict[str, int] = field(default_factory=dict)
     """The amount that the next netting must pay to each region."""
-    late: set[tuple[str, Interval]] = field(default_factory=set, kw_only=True)
+    late: set[tuple[str, Interval]] = field(default_factory=set)
     """The regions and intervals whose contributions came after the hub's deadline."""
-    _followed: int = field(default=0, kw_only=True)
+    _followed: int = 0
 
     def follow(self, books: HubIntervals) -> None:
         """Read the hub's outgoing queues. Call this after every block, because the hub deletes delivered shipments."""
@@ -196,8 +196,8 @@ class Suspensions:
 
     stakes: dict[Interval, tuple[Stake, ...]] = field(default_factory=dict)
     """The last state of each account for which a region has stated a sum."""
-    deviations_from_s: int | None = field(default=None, kw_only=True)
-    """The start of the first interval that began under `Rule.DEVIATIONS`."""
+    deviations_from_s: int | None = None
+    """The start of the first interval whose deviations the hub settles."""
     unpaid_micro: dict[str, int] = field(default_factory=dict)
     declared: set[Interval] = field(default_factory=set)
     """The intervals for which the hub's validators have suspended the market in all regions."""
@@ -263,7 +263,7 @@ class HubHistory:
     suspensions: Suspensions = field(default_factory=Suspensions)
     optimum: JointOptimum | None = None
     """What the members' signed messages prove. Ledgers of format 2 have no such proof."""
-    replays: Sequence[HubReplay] = field(default=(), kw_only=True, compare=False)
+    replays: Sequence[HubReplay] = field(default=(), compare=False)
     """The checks on which that proof rests."""
 
     def follow(self, books: HubIntervals) -> None:

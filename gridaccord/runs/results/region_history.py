@@ -154,11 +154,11 @@ class RegionHistory:
     """The transactions about certificates of origin, each with its signer."""
     delivered: list[Shipment] = field(default_factory=list)
     """The shipments from other regions."""
-    gaps: set[Interval] = field(default_factory=set, kw_only=True)
+    gaps: set[Interval] = field(default_factory=set)
     """The intervals with a bill that is marked as `FILLS_GAP`."""
-    unopened: set[Interval] = field(default_factory=set, kw_only=True)
+    unopened: set[Interval] = field(default_factory=set)
     """The intervals with a sealed offer that was never opened."""
-    exchanged_micro: dict[Interval, int] = field(default_factory=dict, kw_only=True)
+    exchanged_micro: dict[Interval, int] = field(default_factory=dict)
     """The amounts that the region has accepted for metered exchange."""
     registered: dict[str, int] = field(default_factory=dict)
     """The heights at which devices were registered after genesis."""
@@ -171,15 +171,15 @@ class RegionHistory:
     """The deficit of the neutral account that the owners of each interval have covered."""
     payouts: list[tuple[int, PaidOut]] = field(default_factory=list)
     """The payouts of a surplus, each after the number of bills that came before it."""
-    pooled: dict[tuple[Pool, Interval], list[Pooled]] = field(default_factory=dict, kw_only=True)
+    pooled: dict[tuple[Pool, Interval], list[Pooled]] = field(default_factory=dict)
     """The transfers for shared charges, by their interval or day."""
-    feeder_gaps: FeederGaps = field(default_factory=FeederGaps, kw_only=True)
-    feeder_rows: dict[str, dict[Interval, Scheduled]] = field(default_factory=dict, kw_only=True)
+    feeder_gaps: FeederGaps = field(default_factory=FeederGaps)
+    feeder_rows: dict[str, dict[Interval, Scheduled]] = field(default_factory=dict)
     """The instructions to the feeders that bid in this region, by their resources."""
-    curves: dict[Interval, Curve] = field(default_factory=dict, kw_only=True)
+    curves: dict[Interval, Curve] = field(default_factory=dict)
     """The curves that this region has signed, if it bids in a parent."""
-    mail: FeederMail = field(default_factory=FeederMail, kw_only=True)
-    incomplete_until_s: int | None = field(default=None, kw_only=True)
+    mail: FeederMail = field(default_factory=FeederMail)
+    incomplete_until_s: int | None = None
     """If the history begins amid the blocks, the end of the last interval whose offers it lacks. Otherwise None."""
 
     @staticmethod
@@ -293,7 +293,7 @@ class RegionHistory:
 
     @cached_property
     def without_demand(self) -> frozenset[str]:
-        """The resources whose withdrawals share no charges, from protocol version 6 on."""
+        """The resources whose withdrawals share no charges."""
         books = RegionIntervals.of(self.view)
         return frozenset(name for name in self.resources if not is_demand(books, name))
 
@@ -302,7 +302,7 @@ class RegionHistory:
 
     def as_cleared(self, grid: RegionGrid, interval: Interval) -> RegionGrid:
         """Return the region's grid with the model of losses that its chain had in an interval."""
-        return with_dc_losses(grid) if grid.network.feeders and not self.buys_ac_losses(interval) else grid
+        return grid if self.buys_ac_losses(interval) else _grid_before_v6(grid)
 
     def shares_by_demand(self, interval: Interval) -> bool:
         return RegionIntervals.of(self.view).applies(Rule.SHARED_BY_DEMAND, interval)
@@ -312,9 +312,10 @@ class RegionHistory:
 
     def demand_wh(self, interval: Interval, energies_wh: Mapping[str, int], carrier: str) -> dict[str, int]:
         """Return the part of `withdrawn_wh` by which uplift and the surplus of losses are shared."""
-        exempt = self.without_demand if self.shares_by_demand(interval) else frozenset()
         withdrawn_wh = self.withdrawn_wh(interval, energies_wh, carrier)
-        return {name: 0 if name in exempt else energy_wh for name, energy_wh in withdrawn_wh.items()}
+        if not self.shares_by_demand(interval):
+            return withdrawn_wh
+        return {name: 0 if name in self.without_demand else energy_wh for name, energy_wh in withdrawn_wh.items()}
 
     def passed_on_micro(self, pool: Pool, interval: Interval) -> Counter[str]:
         """Return what owners have got from other regions, by carrier or reserve."""
@@ -523,3 +524,8 @@ def read_kept_history(chain: ChainFile) -> RegionHistory:
         for block in blocks_of(connection):
             record.add_block(block)
     return record
+
+
+def _grid_before_v6(grid: RegionGrid) -> RegionGrid:
+    """A region bought only the losses of the DC model, also in its feeders."""
+    return with_dc_losses(grid) if grid.network.feeders else grid

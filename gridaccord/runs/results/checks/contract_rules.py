@@ -109,7 +109,9 @@ def _walk(tree: _Tree, values: Mapping[str, int], version: int) -> int:
 
 
 def _decide(decisive: int, sides: Sequence[_Tree], values: Mapping[str, int], version: int) -> int:
-    """Return `decisive` if a side has this value. Under version 1, a failure hides the sides after it."""
+    """Return `decisive` if a side has this value, even if the other side fails."""
+    if version < Rule.SYMMETRIC_LOGIC.since:
+        return _decide_before_v2(decisive, sides, values, version)
     failure = None
     for side in sides:
         try:
@@ -117,11 +119,14 @@ def _decide(decisive: int, sides: Sequence[_Tree], values: Mapping[str, int], ve
                 return decisive
         except ZeroDivisionError as error:
             failure = error
-            if version < Rule.SYMMETRIC_LOGIC.since:
-                break
     if failure is not None:
         raise failure
     return 1 - decisive
+
+
+def _decide_before_v2(decisive: int, sides: Sequence[_Tree], values: Mapping[str, int], version: int) -> int:
+    """A side that failed hid the sides after it."""
+    return decisive if any(_walk(side, values, version) == decisive for side in sides) else 1 - decisive
 
 
 @dataclass(frozen=True)

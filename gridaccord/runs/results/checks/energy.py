@@ -140,18 +140,8 @@ class _Expected:
         self._owners = {name: owner for name, owner in meters.owners.items() if registered.get(name, 0) <= height}
         self._points: dict[str, list[Point]] = {}
         self._bills_withdrawal = meters.books.applies(Rule.WITHDRAWAL_BILLED_ALONE, bill.interval)
-        found = meters.points({name: position.owner for name, position in positions.items()})
-        if meters.books.applies(Rule.OPERATOR_METERS, bill.interval):
-            # The operator's meters count for a resource whose owner has registered none yet.
-            of_operator = meters.points(dict.fromkeys(positions, self._operator))
-            of_owner = {name: own for name, own in found.items() if self._has_any(own)}
-            if self._period and meters.books.applies(Rule.OWN_METERS_FROM_GATE, bill.interval):
-                for name in of_owner.keys() & of_operator.keys():
-                    first_height = min(registered.get(meter, 0) for one in found[name] for meter in one)
-                    if first_height > self._period.gate_height and self._has_any(of_operator[name]):
-                        del of_owner[name]
-            found = {**of_operator, **of_owner}
-        for name, own in found.items():
+        of_owners = meters.points({name: position.owner for name, position in positions.items()})
+        for name, own in self._with_operators_points(of_owners).items():
             counting = ({meter: sign for meter, sign in point.items() if self._counts(meter)} for point in own)
             self._points[name] = [point for point in counting if point]
         self._billed_wh, self._sources = self._billed(self._points)
@@ -174,6 +164,23 @@ class _Expected:
         """Return the devices on which a resource's energy depends."""
         own = (meter for point in self._points.get(resource, ()) for meter in point)
         return [device for meter in own for device in self._sources.get(meter, (meter,))]
+
+    def _with_operators_points(self, of_owners: Mapping[str, Sequence[Point]]) -> Mapping[str, Sequence[Point]]:
+        """Let the operator's meters count for each resource whose owner has none that counts yet."""
+        if not self._meters.books.applies(Rule.OPERATOR_METERS, self._interval):
+            return of_owners
+        found = dict(self._meters.points(dict.fromkeys(self._positions, self._operator)))
+        for name, own in of_owners.items():
+            if self._has_any(own) and not (self._has_any(found.get(name, ())) and self._waits_for_gate(own)):
+                found[name] = own
+        return found
+
+    def _waits_for_gate(self, points: Sequence[Point]) -> bool:
+        """Return whether an owner's first meter came too late to replace those of the operator in this interval."""
+        if not (self._period and self._meters.books.applies(Rule.OWN_METERS_FROM_GATE, self._interval)):
+            return False
+        registered = self._meters.region.registered
+        return min(registered.get(meter, 0) for point in points for meter in point) > self._period.gate_height
 
     def _has_any(self, points: Sequence[Point]) -> bool:
         """Return whether any of these meters was registered before the bill."""

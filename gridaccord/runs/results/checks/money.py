@@ -24,7 +24,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.treasury.balances import HUB_ACCOUNT
 from coordinator.treasury.bank import recorded_payments
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
-from gridaccord.runs.results.checks.day_ahead.market_rules import transfers_for_positions, transfers_in_two_stages
+from gridaccord.runs.results.checks.day_ahead.market_rules import transfers_before_v5, transfers_for_positions
 from gridaccord.runs.results.checks.economy import (
     check_certificates,
     check_deliveries,
@@ -120,7 +120,7 @@ class MoneyChecks(RegionMoneyChecks):
                     due |= {name: regions[name] + amount for name, amount in more.items()}
                 else:
                     at_borders = borders(public, agreement.outcome, ended.ties_out)
-                    due |= transfers_in_two_stages(result.terms, number, interval.duration_s, at_borders, regions)
+                    due |= transfers_before_v5(result.terms, number, interval.duration_s, at_borders, regions)
         for item in (item for item in agreement.agreed.regions if agreement.covers(item.name)):
             refund = item.for_positions.refund if item.for_positions else 0  # `PositionChecks` recomputes it.
             self.transfers.add_deviation(abs(due[item.name] + refund - item.amount), interval, item.name, "transfer")

@@ -11,6 +11,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.sites import region_carriers
 from coordinator.interval.statements.pools import Pool
+from coordinator.interval.statements.schedules import ScheduledLosses
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.treasury.surplus import PaidOut
@@ -61,9 +62,7 @@ class RegionMoneyChecks:
         for bill in (bill for bill in region.bills if bill.version == 1):
             if (losses := region.schedules[bill.interval].schedule.losses) is not None:
                 billed_wh = {row.resource: row.energy_wh for row in bill.rows}
-                due = max(0, losses.surplus)
-                if region.shares_by_demand(bill.interval):
-                    due = losses.surplus + losses.of_positions
+                due = _loss_surplus_micro(region, bill.interval, losses)
                 due *= any(region.demand_wh(bill.interval, billed_wh, ELECTRICITY).values())
                 due += region.passed_on_micro(Pool.LOSSES, bill.interval).total()
                 refund = region.loss_refunds_micro.get(bill.interval, 0)
@@ -137,6 +136,17 @@ class RegionMoneyChecks:
             moved += amount - credited.get(row.resource, 0)
             credited[row.resource] = amount
         self.paid.add_deviation(abs(moved - bill.paid_micro), interval, region.name, f"bill, version {bill.version}")
+
+
+def _loss_surplus_micro(region: RegionHistory, interval: Interval, losses: ScheduledLosses) -> int:
+    """Return the surplus of loss prices that goes back to a region's demand."""
+    if not region.shares_by_demand(interval):
+        return _loss_surplus_before_v6_micro(losses)
+    return losses.surplus + losses.of_positions
+
+
+def _loss_surplus_before_v6_micro(losses: ScheduledLosses) -> int:
+    return max(0, losses.surplus)
 
 
 def _surplus_shares(region: RegionHistory, bills: list[Bill], payout: PaidOut) -> dict[str, Fraction]:

@@ -193,7 +193,8 @@ class _TrueGrid:
         assert network.resistance is not None
         resistance = np.asarray(network.resistance * _PER_RESISTANCE, np.float64)
         stated_w = sum(flows_w.values(), np.zeros(len(resistance))) / 2
-        # From protocol version 8 on, each end states its flow times the ratio of its own price to that of its zone.
+        # Each end states its flow times the ratio of its own price to that of its zone.
+        # Before protocol version 8, it stated the flow itself.
         worth = sum((-row_prices.get(row, 0) * flow_w for row, flow_w in flows_w.items()), np.zeros(len(resistance)))
         at_ends = price[network.from_bus] + price[network.to_bus]
         priced_w = np.divide(worth, at_ends, out=stated_w.copy(), where=np.abs(at_ends) > TOLERANCE_PRICE)

@@ -16,10 +16,11 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
 from gridaccord.runs.results.checks.day_ahead.market_rules import (
+    electric_demands_w,
     given_refunds_micro,
     lines_micro,
+    reserve_before_v6,
     reserve_charges_micro,
-    undeliverable_w,
 )
 from gridaccord.runs.results.checks.day_ahead.reserve_rules import sold_twice, uncovered_w
 from gridaccord.runs.results.checks.pools import stated_sums
@@ -28,7 +29,6 @@ from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.production import RunCase
 from gridaccord.runs.results.region_history import RegionHistory
-from topology.grid import ELECTRICITY
 
 _NOTHING = (0,) * 7
 
@@ -122,35 +122,9 @@ class PositionChecks:
         is_transferred = schedule.for_positions and schedule.for_positions.digest == priced.terms.digest
         if not planned.expects_trade and (len(priced.terms.regions) == 1 or is_transferred):
             rows = {row.resource: row for row in (*schedule.rows, *schedule.unoffered)}
-            bought_w = {position.name: position.power_w[number] for position in priced.positions}
-            electric_w = (
-                region.withdrawn_wh(interval, bought_w, ELECTRICITY) if day.rules.has(Rule.CHARGES_BY_CARRIER) else {}
-            )
-            missing_w = {}
-            if day.rules.has(Rule.FREE_RESERVE):
-                missing_w = uncovered_w(region, day, priced, interval)
-                is_cleared = region.schedules[interval].has_dispatch
-                for name in sold_twice(region, priced, number, interval) if is_cleared else ():
-                    self.positions.add_condition(False, interval, region.name, name, "its reserve was not kept free")
-            elif day.rules.has(Rule.DELIVERABLE_RESERVE):
-                missing_w = undeliverable_w(region, planned, priced, interval)
             refund_micro = schedule.for_positions.refund if schedule.for_positions else 0
-            charges: list[int] = []
-            if day.rules.has(Rule.SHARED_BY_DEMAND):
-                electric_w |= dict.fromkeys(region.without_demand, 0)
-                demands_w = [
-                    electric_w[sold.name] if sold.name else max(0, -sold.power_w[number]) for sold in priced.positions
-                ]
-                charges, sums = reserve_charges_micro(planned, priced, interval, demands_w, missing_w, refund_micro)
-                if (
-                    planned.sharing
-                    and planned.sharing.regions[1:]
-                    and (stated := self._stated[region.name]) is not None
-                ):
-                    is_true = stated.get((Pool.RESERVE, interval), {}) == sums
-                    problem = "it has stated other sums than its positions give"
-                    self.payments.add_condition(is_true, interval, region.name, "pool of reserve", problem)
-            due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w, refund_micro, charges)
+            missing_w, charges_micro = self._reserve(region, interval, day, priced, refund_micro)
+            due = lines_micro(priced, number, interval.duration_s, rows, missing_w, charges_micro)
             if priced.terms.borders:
                 given_micro = given_refunds_micro(priced, number, interval.duration_s, missing_w)
                 self._refunds.setdefault((interval, priced.terms.digest), {})[region.name] = refund_micro, given_micro
@@ -160,3 +134,23 @@ class PositionChecks:
         for name in sorted(due.keys() | made.keys()):
             pairs = zip(due.get(name, _NOTHING), made.get(name, _NOTHING), strict=True)
             self.payments.add_deviation(max(abs(a - b) for a, b in pairs), interval, region.name, name)
+
+    def _reserve(
+        self, region: RegionHistory, interval: Interval, day: PlannedDay, priced: Priced, refund_micro: int
+    ) -> tuple[dict[str, tuple[int, int]], list[int]]:
+        """Check an interval's reserve. Return the parts of awards that earn nothing, and each position's charge."""
+        if not day.rules.has(Rule.FREE_RESERVE):
+            return reserve_before_v6(region, day, priced, interval, refund_micro)
+        planned = day.planned
+        number = (interval.start_s - planned.day.start_s) // priced.duration_s
+        missing_w = uncovered_w(region, day, priced, interval)
+        is_cleared = region.schedules[interval].has_dispatch
+        for name in sold_twice(region, priced, number, interval) if is_cleared else ():
+            self.positions.add_condition(False, interval, region.name, name, "its reserve was not kept free")
+        demands_w = electric_demands_w(region, priced, number, interval, region.without_demand)
+        charges_micro, sums = reserve_charges_micro(planned, priced, interval, demands_w, missing_w, refund_micro)
+        if planned.sharing and planned.sharing.regions[1:] and (stated := self._stated[region.name]) is not None:
+            is_true = stated.get((Pool.RESERVE, interval), {}) == sums
+            problem = "it has stated other sums than its positions give"
+            self.payments.add_condition(is_true, interval, region.name, "pool of reserve", problem)
+        return missing_w, charges_micro

@@ -5,16 +5,19 @@ To keep the verification independent, this module reuses none of the validators'
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from fractions import Fraction
 from itertools import accumulate, pairwise
 
-from coordinator.commitment.pricing.result import Priced, Terms
+from coordinator.commitment.pricing.result import Priced, Product, Terms
 from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.region_history import RegionHistory
+from topology.grid import ELECTRICITY
 
 AWARD_ROUNDING_W = 200
 
@@ -63,19 +66,35 @@ def undeliverable_w(
     return missing_w
 
 
+def _lacking_w(priced: Priced, product: Product, missing_w: Mapping[str, tuple[int, int]]) -> int:
+    holders = (one for one in priced.book.reserves.holders if one.name in missing_w)
+    return sum(missing_w[one.name][product.is_down] for one in holders if product.name in one.counts_for)
+
+
 def given_refunds_micro(
     priced: Priced, number: int, duration_s: int, missing_w: Mapping[str, tuple[int, int]]
 ) -> dict[str, int]:
     """Return the sum that each other region gets back for the reserve that this region's holders lack."""
     terms = priced.terms
-    holders = [one for one in priced.book.reserves.holders if one.name in missing_w]
     worths = dict.fromkeys(terms.regions, 0)
     for place, (product, price) in enumerate(zip(terms.products, terms.intervals[number].reserve_prices, strict=True)):
-        lacking_w = sum(missing_w[one.name][product.is_down] for one in holders if product.name in one.counts_for)
+        lacking_w = _lacking_w(priced, product, missing_w)
         if required_w := sum(part[number].required_w[place] for part in terms.parts):
             for region, part in zip(terms.regions, terms.parts, strict=True):
                 worths[region] += price * lacking_w * part[number].required_w[place] // required_w
     return {region: _micro(worth, duration_s) for region, worth in worths.items() if region != priced.book.region}
+
+
+def electric_demands_w(
+    region: RegionHistory, priced: Priced, number: int, interval: Interval, exempt: Container[str]
+) -> list[int]:
+    """Return the demand by which each position pays for reserve. The `exempt` resources have none."""
+    bought_w = {position.name: position.power_w[number] for position in priced.positions}
+    electric_w = region.withdrawn_wh(interval, bought_w, ELECTRICITY)
+    return [
+        electric_w[one.name] * (one.name not in exempt) if one.name else max(0, -one.power_w[number])
+        for one in priced.positions
+    ]
 
 
 def reserve_charges_micro(
@@ -86,16 +105,15 @@ def reserve_charges_micro(
     missing_w: Mapping[str, tuple[int, int]],
     refund_micro: int,
 ) -> tuple[list[int], dict[str, tuple[int, int, int]]]:
-    """Return each position's charge from protocol version 6 on, and the sums that the region states by reserve."""
+    """Return each position's charge, and the sums that the region states by reserve."""
     terms = priced.terms
     number = (interval.start_s - planned.day.start_s) // priced.duration_s
     own = terms.parts[terms.regions.index(priced.book.region)][number]
-    holders = [holder for holder in priced.book.reserves.holders if holder.name in missing_w]
     owed = _owed_for_reserve(terms, priced.book.region, number)
     due = {}
     abroad = []
     for place, (product, price) in enumerate(zip(terms.products, terms.intervals[number].reserve_prices, strict=True)):
-        lacking_w = sum(missing_w[one.name][product.is_down] for one in holders if product.name in one.counts_for)
+        lacking_w = _lacking_w(priced, product, missing_w)
         owed -= price * lacking_w
         held_w = sum(part[number].held_w[place] for part in terms.parts)
         required_w = sum(part[number].required_w[place] for part in terms.parts)
@@ -129,16 +147,10 @@ def lines_micro(
     number: int,
     duration_s: int,
     scheduled: Mapping[str, Scheduled],
-    electric_w: Mapping[str, int],
     missing_w: Mapping[str, tuple[int, int]],
-    refund_micro: int,
-    charges_micro: Sequence[int] = (),
+    charges_micro: Sequence[int],
 ) -> Mapping[str, tuple[int, ...]]:
-    """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`.
-
-    `electric_w` has the electric demand of named positions, if only that pays for reserve.
-    From protocol version 6 on, give the `reserve_charges_micro` instead.
-    """
+    """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`."""
     terms, price_at, found = priced.terms, dict(priced.prices), {}
     products = dict(zip(terms.products, terms.intervals[number].reserve_prices, strict=True))
     holders = {one.name: one for one in priced.book.reserves.holders}
@@ -149,12 +161,6 @@ def lines_micro(
         earned = sum(price * awards_w[own.is_down] for own, price in products.items() if own.name in holder.counts_for)
         return earned, awards_w[0] * holder.up_price + awards_w[1] * holder.down_price
 
-    unpaid = sum(worth(name, awards_w)[0] for name, awards_w in missing_w.items())
-    bill = max(0, _micro(_owed_for_reserve(terms, priced.book.region, number) - unpaid, duration_s) - refund_micro)
-    bought_w = [
-        electric_w[one.name] if one.name and electric_w else max(0, -one.power_w[number]) for one in priced.positions
-    ]
-    charges_micro = charges_micro or [-share for share in _divided(bill, bought_w)]
     for one, charge in zip(priced.positions, charges_micro, strict=True):
         if one.name not in scheduled:
             continue
@@ -190,10 +196,32 @@ def transfers_for_positions(
     }
 
 
-def transfers_in_two_stages(
+def reserve_before_v6(
+    region: RegionHistory, day: PlannedDay, priced: Priced, interval: Interval, refund_micro: int
+) -> tuple[dict[str, tuple[int, int]], list[int]]:
+    """Return the parts of awards that earned nothing, and each position's share of the region's one bill for reserve.
+
+    Before version 5, every award was paid in full, and the demand for all carriers shared the bill.
+    """
+    terms = priced.terms
+    number = (interval.start_s - day.planned.day.start_s) // priced.duration_s
+    if day.rules.has(Rule.DELIVERABLE_RESERVE):
+        missing_w = undeliverable_w(region, day.planned, priced, interval)
+        demands_w = electric_demands_w(region, priced, number, interval, exempt=())
+    else:
+        missing_w = {}
+        demands_w = [max(0, -one.power_w[number]) for one in priced.positions]
+    owed = _owed_for_reserve(terms, priced.book.region, number)
+    for product, price in zip(terms.products, terms.intervals[number].reserve_prices, strict=True):
+        owed -= price * _lacking_w(priced, product, missing_w)
+    bill = max(0, _micro(owed, interval.duration_s) - refund_micro)
+    return missing_w, [-share for share in _divided(bill, demands_w)]
+
+
+def transfers_before_v5(
     terms: Terms, number: int, duration_s: int, borders: Mapping[str, tuple[int, int]], real_time: Mapping[str, int]
 ) -> dict[str, int]:
-    """Return the whole transfer of each region that has sold a day ahead, before protocol version 5.
+    """Return the whole transfer of each region that has sold a day ahead.
 
     `borders` has each region's export and border price in real time, and `real_time` its transfer without positions.
     """

@@ -159,12 +159,9 @@ class DayAheadChecks:
         intervals = day.planned.intervals
         energy_wh, hours = Fraction(store.initial_wh), Fraction(intervals[0].duration_s, _HOUR_S)
         for number, (interval, wanted_w, got_w) in enumerate(zip(intervals, planned_w, power_w, strict=True)):
-            if got_w is not None and day.rules.has(Rule.PLANNED_STORES_BID):
-                low_w, high_w = power_range_w(store, number)
-                excess_w = max(0, got_w - high_w, low_w - got_w)
-                self.limits.add_deviation(excess_w, interval, region, f"{store.name}, scheduled power")
-            elif got_w is not None:
-                self.limits.add_deviation(abs(got_w - wanted_w), interval, region, f"{store.name}, planned power")
+            if got_w is not None:
+                limit, excess_w = _store_excess_w(day, store, number, wanted_w, got_w)
+                self.limits.add_deviation(excess_w, interval, region, f"{store.name}, {limit}")
             own_w = discharged_w(store, number, wanted_w, unused)
             beyond_w = max(0, own_w - store.discharge_w[number], -own_w - store.charge_w[number])
             self.limits.add_deviation(beyond_w, interval, region, f"{store.name}, highest power")
@@ -223,10 +220,25 @@ class DayAheadChecks:
         self.payments.add_deviation(abs(sum(line.amount for line in lines)), first, region.name, "sum of the day")
 
 
+def _store_excess_w(day: PlannedDay, store: Store, number: int, planned_w: int, scheduled_w: int) -> tuple[str, int]:
+    """Return the name of the limit on a planned store's schedule, and the power beyond it."""
+    if not day.rules.has(Rule.PLANNED_STORES_BID):
+        return _store_excess_before_v4_w(planned_w, scheduled_w)
+    low_w, high_w = power_range_w(store, number)
+    return "scheduled power", max(0, scheduled_w - high_w, low_w - scheduled_w)
+
+
+def _store_excess_before_v4_w(planned_w: int, scheduled_w: int) -> tuple[str, int]:
+    """A store had to follow its plan exactly."""
+    return "planned power", abs(scheduled_w - planned_w)
+
+
 def _product(region: RegionHistory, day: PlannedDay, unit: str) -> str:
     """Return the carrier whose consumers pay a unit's side payment."""
+    if not day.rules.has(Rule.CHARGES_BY_CARRIER):
+        return ELECTRICITY
     last_second = Interval(day.planned.day.end_s - 1, 1)
-    site = region.special_sites_in(last_second).get(unit) if day.rules.has(Rule.CHARGES_BY_CARRIER) else None
+    site = region.special_sites_in(last_second).get(unit)
     if site is None or not site.converts:
         return site.carrier if site else ELECTRICITY
     outputs = [share for share in site.converts if share.ratio > 0 and share.carrier != INSIDE]
@@ -236,10 +248,12 @@ def _product(region: RegionHistory, day: PlannedDay, unit: str) -> str:
 
 def _product_values(region: RegionHistory, day: PlannedDay, unit: str) -> dict[str, int]:
     """Return the day's value of each of a converter's joint products, from the schedules."""
+    if not day.rules.has(Rule.UPLIFT_BY_VALUE):
+        return {}
     values = Counter[str]()
     for interval in day.planned.intervals_of(region.parameters.duration_s):
         sites = region.special_sites_in(interval)
-        if day.rules.has(Rule.UPLIFT_BY_VALUE) and unit in sites and interval in region.schedules:
+        if unit in sites and interval in region.schedules:
             schedule = region.schedules[interval].schedule
             rows = (*schedule.rows, *schedule.unoffered)
             prices = carrier_prices((sites.get(row.resource, Site()), row.power_w, row.price) for row in rows)

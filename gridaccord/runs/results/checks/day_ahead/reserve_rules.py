@@ -21,7 +21,7 @@ _NO_OFFER = Curve(0, ())
 def uncovered_w(
     region: RegionHistory, day: PlannedDay, priced: Priced, interval: Interval
 ) -> dict[str, tuple[int, int]]:
-    """Return the upward and downward reserve that the available power does not cover, from protocol version 6 on."""
+    """Return the upward and downward reserve that the available power does not cover."""
     number = (interval.start_s - day.planned.day.start_s) // priced.duration_s
     parts = priced.duration_s // interval.duration_s
     units = {unit.name: unit for unit in day.planned.assets.units}

@@ -8,18 +8,16 @@ from __future__ import annotations
 
 from actors.fleet.plan import MILLION, STORES
 from actors.fleet.storage import UNITS_PER_WH
+from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.production import StoreStep, known_stores, store_steps
-from gridaccord.runs.runner.run_folder import RunFolder
-from gridaccord.runs.runner.run_market import stored_choices
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.simulation.incidents.shortfall import rounding_wh
 from topology.errors import counted
 
-_ROUNDING_BEFORE_0_5 = 10
-_PLAN_BEFORE_0_5_WH = 500
-"""Earlier releases allowed ten times the rounding, and this much more for each day that a store followed a plan."""
+_ROUNDING_BEFORE_V4 = 10
+_PLAN_BEFORE_V4_WH = 500
 
 
 class StoreChecks:
@@ -49,21 +47,28 @@ class StoreChecks:
     def run(self) -> None:
         """Check every schedule of a store."""
         record = self._record
-        choices = stored_choices(RunFolder(record.folder.path))
-        is_old = choices is None
         lowest_wh = {store.name: min(limits.least_wh for limits in store.limits) for store in self._stores}
         for step in store_steps(self._stores, record.regions, [ended.interval for ended in record.hub.ended]):
-            least_wh = step.store.limits_in(step.number).least_wh
-            allowed_wh = rounding_wh(step.store, step.number, step.interval.duration_s)
-            if is_old:
-                # Their real time did not promise a higher level at the end of a day.
-                least_wh = lowest_wh[step.store.name]
-                allowed_wh = allowed_wh * _ROUNDING_BEFORE_0_5 + _PLAN_BEFORE_0_5_WH * len(step.region.day_ahead.days)
-            elif least_wh > lowest_wh[step.store.name] and _holds_upward_reserve(step):
-                # A call of reserve may take the energy that the store wanted to keep for the end of the day.
-                least_wh = lowest_wh[step.store.name]
+            least_wh, allowed_wh = _bounds_wh(step, lowest_wh[step.store.name])
             beyond_wh = max(_beyond_wh(step, least_wh) - allowed_wh, 0.0)
             self._check.add_deviation(round(beyond_wh, 3), step.interval, step.region.name, step.store.name)
+
+
+def _bounds_wh(step: StoreStep, lowest_wh: int) -> tuple[int, float]:
+    """Return the level that a schedule must leave, and the allowed rounding. `lowest_wh` holds at all times."""
+    allowed_wh = rounding_wh(step.store, step.number, step.interval.duration_s)
+    if not Rule.FINE_STORED_ENERGY.applies(step.region.view):
+        return _bounds_before_v4_wh(step, lowest_wh, allowed_wh)
+    least_wh = step.store.limits_in(step.number).least_wh
+    if least_wh > lowest_wh and _holds_upward_reserve(step):
+        # A call of reserve may take the energy that the store wanted to keep for the end of the day.
+        return lowest_wh, allowed_wh
+    return least_wh, allowed_wh
+
+
+def _bounds_before_v4_wh(step: StoreStep, lowest_wh: int, allowed_wh: float) -> tuple[int, float]:
+    """Real time promised no higher level at the end of a day. Rounding was coarser, and grew with each planned day."""
+    return lowest_wh, allowed_wh * _ROUNDING_BEFORE_V4 + _PLAN_BEFORE_V4_WH * len(step.region.day_ahead.days)
 
 
 def _holds_upward_reserve(step: StoreStep) -> bool:

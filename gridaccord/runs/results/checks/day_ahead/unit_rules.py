@@ -87,7 +87,7 @@ def own_loss_micro(
     unit: Unit,
     wanted: Sequence[Directive],
     metered_wh: Mapping[tuple[Interval, str], int],
-    suspension_instructs: bool = False,
+    suspension_instructs: bool,
 ) -> int:
     """Return what a unit has lost in a day by not following the market."""
     intervals = planned.intervals_of(region.parameters.duration_s)
