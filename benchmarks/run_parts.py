@@ -9,7 +9,7 @@ import hashlib
 import statistics
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -18,7 +18,7 @@ import ray
 
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.ledger.formats.column import Column, sign_column
-from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch_arrays
 from coordinator.ledger.machine.readings import check_signature
 from gridaccord.scenario.cases import run_intervals
 from gridaccord.studies.clearing.study import Settings, Study
@@ -96,7 +96,8 @@ def _column(number: int) -> Column:
 
 
 def _accept_batch(encoded: bytes) -> MeterBatch:
-    batch = decode_batch(encoded)
+    batch = decode_batch_arrays(encoded)
+    batch = replace(batch, columns=tuple(batch.columns))
     assert batch.commitment.size == _COLUMNS
     return batch
 

@@ -5,8 +5,8 @@ block. In one view, an honest validator never casts two different notarize votes
 does it cast both a nullify vote and a finalize vote. It may vote to nullify after a notarize vote. Each proposal
 carries the leader's notarize vote, so two different proposals in one view are also evidence.
 
-Only the owner of a key can produce its Ed25519 signatures, so the votes prove the fault. Evidence expires after a
-number of epochs (`expired`).
+Only the owner of a key can produce its Ed25519 signatures, so the votes prove the fault. The ledger refuses
+evidence that is too old.
 """
 
 from __future__ import annotations
@@ -131,8 +131,3 @@ def verify_evidence(evidence: Evidence, validators: ValidatorSet, scheme: Scheme
         signed = vote_bytes(vote.kind, evidence.chain_id, evidence.epoch, evidence.view, vote.parent_view, vote.digest)
         if not scheme.verify(validators.public_keys[evidence.signer], signed, vote.signature):
             raise InvalidEvidence(f"the signature of the {vote.kind.name.lower()} vote is not valid")
-
-
-def expired(evidence: Evidence, epoch: int, window: int) -> bool:
-    """Return True if the evidence is more than `window` epochs older than `epoch`, or is from a later epoch."""
-    return not epoch - window <= evidence.epoch <= epoch

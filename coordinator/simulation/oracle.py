@@ -15,7 +15,6 @@ these rules:
 
 from __future__ import annotations
 
-from collections import Counter
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -23,7 +22,7 @@ from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.core.core import Core
 from coordinator.consensus.effects import PeerFault
 from coordinator.consensus.header import Header
-from coordinator.consensus.journal import CertificateRecord, Plan, Record, VoteRecord
+from coordinator.consensus.journal import CertificateRecord, Record, VoteRecord
 from coordinator.consensus.messages import (
     Blocks,
     GetBlock,
@@ -130,10 +129,9 @@ class Members:
 class Oracle:
     """Checks the honest nodes of one chain. Raises SafetyFailure when one of them breaks a rule."""
 
-    def __init__(self, application: Application, byzantine_nodes: tuple[int, ...], strict_bounds: bool = True) -> None:
+    def __init__(self, application: Application, byzantine_nodes: tuple[int, ...]) -> None:
         self._application = application
         self._liars = byzantine_nodes
-        self._strict_bounds = strict_bounds
         genesis = application.genesis
         self._members: dict[int, Members] = {}
         self._learn(0, genesis.registry.current)
@@ -210,33 +208,6 @@ class Oracle:
         else:
             require(cast.finalize is None, f"{voter} voted both to finalize and to nullify {where}")
             cast.nullify = True
-
-    def on_pledge(self, node: Watched, plan: Plan) -> None:
-        """Check a durable pledge after a disaster. It stands for both a notarize and a finalize vote in its view."""
-        value = (plan.parent_view, plan.header.digest)
-        if plan.parent_view:
-            ballots = self._ballots.get((plan.epoch, plan.parent_view), Ballots())
-            values = [voted for voted in ballots.notarize if voted[1] == plan.header.digest]
-            is_valid = any(self._possible(plan.epoch, plan.parent_view, VoteKind.NOTARIZE, voted) for voted in values)
-        else:
-            last = self.finalizations.get(plan.epoch * self._application.length)
-            is_valid = plan.header.digest == (last.digest if last and plan.epoch else self.finalized[0].digest)
-        require(is_valid, f"node {node.number} pledged a block that cannot have been notarized")
-        cast = self.votes.setdefault((plan.epoch, plan.view, node.number), NodeVotes())
-        require(cast.finalize in (None, value), f"node {node.number} pledged two blocks in epoch {plan.epoch}")
-        cast.finalize = value
-        for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE):
-            self.on_record(node, VoteRecord(kind, plan.epoch, plan.view, *value))
-
-    def check_hidden_finality(self) -> None:
-        """Check that no certificate could finalize a block beside the chain, even if no honest node has seen it."""
-        counts = Counter((*key[:2], cast.finalize) for key, cast in self.votes.items() if cast.finalize is not None)
-        for (epoch, view, (_, digest)), honest in counts.items():
-            members = self.members(epoch)
-            height = self._headers[digest].height
-            if honest + members.byzantine_nodes >= members.quorum and height < len(self.finalized):
-                is_kept = self.finalized[height].digest == digest
-                require(is_kept, f"the votes of view {view} in epoch {epoch} finalize another block of height {height}")
 
     def _check_payload(self, node: Watched, digest: bytes) -> None:
         header = self._headers.get(digest)
@@ -447,7 +418,7 @@ class Oracle:
             self.highest_view[epoch] = view
         is_covered = self._to_cover <= self._covered_height
         require(is_covered, f"block {self._to_cover} was delivered, but no certificate finalizes it or a later block")
-        if node.core is not None and self._strict_bounds:
+        if node.core is not None:
             self._check_memory(node, epoch)
 
     def _check_memory(self, node: Watched, epoch: int) -> None:

@@ -15,11 +15,11 @@ from benchmarks.host_cluster import HEAD, WITHIN_S, WORKERS, host_cluster
 from benchmarks.interruptions import RunProcess, differences
 from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
 from benchmarks.many_regions import lattice
-from gridaccord.runs.results.checks.verification import verify
 from tests.actors.cluster.ray_nodes import descendants, end, title
 from tests.gridaccord.runs.runner.support import PATIENT, events, of_kind, scenario_file
 from tests.gridaccord.studies.parts.support import BATTERY, assert_same, towns
 from tests.support.programs import needs
+from tests.support.run_records import verify
 from topology.csv_folder import write_csv_folder
 from topology.grid import SeriesRow
 

@@ -131,10 +131,6 @@ class Round:
     def nullification(self) -> Certificate | None:
         return self.certificates.get(VoteKind.NULLIFY)
 
-    @property
-    def finalization(self) -> Certificate | None:
-        return self.certificates.get(VoteKind.FINALIZE)
-
     def own_votes(self) -> list[tuple[VoteKind, Value]]:
         """Return this node's votes in this order: notarize, nullify, finalize."""
         votes: list[tuple[VoteKind, Value]] = []

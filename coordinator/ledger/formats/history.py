@@ -12,8 +12,7 @@ import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from coordinator.ledger.errors import OpeningError
-from coordinator.ledger.formats.merkle import HASH_SIZE, MerkleTree, leaf_hash, node_hash, verify_opening
+from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash, node_hash, verify_opening
 
 EMPTY_ROOT = hashlib.sha256(b"").digest()
 DEPTH_MAX = 64
@@ -127,46 +126,6 @@ class MemoryNodes:
 def verify_inclusion(root: bytes, size: int, place: int, leaf: bytes, proof: Sequence[bytes]) -> None:
     """Verify an inclusion proof (RFC 9162, section 2.1.3.2). Raises OpeningError."""
     verify_opening(root, size, {place: leaf_hash(leaf)}, proof)
-
-
-def verify_consistency(first: int, second: int, root1: bytes, root2: bytes, proof: Sequence[bytes]) -> None:
-    """Verify a consistency proof (RFC 9162, section 2.1.4.2). Raises OpeningError. The first tree must not be empty."""
-    if not 0 < first <= second < 1 << DEPTH_MAX:
-        raise OpeningError(
-            f"there is no consistency proof from size {first} to {second}; "
-            "the first tree must not be empty or larger than the second"
-        )
-    if first == second:
-        if proof or root1 != root2:
-            raise OpeningError("two trees of the same size must have the same root and an empty proof")
-        return
-    if any(len(value) != HASH_SIZE for value in (root1, root2, *proof)):
-        raise OpeningError(f"a hash is not {HASH_SIZE} bytes; send SHA-256 hashes")
-    path = [root1, *proof] if first & (first - 1) == 0 else list(proof)
-    _climb(first - 1, second - 1, root1, root2, path)
-
-
-def _climb(place: int, last: int, root1: bytes, root2: bytes, path: Sequence[bytes]) -> None:
-    """Rebuild both roots from the node that the two trees share (steps 3 to 7 of the RFC)."""
-    while place & 1:
-        place, last = place >> 1, last >> 1
-    if not path:
-        raise OpeningError("a consistency proof is empty; send its hashes")
-    old = new = path[0]
-    for value in path[1:]:
-        if last == 0:
-            raise OpeningError("a consistency proof has too many hashes; send only those that the verifier needs")
-        if place & 1 or place == last:
-            old, new = node_hash(value, old), node_hash(value, new)
-            while not place & 1 and place:
-                place, last = place >> 1, last >> 1
-        else:
-            new = node_hash(new, value)
-        place, last = place >> 1, last >> 1
-    if last:
-        raise OpeningError("a consistency proof has too few hashes; send all that the verifier needs")
-    if old != root1 or new != root2:
-        raise OpeningError("a consistency proof does not match both roots")
 
 
 def _siblings(place: int, size: int) -> Iterator[tuple[int, int]]:

@@ -7,7 +7,7 @@ single reading can therefore be shown without the others, and nobody can guess r
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.column import Reading, SignedColumn
@@ -87,12 +87,6 @@ class MeterBatch:
         for payload, signature in parts:
             add(type=kind, payload=payload, signature=signature)
         return message.SerializeToString()
-
-
-def decode_batch(data: bytes) -> MeterBatch:
-    """Decode a batch. Its columns are a tuple. Raises DecodeError."""
-    batch = decode_batch_arrays(data)
-    return replace(batch, columns=tuple(batch.columns))
 
 
 def decode_batch_arrays(data: bytes) -> MeterBatch:

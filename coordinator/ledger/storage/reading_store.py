@@ -277,11 +277,6 @@ class StoredReadings:
             yield device, history
         yield from ((device, rows_of(device)) for device in with_rows)
 
-    def by_device(self) -> Iterator[tuple[int, Reading]]:
-        """Yield all readings with the heights of their blocks, sorted by device, interval and version."""
-        query = f"SELECT height, {_READING} FROM readings ORDER BY device, start_s, version"
-        return ((row[0], Reading(*row[1:])) for row in self._connection.execute(query))
-
 
 def _columns(
     devices: Sequence[str], readings: IntArray, sizes: Sequence[int], signatures: Sequence[bytes], height: int

@@ -153,19 +153,6 @@ def check_money(observation: Observation) -> None:
     _check_positions(observation.hubs[0])
 
 
-def check_restored(observation: Observation) -> None:
-    """Raise InvariantViolated unless all chains are at rest, and all money is where it belongs."""
-    check_money(observation)
-    check_settled(observation)
-    hub = observation.hubs[0]
-    openings = dict(hub.opened)
-    committed = [item.sid for item in hub.decided if item.outcome is Outcome.COMMIT]
-    for region in observation.regions:
-        name = region.books.region
-        for sid in (sid for sid in committed if name in openings[sid].open.participants):
-            _require("I10", RegionState.COMMITTED in region.states(sid), f"{name} has not applied {sid}")
-
-
 def check_settled(observation: Observation) -> None:
     """Raise InvariantViolated if a settlement is undecided, or if a region has not applied the decision.
 

@@ -19,9 +19,10 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.column import Reading, SignedColumn
-from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.readings import PendingReadings, ReadingRules
 from tests.actors.fleet.support import HOURS, genesis_chain, new_fleet, plan
+from tests.coordinator.ledger.support import decode_batch
 from tests.support.readings import check_columns
 
 SCHEME = Ed25519Scheme()

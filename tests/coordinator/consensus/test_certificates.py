@@ -14,7 +14,6 @@ from coordinator.consensus.evidence import (
     EvidenceKind,
     SignedVote,
     decode_evidence,
-    expired,
     make_evidence,
     verify_evidence,
 )
@@ -226,11 +225,6 @@ def test_evidence_in_the_wrong_order_is_not_decoded() -> None:
     swapped = replace(item, first=item.second, second=item.first)
     with pytest.raises(DecodeError, match="ascending"):
         decode_evidence(swapped.encode())
-
-
-@pytest.mark.parametrize(("epoch", "gone"), [(2, True), (3, False), (4, False), (5, False), (6, True)])
-def test_evidence_expires(epoch: int, gone: bool) -> None:
-    assert expired(sample(), epoch, window=2) is gone
 
 
 def test_a_tally_counts_the_first_vote_of_each_and_verifies_up_to_the_quorum() -> None:

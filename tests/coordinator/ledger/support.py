@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from google.protobuf.message import Message
@@ -24,7 +24,7 @@ from coordinator.consensus.signing import (
 )
 from coordinator.consensus.validators import ValidatorSet
 from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
-from coordinator.ledger.formats.meter_batch import MeterBatch
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch_arrays
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis, encode_genesis, start
 from coordinator.ledger.machine.handlers import CORE
@@ -175,3 +175,9 @@ def change(kind: str, message: Message) -> bytes:
 def codes(applied: Applied) -> list[str]:
     """Return the result code of each transaction of a block."""
     return [receipt.code for receipt in applied.receipts[:-1]]
+
+
+def decode_batch(data: bytes) -> MeterBatch:
+    """Decode a batch. Its columns are a tuple. Raises DecodeError."""
+    batch = decode_batch_arrays(data)
+    return replace(batch, columns=tuple(batch.columns))

@@ -14,7 +14,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block, decode_payload, encode_payload
 from coordinator.ledger.formats.column import Column
 from coordinator.ledger.formats.envelope import SignedType, decode_envelope
-from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import (
     Account,
@@ -32,7 +32,7 @@ from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.ledger.verification.proofs import decode_event_proof
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
+from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain, decode_batch
 
 CHAIN = Chain()
 PAY = CHAIN.pay("alice", "bob", 5)

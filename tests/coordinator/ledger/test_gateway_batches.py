@@ -12,7 +12,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings
 from coordinator.ledger.formats.column import SignedColumn, sign_column
-from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.gateway_batches import gateway_batch
 from coordinator.ledger.machine.readings import PendingReadings
@@ -21,7 +21,7 @@ from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.readings.checks import BatchChecks
 from coordinator.node.readings.exchange import Wanted
-from tests.coordinator.ledger.support import DEVICES, QUARTER_S, TIME_MS, Chain
+from tests.coordinator.ledger.support import DEVICES, QUARTER_S, TIME_MS, Chain, decode_batch
 
 NOW_S = TIME_MS // 1000 + 1
 LAST_S = NOW_S // QUARTER_S * QUARTER_S - QUARTER_S

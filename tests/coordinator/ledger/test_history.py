@@ -19,10 +19,10 @@ from coordinator.ledger.formats.history import (
     leaves_root,
     peak_places,
     prove_leaf,
-    verify_consistency,
     verify_inclusion,
 )
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash, verify_opening
+from tests.coordinator.ledger.monitor import verify_consistency
 
 VECTORS = Path(__file__).parents[3].parent / "shared" / "vectors" / "transparency-dev-merkle"
 LEAVES = [bytes([number]) * (number % 5) + b"!" for number in range(80)]

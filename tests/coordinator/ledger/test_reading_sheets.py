@@ -64,7 +64,7 @@ def answers(stored: StoredReadings, connection: sqlite3.Connection) -> list[obje
             found += [(one, stored.place_of(one)) for one in stored.between(device, at_s, at_s + 200)]
     for table in ("readings", "reading_columns"):
         found.append(connection.execute(f"SELECT * FROM {table} ORDER BY 1, 2, 3").fetchall())
-    return [*found, list(stored.by_device()), [stored.batch(height, 0) for height in range(STEPS + 2)]]
+    return [*found, [stored.batch(height, 0) for height in range(STEPS + 2)]]
 
 
 @pytest.mark.heavy

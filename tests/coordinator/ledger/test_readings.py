@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -17,7 +18,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.column import Column, Reading, SignedColumn, sign_column
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree, leaf_hash, revealed_salts, verify_opening
-from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, MeterBatch, decode_batch
+from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, MeterBatch
 from coordinator.ledger.machine.block_readings import check_committed_batch
 from coordinator.ledger.machine.readings import (
     SENTINELS_WH,
@@ -31,7 +32,7 @@ from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, VALIDATORS, Chain, change, codes
+from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, VALIDATORS, Chain, change, codes, decode_batch
 from tests.support.readings import check_columns
 
 NOW_S = TIME_MS // 1000 + 1
@@ -172,7 +173,10 @@ def test_corrections_are_new_versions(chain: Chain) -> None:
     assert chain.store is not None
     latest = chain.store.readings.between("meter-a", 0, NOW_S)
     assert [(r.register_wh, r.version) for r in latest] == [(100, 0), (180, 2), (300, 0)]
-    history = [(r.start_s, r.version, r.register_wh) for _, r in chain.store.readings.by_device()]
+    with closing(sqlite3.connect(chain.path)) as connection:
+        history = connection.execute(
+            "SELECT start_s, version, register_wh FROM readings ORDER BY device, 1, 2"
+        ).fetchall()
     start = LAST - 5 * QUARTER_S
     assert history == [
         (start - QUARTER_S, 0, 100),

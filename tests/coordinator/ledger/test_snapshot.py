@@ -13,7 +13,7 @@ from dataclasses import replace
 import pytest
 
 from coordinator.ledger.errors import InvalidProof, StoreError
-from coordinator.ledger.formats.history import verify_consistency, verify_inclusion
+from coordinator.ledger.formats.history import verify_inclusion
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.storage import snapshot
 from coordinator.ledger.storage.database import (
@@ -28,6 +28,7 @@ from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from gridaccord.ledgers.market_audit import MarketAudit
+from tests.coordinator.ledger.monitor import verify_consistency
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_3, RELEASE_0_8, unpack

@@ -14,18 +14,28 @@ has two disasters.
 from __future__ import annotations
 
 import random
+from collections import Counter
 from dataclasses import dataclass, replace
 
 from coordinator.consensus.core.rejoin import NEVER
 from coordinator.consensus.disaster.decision import Recovery, Status, journal_after
 from coordinator.consensus.disaster.reports import Ledger, Proof, Report, Standing, pledge_bytes, standing_of
-from coordinator.consensus.journal import ERA_VIEWS, CertificateRecord, FloorRecord, Plan, PledgeRecord, Record
-from coordinator.consensus.signing import Signer
+from coordinator.consensus.journal import (
+    ERA_VIEWS,
+    CertificateRecord,
+    FloorRecord,
+    Plan,
+    PledgeRecord,
+    Record,
+    VoteRecord,
+)
+from coordinator.consensus.signing import Signer, VoteKind
 from coordinator.simulation.chain import Chain
 from coordinator.simulation.disk import Disk, StoredBlock
 from coordinator.simulation.errors import LivenessFailure
 from coordinator.simulation.node import Node
 from coordinator.simulation.options import ALL_FAULTS, DELTA_NS
+from coordinator.simulation.oracle import Ballots, NodeVotes, Oracle, Watched, require
 from coordinator.simulation.simulation import (
     HEIGHTS_AFTER,
     bound_ns,
@@ -84,7 +94,7 @@ class Disaster:
             self._strike()
             self._recover_in_disorder()
             self.finish()
-            self.chain.oracle.check_hidden_finality()
+            check_hidden_finality(self.chain.oracle)
             if self._needs_consent or not self._are_all_recovered():
                 break
         replay(self.chain)
@@ -203,7 +213,7 @@ class Disaster:
         if isinstance(record, CertificateRecord):
             self.chain.oracle.on_record(node, record)
             return
-        self.chain.oracle.on_pledge(node, record.plan)
+        check_pledge(self.chain.oracle, node, record.plan)
         if record.own_loss is not None:
             disk.guard = {}
             disk.rejoining = False
@@ -255,3 +265,32 @@ def _certified(blocks: list[StoredBlock]) -> list[StoredBlock]:
     """Return the blocks that a real ledger would hold: all up to the last one with a certificate."""
     count = max((number for number, block in enumerate(blocks, 1) if block.certificate is not None), default=0)
     return blocks[:count]
+
+
+def check_pledge(oracle: Oracle, node: Watched, plan: Plan) -> None:
+    """Check a durable pledge after a disaster. It stands for both a notarize and a finalize vote in its view."""
+    value = (plan.parent_view, plan.header.digest)
+    if plan.parent_view:
+        ballots = oracle._ballots.get((plan.epoch, plan.parent_view), Ballots())
+        values = [voted for voted in ballots.notarize if voted[1] == plan.header.digest]
+        is_valid = any(oracle._possible(plan.epoch, plan.parent_view, VoteKind.NOTARIZE, voted) for voted in values)
+    else:
+        last = oracle.finalizations.get(plan.epoch * oracle._application.length)
+        is_valid = plan.header.digest == (last.digest if last and plan.epoch else oracle.finalized[0].digest)
+    require(is_valid, f"node {node.number} pledged a block that cannot have been notarized")
+    cast = oracle.votes.setdefault((plan.epoch, plan.view, node.number), NodeVotes())
+    require(cast.finalize in (None, value), f"node {node.number} pledged two blocks in epoch {plan.epoch}")
+    cast.finalize = value
+    for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE):
+        oracle.on_record(node, VoteRecord(kind, plan.epoch, plan.view, *value))
+
+
+def check_hidden_finality(oracle: Oracle) -> None:
+    """Check that no certificate could finalize a block beside the chain, even if no honest node has seen it."""
+    counts = Counter((*key[:2], cast.finalize) for key, cast in oracle.votes.items() if cast.finalize is not None)
+    for (epoch, view, (_, digest)), honest in counts.items():
+        members = oracle.members(epoch)
+        height = oracle._headers[digest].height
+        if honest + members.byzantine_nodes >= members.quorum and height < len(oracle.finalized):
+            is_kept = oracle.finalized[height].digest == digest
+            require(is_kept, f"the votes of view {view} in epoch {epoch} finalize another block of height {height}")

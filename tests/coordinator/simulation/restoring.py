@@ -32,7 +32,13 @@ from coordinator.escrow.protocol.types import (
     decode_event,
     seal,
 )
-from coordinator.simulation.escrow.invariants import HubObservation, RegionObservation, check_money, check_restored
+from coordinator.simulation.escrow.invariants import (
+    HubObservation,
+    Observation,
+    RegionObservation,
+    check_money,
+    check_settled,
+)
 from coordinator.simulation.escrow.memory import HubMemory, RegionMemory
 from coordinator.simulation.escrow.scenarios import ASSET, HUB_CHAIN, accept_signature
 from coordinator.simulation.escrow.world import HubChain, RegionChain, World, chain_id
@@ -166,3 +172,17 @@ class Restorations:
     def _restore(self, place: int) -> None:
         self.world = self.world.with_region(place, self._backups[place])
         self._requests[place].clear()
+
+
+def check_restored(observation: Observation) -> None:
+    """Raise InvariantViolated unless all chains are at rest, and all money is where it belongs."""
+    check_money(observation)
+    check_settled(observation)
+    hub = observation.hubs[0]
+    openings = dict(hub.opened)
+    committed = [item.sid for item in hub.decided if item.outcome is Outcome.COMMIT]
+    for region in observation.regions:
+        name = region.books.region
+        for sid in (sid for sid in committed if name in openings[sid].open.participants):
+            if RegionState.COMMITTED not in region.states(sid):
+                raise InvariantViolated("I10", f"{name} has not applied {sid}")

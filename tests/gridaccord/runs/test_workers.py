@@ -18,11 +18,11 @@ from gridaccord.ledgers.market_audit import member_proof
 from gridaccord.report.command import create_report
 from gridaccord.runs import workers as module
 from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.runner import consortium, prepare
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.workers import Task, Workers
 from tests.gridaccord.runs.runner.support import PATIENT, scenario_file
+from tests.support.run_records import read_run
 
 
 def sent(value):

@@ -4,10 +4,10 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.markets.support.private_stage import plan_privately
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas
 from tests.support.diagnostics import raised
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

@@ -8,11 +8,11 @@ import pytest
 import gridaccord as ga
 from coordinator.day_ahead.books import PlanRules
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.markets.support.markets import hourly, market_of
 from tests.gridaccord.runs.runner.support import events, of_kind
 from tests.gridaccord.simulation.stages import random_days, series, two_areas
 from tests.support.diagnostics import raised
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 OIL = {"oil": ("south", 0, 200, 300)}

@@ -11,12 +11,12 @@ import pytest
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
-from coordinator.ledger.verification.checkpoint import parse_checkpoint
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.excerpts import join_pages, make_page
 from coordinator.node.parties.folder import open_party
 from coordinator.node.parties.requests import Page
 from gridaccord.ledgers import verify
+from tests.coordinator.ledger.monitor import parse_checkpoint
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.support import Village, chain_in
 

@@ -1,6 +1,6 @@
 """Independent verification of a run: is it feasible, optimal, paid for to the micro-unit, and proven?
 
-The verification uses only the ledgers and the files that they bind. `verify` returns its results, and
+The verification uses only the ledgers and the files that they bind. `verify_record` returns its results, and
 `write_verification` writes them beside the run's tables.
 """
 
@@ -15,7 +15,7 @@ from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.checks.day_ahead.stores import StoreChecks
 from gridaccord.runs.results.checks.energy import check_energy, readable_from_s
-from gridaccord.runs.results.checks.examination import Examination, examine_run
+from gridaccord.runs.results.checks.examination import Examination
 from gridaccord.runs.results.checks.feeder_money import FeederMoneyChecks
 from gridaccord.runs.results.checks.feeders import DivisionChecks, LetterChecks
 from gridaccord.runs.results.checks.ledgers import CHAINS_OF_A_TASK, LedgerChecks
@@ -33,12 +33,6 @@ from gridaccord.runs.results.run_grid import FeederGrid
 from gridaccord.runs.results.tables import FOLDER, PROOFS, Row, write_tables
 from gridaccord.runs.workers import IN_THIS_PROCESS, Workers
 from gridaccord_base.text import some_of
-
-
-def verify(run: Path) -> Verification:
-    """Verify a run from the current state of its ledgers. Raises RunError if there is nothing to read."""
-    examined = examine_run(run)
-    return verify_record(examined.record, examined=examined)
 
 
 def verify_record(

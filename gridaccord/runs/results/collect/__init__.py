@@ -10,7 +10,7 @@ figure_rows  the figures of a run
 rows       builds all tables and writes them
 """
 
-from gridaccord.runs.results.collect.record import MANIFEST, RunRecord, complete_manifest, read_run
-from gridaccord.runs.results.collect.rows import collect, table_rows, write_record
+from gridaccord.runs.results.collect.record import MANIFEST, RunRecord, complete_manifest
+from gridaccord.runs.results.collect.rows import write_record
 
-__all__ = ["MANIFEST", "RunRecord", "collect", "complete_manifest", "read_run", "table_rows", "write_record"]
+__all__ = ["MANIFEST", "RunRecord", "complete_manifest", "write_record"]

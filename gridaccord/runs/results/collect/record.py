@@ -13,12 +13,12 @@ from coordinator.ledger.storage.files import replace_file
 from gridaccord.ledgers.errors import RunError
 from gridaccord.ledgers.feeder_gaps import highest_feeders
 from gridaccord.ledgers.joint_optimum import feeder_optimum, joint_optimum
-from gridaccord.ledgers.run_ledgers import ChainFile, is_home
+from gridaccord.ledgers.run_ledgers import is_home
 from gridaccord.runs.results.events import Event, read_events
 from gridaccord.runs.results.feeder_outcome import FeederRecord, divisions_of
-from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_hub_history, read_kept_hubs
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_kept_hubs
 from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, rules_of
-from gridaccord.runs.results.region_history import RegionHistory, read_kept_history, read_region_history
+from gridaccord.runs.results.region_history import RegionHistory, read_kept_history
 from gridaccord.runs.results.run_grid import FeederGrid, RunLedgers, known_changes, open_run
 from gridaccord.runs.results.whole_grid import join, side_by_side, without_regions
 from gridaccord.runs.runner.run_facts import RunFacts, bound_facts
@@ -83,23 +83,6 @@ class RunRecord:
         if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
             return replace(self, study=found.coupled, regions=found.regions, outcomes={ended.interval: outcome})
         return replace(self, study=found.real, regions=found.regions)
-
-
-def read_run(run: Path) -> RunRecord:
-    """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
-    folder, facts = open_with_facts(run)
-    if folder.kept_from_ms:
-        return read_kept_days(folder)
-    # The chains are read from the bottom up, so that no ledger is older than those below it.
-    feeders = tuple(map(_read_feeder, reversed(folder.feeders)))[::-1]
-    regions = tuple(read_region_history(chain) for chain in folder.regions)
-    return record_of(folder, facts, regions, read_hub_history(folder), feeders)
-
-
-def _read_feeder(chain: ChainFile) -> FeederRecord:
-    history = read_region_history(chain)
-    grid = FeederGrid.read(chain)
-    return FeederRecord.of(history, grid, divisions_of(history, grid))
 
 
 def read_kept_days(folder: RunLedgers) -> RunRecord:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from pathlib import Path
 
 import numpy as np
 
@@ -29,7 +28,7 @@ from gridaccord.runs.results.collect.feeder_rows import (
 from gridaccord.runs.results.collect.figure_rows import RunFigures, figure_rows
 from gridaccord.runs.results.collect.link_rows import link_rows
 from gridaccord.runs.results.collect.own_rows import Identities, TableParts, TieFlow, agreed_ties, own_rows, region_row
-from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, price_reference, read_run
+from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, price_reference
 from gridaccord.runs.results.collect.with_feeders import WholeRecord, with_feeders
 from gridaccord.runs.results.economy_rows import (
     position_rows,
@@ -74,14 +73,6 @@ from topology.units import W_PER_MW
 _WH_PER_MWH = 10**6
 
 
-def collect(run: Path) -> dict[str, int]:
-    """Write RUN/tables/*.parquet from the run's ledgers. Return the number of rows of each table.
-
-    The row counts are also written to the manifest. Raises RunError if there is nothing to read.
-    """
-    return write_record(read_run(run))
-
-
 def write_record(record: RunRecord, of_chains: Iterable[PackedRows] | None = None) -> dict[str, int]:
     """Write the tables of a run that has already been read. Return the number of rows of each table.
 
@@ -94,16 +85,6 @@ def write_record(record: RunRecord, of_chains: Iterable[PackedRows] | None = Non
     for table in FEEDER_DETAILS:
         counts.pop(table.name, None)
     return complete_manifest(run, counts)
-
-
-def table_rows(record: RunRecord) -> dict[str, list[Row]]:
-    """Return the rows of every table by its name."""
-    rows: dict[str, list[Row]] = {table.name: [] for table in (*TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES)}
-    for name, of_chain in _rows_of_chains(record):
-        rows[name] += of_chain
-    for name, row in _named_rows(record):
-        rows[name].append(row)
-    return rows
 
 
 def _rows_of_chains(record: RunRecord) -> TableParts:

@@ -10,8 +10,8 @@ from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.statements.changes import CouplingChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step
-from gridaccord.runs.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, signal, takes
+from tests.support.run_records import table_rows
 
 pytestmark = pytest.mark.slow
 UPLAND = ["upland"]

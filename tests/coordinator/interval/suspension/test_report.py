@@ -16,8 +16,8 @@ from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Step
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
+from tests.support.run_records import table_rows
 
 pytestmark = pytest.mark.slow
 _FORGERIES: dict[str, tuple[str, Callable[[Any], Any]]] = {

@@ -20,11 +20,12 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.market.offers import Step as OfferStep
 from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.results.collect import RunRecord, read_run
+from gridaccord.runs.results.collect import RunRecord
 from tests.coordinator.interval.interval_chain import QUORUM, IntervalChain
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.ledger.support import TIME_MS, codes
 from tests.gridaccord.runs.results.run_folders import RunMaker
+from tests.support.run_records import read_run
 from topology.case_files import read_case
 from topology.dc import build_dc_network
 from topology.regions import RegionCut, cut_network

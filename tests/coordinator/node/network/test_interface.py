@@ -24,14 +24,15 @@ from coordinator.consensus.light_client import LightClient
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import CheckpointError, InvalidProof, OpeningError
 from coordinator.ledger.formats.block import decode_block
-from coordinator.ledger.formats.history import verify_consistency, verify_inclusion
+from coordinator.ledger.formats.history import verify_inclusion
 from coordinator.ledger.storage.keys import load_key
-from coordinator.ledger.verification.checkpoint import Checkpoint, NoteKey, verify_checkpoint
+from coordinator.ledger.verification.checkpoint import Checkpoint, NoteKey
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import ANY_NODE
 from gridaccord.cli.consortium.serve import submit_once
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.coordinator.ledger.monitor import verify_checkpoint, verify_consistency
 
 pytestmark = pytest.mark.slow
 

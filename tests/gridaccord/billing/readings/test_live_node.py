@@ -17,9 +17,9 @@ from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
 from gridaccord.billing.readings.own_meters import time_text
 from gridaccord.ledgers.meter_keys import meter_key, state_folder
-from gridaccord.runs.results.checks.verification import verify
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
+from tests.support.run_records import verify
 
 pytestmark = pytest.mark.slow
 

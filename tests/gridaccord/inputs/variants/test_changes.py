@@ -6,10 +6,10 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.results.checks.verification import verify
 from gridaccord.runs.results.overview import production_totals
 from tests.gridaccord.simulation.support import TIMES, frames
 from tests.support.diagnostics import raised
+from tests.support.run_records import verify
 from topology.grid import Commitment, CostRow, Ratings, UnitRules
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")

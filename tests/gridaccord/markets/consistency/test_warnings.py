@@ -14,7 +14,6 @@ from actors.fleet.roles import Identity, Role
 from coordinator.commitment.model import Assets, Output, State, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules
-from gridaccord.runs.results.checks.verification import verify
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
@@ -28,6 +27,7 @@ from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 from tests.support.diagnostics import raised
+from tests.support.run_records import verify
 from topology.csv_folder import write_csv_folder
 
 MW = 10**6

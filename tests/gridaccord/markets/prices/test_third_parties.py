@@ -4,10 +4,10 @@ import pytest
 
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.markets.support import reported_figures as ways
 from tests.gridaccord.markets.support.figures import assert_same, simulated
 from tests.gridaccord.markets.support.markets import MODES, market_of, rows
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,6 @@ from coordinator.node.setup.errors import CallFailed
 from gridaccord.operation.planning.states import Reports
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
-from gridaccord.runs.results.collect import read_run
 from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.operation.planning.support import (
     FILES,
@@ -29,6 +28,7 @@ from tests.gridaccord.operation.planning.support import (
     write,
 )
 from tests.support.diagnostics import raised
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 PEAKS_MW = [1.79, 1, 1, 1.79]

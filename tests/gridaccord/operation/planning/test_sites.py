@@ -13,9 +13,9 @@ from coordinator.interval.statements.grids import BranchChange, BranchModel, Gri
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.operation.planning.support import HOUR_S, M, at, hours, pilot, prices, series, sold_mw, write
 from tests.support.diagnostics import raised
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 CABLE = BranchChange("cable", limits=Limits(*(-M // 2, M // 2) * 2), model=BranchModel("square", "fair", 10**8))

@@ -6,7 +6,7 @@ import pytest
 
 from gridaccord.ledgers.run_ledgers import complete_chains
 from gridaccord.runs.results.checks.market import MarketChecks
-from gridaccord.runs.results.collect import read_run, table_rows
+from tests.support.run_records import read_run, table_rows
 
 
 def home_with(run, region, home):

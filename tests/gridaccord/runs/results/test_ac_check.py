@@ -12,11 +12,11 @@ from gridaccord.report.incidents import read_diagnostics
 from gridaccord.report.layout import positions
 from gridaccord.report.network import coordinates_of
 from gridaccord.runs.results.checks.ac import write_ac_check
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
 from tests.releases.stored import FORMAT_2, FORMAT_3, unpack
 from tests.support.diagnostics import raised
+from tests.support.run_records import read_run
 from tests.topology.test_ac import save
 
 

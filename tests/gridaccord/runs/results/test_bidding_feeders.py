@@ -20,7 +20,6 @@ from gridaccord.report.households import household_figures
 from gridaccord.runs.results.checks.feeder_money import FeederMoneyChecks
 from gridaccord.runs.results.checks.feeders import DivisionChecks, LetterChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.results.feeder_outcome import divisions_of
 from gridaccord.runs.results.overview import run_overview
 from gridaccord.runs.results.run_grid import FeederGrid
@@ -32,6 +31,7 @@ from tests.gridaccord.test_report_of_feeders import shown_figures
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.feeders import feeder_case, sunny_lane
 from tests.support.programs import needs
+from tests.support.run_records import read_run
 from topology.series import SeriesRow
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]

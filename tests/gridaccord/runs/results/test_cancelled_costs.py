@@ -6,10 +6,10 @@ import pytest
 
 import gridaccord as ga
 from coordinator.market.offers import Step
-from gridaccord.runs.results.collect import read_run
 from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.markets.support.markets import market_of, rows
 from tests.gridaccord.runs.results.test_verification import failures, tampered
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ from gridaccord.ledgers.ledger_blocks import read_blocks
 from gridaccord.ledgers.run_ledgers import organizations
 from gridaccord.runs.results.checks import completeness
 from gridaccord.runs.results.checks.ledgers import LedgerChecks, _stored
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.support import gridaccord
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

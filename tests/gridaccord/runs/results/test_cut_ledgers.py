@@ -14,9 +14,9 @@ from coordinator.ledger.storage.store import Store
 from gridaccord.ledgers import settled_bills
 from gridaccord.ledgers.run_ledgers import LEDGER, complete_chains, stored_view
 from gridaccord.report.command import create_report
-from gridaccord.runs.results.collect import read_run, table_rows
 from tests.gridaccord.web.browser import opened_browser
 from tests.support.programs import needs
+from tests.support.run_records import read_run, table_rows
 
 pytestmark = pytest.mark.slow
 

@@ -27,11 +27,11 @@ from gridaccord.runs.results.checks.bill_rules import Street, billed_wh, credit_
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.checks.transfer_rules import exchange_micro, transfers_micro
 from gridaccord.runs.results.checks.verdict import Check
-from gridaccord.runs.results.collect import read_run
 from tests.coordinator.market.test_coupling_equals_central import feasible
 from tests.gridaccord.runs.results.run_folders import RunMaker
 from tests.support.coupling import couple, open_session
 from tests.support.random_grids import Recipe, make_market, recipes
+from tests.support.run_records import read_run
 
 
 @pytest.fixture(scope="module")

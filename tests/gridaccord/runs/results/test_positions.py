@@ -9,13 +9,13 @@ from gridaccord.report.command import create_report
 from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.coordinator.commitment.markets import M, series, two_areas, written
 from tests.coordinator.commitment.test_prices import more, moved, repriced
 from tests.gridaccord.runs.results.own_regions import check_region_alone
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 HALF_HOURS = ("08:00", "08:30", "09:00", "09:30")

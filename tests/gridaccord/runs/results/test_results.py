@@ -14,8 +14,7 @@ import pytest
 from hypothesis import given
 
 from gridaccord.ledgers.errors import RunError
-from gridaccord.runs.results.checks.verification import verify, write_verification
-from gridaccord.runs.results.collect import collect
+from gridaccord.runs.results.checks.verification import write_verification
 from gridaccord.runs.results.overview import production_totals
 from gridaccord.runs.results.tables import FOLDER, PROOFS, TABLES, read_tables
 from gridaccord.runs.results.whole_grid import join
@@ -25,6 +24,7 @@ from tests.coordinator.interval.test_intervals import DAY, offer_all, rts_day
 from tests.gridaccord.runs.results.run_folders import ENERGY_WH, LOAD, RunMaker
 from tests.support.carriers import carrier_market
 from tests.support.random_grids import Recipe, make_market, recipes
+from tests.support.run_records import collect, verify
 from topology.case_files import read_case
 from topology.dc import Conversions, DcNetwork
 

@@ -15,12 +15,12 @@ from gridaccord.report.incidents import read_diagnostics, write_warnings
 from gridaccord.runs.results.checks import market_days
 from gridaccord.runs.results.checks.market import MarketChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.checks.verification import verify
-from gridaccord.runs.results.collect import RunRecord, read_run, table_rows
+from gridaccord.runs.results.collect import RunRecord
 from tests.coordinator.interval.test_changing_grids import MW, announce, during, out, rated
 from tests.gridaccord.runs.results.own_regions import check_region_alone
 from tests.gridaccord.runs.results.run_folders import LOAD, RunMaker
 from tests.support.diagnostics import raised
+from tests.support.run_records import read_run, table_rows, verify
 from topology.dc import RESISTANCE_BITS
 
 pytestmark = pytest.mark.slow

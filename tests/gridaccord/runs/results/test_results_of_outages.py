@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from gridaccord.runs.results.checks.market import MarketChecks
-from gridaccord.runs.results.checks.verification import verify
-from gridaccord.runs.results.collect import RunRecord, read_run, table_rows
+from gridaccord.runs.results.collect import RunRecord
 from tests.gridaccord.runs.results.run_folders import RunMaker
+from tests.support.run_records import read_run, table_rows, verify
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,6 @@ from coordinator.market.outages import NO_OUTAGE_LIMITS
 from gridaccord.report.figures import figures
 from gridaccord.runs.results.checks.market import MarketChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.coordinator.interval.test_intervals import DAY, offer_all
 from tests.coordinator.interval.test_restarts import restart
@@ -19,6 +18,7 @@ from tests.coordinator.ledger.support import VALIDATORS
 from tests.gridaccord.runs.results.own_regions import check_region_alone
 from tests.gridaccord.runs.results.run_folders import RunMaker
 from tests.gridaccord.support import gridaccord
+from tests.support.run_records import read_run
 from topology.case_files import read_case
 
 pytestmark = pytest.mark.slow

@@ -10,9 +10,9 @@ import pytest
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.money import MoneyChecks
-from gridaccord.runs.results.collect import read_run, table_rows
 from gridaccord.runs.results.tables import TIE_LINES, Row
 from tests.gridaccord.runs.results.run_folders import CARRIED_WH, RunMaker
+from tests.support.run_records import read_run, table_rows
 
 LIAR = 0
 

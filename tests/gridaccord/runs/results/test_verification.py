@@ -22,8 +22,8 @@ from coordinator.market.offers import MICRO, Step
 from gridaccord.runs.results.checks.market import MarketChecks, cost_exact, regret_eur_per_h
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.checks.verdict import Check, Failure
-from gridaccord.runs.results.checks.verification import verify, verify_record
-from gridaccord.runs.results.collect import RunRecord, read_run
+from gridaccord.runs.results.checks.verification import verify_record
+from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval, Purpose
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.run_grid import open_run
@@ -31,6 +31,7 @@ from gridaccord.runs.results.settlement_rows import credits
 from tests.coordinator.interval.test_rule_changes import change as change_rules
 from tests.gridaccord.runs.results.own_regions import check_region_alone, home_with
 from tests.gridaccord.runs.results.run_folders import LOAD, RunMaker
+from tests.support.run_records import read_run, verify
 
 Tamper = Callable[[RegionHistory, EndedInterval], None]
 

@@ -11,7 +11,6 @@ from coordinator.interval.party.rounding import is_same
 from coordinator.interval.statements.grids import BranchChange, GridChange
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Interval, Step
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.coordinator.interval.interval_support import IntervalNet
 from tests.coordinator.interval.test_restarts import restart
@@ -21,6 +20,7 @@ from tests.gridaccord.runs.results.run_folders import RunMaker
 from tests.gridaccord.runs.results.test_secure_run import failed
 from tests.gridaccord.support import gridaccord
 from tests.support.feeders import feeder_market, sunny_lane
+from tests.support.run_records import read_run
 from topology.ac.feeder_flow import ONE_PU, FeederFlow
 from topology.grid import (
     Branch,

@@ -10,11 +10,11 @@ from coordinator.ledger.machine.file_digests import FILE, BoundFile, bound_diges
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.setup.bound_files import FileChanged, file_digest
 from gridaccord.ledgers.run_ledgers import read_ledger
-from gridaccord.runs.results.checks.verification import verify
 from gridaccord.runs.runner import driver
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.gridaccord.runs.runner.support import scenario_file
 from tests.gridaccord.support import gridaccord
+from tests.support.run_records import verify
 
 CHAINS = "consortium/alpha/chains"
 EDITS = {

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from gridaccord.runs.results.checks.verification import verify_record
-from gridaccord.runs.results.collect import read_run
 from gridaccord.scenario.cases import market_intervals
 from gridaccord.studies.clearing.study import Settings, Study
 from tests.gridaccord.runs.runner.support import of_kind, run
 from tests.gridaccord.support import ROOT, rows
+from tests.support.run_records import read_run
 from tests.topology.pypsa.support import WITHOUT_ADVICE, network_at, optimum
 from topology.case_files import read_case
 

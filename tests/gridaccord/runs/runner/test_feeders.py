@@ -3,12 +3,12 @@
 import pytest
 
 import gridaccord as ga
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.markets.support.feeders import controlled_lane, saved
 from tests.gridaccord.runs.runner.support import METERS, run, scenario_file
 from tests.gridaccord.runs.runner.test_groups import rows
 from tests.gridaccord.support import hour
 from tests.support.feeders import feeder_case, sunny_lane
+from tests.support.run_records import read_run
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.results.tables import read_tables
 from tests.gridaccord.runs.runner.support import METERS, PATIENT, of_kind, run, scenario_file
 from tests.gridaccord.runs.runner.test_processes import logged
 from tests.gridaccord.support import gridaccord
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

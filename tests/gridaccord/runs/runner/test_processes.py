@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from actors.cluster.machines.homes import elsewhere
-from gridaccord.runs.results.collect import read_run
 from tests.actors.cluster.ray_nodes import descendants, end, ray_nodes, title, wait
 from tests.gridaccord.runs.runner.support import (
     METERS,
@@ -22,6 +21,7 @@ from tests.gridaccord.runs.runner.support import (
     start_run,
 )
 from tests.gridaccord.runs.runner.test_runs import objectives, readings
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ import pytest
 
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.checks.market import MarketChecks
-from gridaccord.runs.results.collect import RunRecord, read_run
+from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from tests.actors.cluster.ray_nodes import descendants, end, title, wait
 from tests.gridaccord.runs.runner.support import (
@@ -28,6 +28,7 @@ from tests.gridaccord.runs.runner.support import (
     start_run,
 )
 from tests.gridaccord.support import ROOT, gridaccord
+from tests.support.run_records import read_run
 
 pytestmark = [
     pytest.mark.slow,

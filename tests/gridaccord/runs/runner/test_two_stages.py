@@ -9,7 +9,6 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.runs.results.checks.day_ahead.stores import StoreChecks
-from gridaccord.runs.results.collect import read_run
 from gridaccord.runs.results.tables import read_tables
 from gridaccord.runs.runner.prepare import prepare
 from gridaccord.runs.runner.run_folder import RunFolder
@@ -17,6 +16,7 @@ from tests.actors.cluster.ray_nodes import wait
 from tests.gridaccord.runs.runner import support
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas, windy, with_reserve
 from tests.gridaccord.simulation.test_two_stages import WIND, assert_within_rules
+from tests.support.run_records import read_run
 
 pytestmark = pytest.mark.slow
 

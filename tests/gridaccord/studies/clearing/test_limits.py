@@ -10,9 +10,9 @@ from pypower.idx_brch import BR_STATUS
 
 import gridaccord as ga
 from gridaccord.runs.results.checks.market import MarketChecks
-from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.support import gridaccord
 from tests.support.matpower_cases import matpower_file
+from tests.support.run_records import read_run
 from tests.topology.test_interfaces import FILES, folder_with
 
 BRANCHES = "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n"
