@@ -110,7 +110,8 @@ def compare(case: Case, network: Any) -> Iterator[Compared]:
     for interval, alone, cost in zip(market_intervals(case, ""), market_intervals(part, ""), costs, strict=True):
         found, central = study.couple(interval), study.central(interval).objective
         differences = abs(found.objective / cost - 1), abs(found.objective / central - 1)
-        yield Compared(*differences, found.disclosed_share, found.rounds, electric.couple(alone).rounds)
+        rounds = found.coupling.rounds, electric.couple(alone).coupling.rounds
+        yield Compared(*differences, found.coupling.disclosed_share, *rounds)
 
 
 def show(name: str, rows: Sequence[Compared]) -> bool:

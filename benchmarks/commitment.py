@@ -55,8 +55,8 @@ def staged(case: Case, instance: central.Instance, hours: int, settings: Setting
     assert study.day_ahead is not None
     plans = [{row.unit: row.reserve_mw for row in study.day_ahead.plan_rows(one)} for one in intervals]
     seconds, results = time.process_time() - started, [study.couple(one) for one in intervals]
-    dispatch = [{unit.unit: unit.mw for unit in result.dispatch} for result in results]
-    broken = [f"{power.name} in {one.interval.time}" for one in results for power in (*one.shed, *one.violations)]
+    dispatch = [{unit["unit"]: unit["dispatched_mw"] for unit in result.dispatch} for result in results]
+    broken = [f"{power['name']} in {one.interval.time}" for one in results for power in (*one.shed, *one.violations)]
     broken += [
         f"reserve in hour {hour}"
         for hour, one in enumerate(plans)
@@ -68,7 +68,8 @@ def staged(case: Case, instance: central.Instance, hours: int, settings: Setting
         broken += [f"{name}: {limit}" for limit in central.broken_limits(unit, power_mw, reserve_mw)]
         cost += central.cost(unit, power_mw)
     report = study.day_ahead.report()
-    return Found(cost, broken, max(one.lmp_max for one in results), seconds, report.bytes, report.plans[0]["bound"])
+    lmp_max = max(one.figures["lmp_max"] for one in results)
+    return Found(cost, broken, lmp_max, seconds, report.bytes, report.plans[0]["bound"])
 
 
 def network_of(grid: Grid) -> central.Network:

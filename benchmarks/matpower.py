@@ -40,7 +40,7 @@ def compare(case: Case) -> Row:
         "no costs": not case.costs,
         "piecewise costs or DC lines": case.grid.links or any(cost.points for cost in case.costs),
         # Units without a cost may be curtailed at a usual price. Only a refused minimum has a price below the floor.
-        "infeasible": result.shed or result.violations or (result.curtailed and result.lmp_min < floor),
+        "infeasible": result.shed or result.violations or (result.curtailed and result.figures["lmp_min"] < floor),
     }
     if reasons := [reason for reason, holds in obstacles.items() if holds]:
         return {"objective": result.objective, "reason": reasons[0]}
@@ -48,7 +48,7 @@ def compare(case: Case) -> Row:
     return {
         "objective": result.objective,
         "cost": abs(result.objective - cost) / max(abs(cost), 1.0),
-        "price": max(abs(one.lmp - prices[one.bus]) for one in result.prices),
+        "price": max(abs(one["lmp"] - prices[one["bus"]]) for one in result.prices),
     }
 
 

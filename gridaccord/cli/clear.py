@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import nullcontext
 from dataclasses import asdict, fields, replace
 from enum import StrEnum
@@ -25,30 +25,11 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, S
 from gridaccord.screen import Details
 from gridaccord.strictness import strictness_of
 from gridaccord.studies.clearing import display
-from gridaccord.studies.clearing.coupled import IntervalResult
-from gridaccord.studies.clearing.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
-from gridaccord.studies.clearing.documents import (
-    ClearReport,
-    Json,
-    case_facts,
-    clear_json,
-    interval_json,
-    run_json,
-    scenario_json,
-)
-from gridaccord.studies.clearing.output import (
-    AC_COLUMNS,
-    CONTROL_COLUMNS,
-    OWN_LMP_COLUMNS,
-    SECURITY_COLUMNS,
-    SHIFT_COLUMNS,
-    STORE_COLUMNS,
-    ResultFolder,
-    claim_folder,
-    store_records,
-)
+from gridaccord.studies.clearing.day_ahead import PaymentRow, PlanRow
+from gridaccord.studies.clearing.documents import ClearReport, Json, case_facts, clear_json, interval_json, run_json
+from gridaccord.studies.clearing.output import ResultFolder, claim_folder
 from gridaccord.studies.clearing.study import Settings, Study, check_case, relaxes_minimum
-from gridaccord.studies.clearing.summary import summarize
+from gridaccord.studies.clearing.summary import Summary
 from gridaccord.studies.study_folder.cost_errors import window_warnings
 from gridaccord.terminal import Accept, AsJson, Quiet, Strict, echo, progress_printer, show_caution, show_diagnostics
 from gridaccord_base.combinations import Option, check_combination
@@ -71,7 +52,6 @@ from topology.codes import UNUSED_KEY
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
 from topology.grid import Case, branch_list, outage_list
-from topology.labels import Labels
 from topology.plausibility import convention_warnings, copy_warnings
 from topology.pypsa.plan import Following
 from topology.pypsa.reading import NETCDF
@@ -384,30 +364,25 @@ def clear(
         say(_COMMITTING)
     study = Study(content, settings, intervals if settings.commitment else [interval], ac=ac, say=say)
     stop_if_refused(strictness, without_budgets(study.diagnostics, study.case))
-    say(f"coupling {count_of(len(study.region_names), '[region|regions]')}")
+    say(f"coupling {count_of(len(study.cut.members), '[region|regions]')}")
     result = study.couple(interval, restarts_totals=True)
-    totals = {"totals": study.totals}
     report = ClearReport(
-        settings=study.settings,
-        relaxed_minimum=relaxes_minimum(content, settings),
-        result=result,
-        bytes_setup=study.setup_bytes,
-        warnings=study.diagnostics,
+        study,
+        content.grid.name,
+        relaxes_minimum(content, settings),
+        result,
         central=study.central(interval) if check else None,
-        with_prices=prices,
         saved=study.saved(result),
-        labels=Labels(study.case.grid),
-        ac_rows=study.ac_rows,
-        tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
         plan=None
         if study.day_ahead is None
         else list(study.day_ahead.plan_rows(study.in_market(interval) if interval.time else study.intervals[0])),
     )
     if as_json:
-        _print_json(clear_json(report, content.grid.name) | totals | study.controls | _checks_json(study))
+        _print_json(clear_json(report, with_prices=prices))
     else:
-        display.show_clear(report, content.grid.name, _checks_json(study), study.controls, details)
-    strictness.check(report.warnings, report)
+        wanted = {"prices": prices, "dispatch": dispatch, "flows": flows}
+        display.show_clear(report, [table for table in wanted if wanted[table]], details=details)
+    strictness.check(study.diagnostics, report)
 
 
 def couple(
@@ -513,38 +488,20 @@ def _run_scenario(
     asset = display.CHANGE if study.is_saved else settings.asset
     show_line(display.interval_heading(study.area_labels, asset))
     documents: list[Json] = []
-    more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
-    more_columns |= AC_COLUMNS if ac else {}
-    more_columns |= SECURITY_COLUMNS if settings.security else {}
-    more_columns |= CONTROL_COLUMNS if study.has_controls else {}
-    more_columns |= SHIFT_COLUMNS if study.case.grid.shifters else {}
-    more_columns |= OWN_LMP_COLUMNS if study.case.grid.terminals else {}
-    with ResultFolder(target, more_columns) if target is not None else nullcontext() as written:
-
-        def coupled() -> Iterator[IntervalResult]:
-            for result in map(study.couple, intervals):
-                show_line(display.interval_line(result))
-                if as_json:
-                    documents.append(
-                        interval_json(result) | {"stores": store_records(study.store_rows)} | study.controls
-                    )
-                if written is not None:
-                    stores = {"stores": study.store_rows} if study.has_stores else {}
-                    controls = {table: values.items() for table, values in study.controls.items()}
-                    own_lmp = {"own_lmp": result.own_lmp.items()} if result.own_lmp else {}
-                    written.add(
-                        result, {**study.sold, **own_lmp, **stores, **controls, **study.security_rows, **study.ac_rows}
-                    )
-                yield result
-
-        summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
-        totals = study.totals
+    summary = Summary(case.grid.resources, study.simulation.markets.setup_bytes, relaxes_minimum(case, settings))
+    with ResultFolder(target, study.further_columns) if target is not None else nullcontext() as written:
+        for result in map(study.couple, intervals):
+            show_line(display.interval_line(result))
+            summary.add(result)
+            if as_json:
+                documents.append(interval_json(study, result))
+            if written is not None:
+                written.add(result, study.rows)
+        totals = study.simulation.totals
         diagnostics = [*study.diagnostics, *stored_value_warnings(totals)]
         diagnostics += window_warnings(study.store_excess_cost, totals["total_cost"], {})
-        summary = replace(summary, missing_mwh=totals["missing_mwh"], spilled_mwh=totals["spilled_mwh"], totals=totals)
         inputs = {path.name: path for path in input_files(folder, settings.regions)}
         if (day_ahead := study.day_ahead) is not None:
-            summary = summary.with_day_ahead(replace(day_ahead.report(), real_time=study.real_time))
             inputs |= commitment_files(folder) | (actual_files(folder) if settings.day_ahead else {})
             if written is not None:
                 written.add_table(
@@ -553,18 +510,18 @@ def _run_scenario(
                 written.add_table("side_payments", PaymentRow._fields, day_ahead.payment_rows())
         if written is not None:
             written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs, diagnostics)
+    document = {
+        "folder": str(folder),
+        "case": case.grid.name,
+        **summary.document(totals, day_ahead.report() if day_ahead else None),
+        **diagnostics_json(diagnostics),
+        "interval_results": documents,
+        "convention": study.settings.convention,
+        **study.checks,
+    }
     if not as_json:
-        checks = _checks_json(study)
-        display.show_summary(
-            case.grid.name, summary, asset, diagnostics, study.settings, checks, details, Labels(case.grid)
-        )
-    document = scenario_json(str(folder), case.grid.name, diagnostics, summary, documents)
-    return document | {"convention": study.settings.convention} | _checks_json(study), diagnostics
-
-
-def _checks_json(study: Study) -> Json:
-    checks = {"security": study.security, "ac": study.ac_check and study.ac_check.summary}
-    return {name: summary for name, summary in checks.items() if summary}
+        display.show_summary(study, summary, document, asset, diagnostics, details=details)
+    return document, diagnostics
 
 
 def convert(

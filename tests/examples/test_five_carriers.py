@@ -58,9 +58,11 @@ def test_water_and_heat_losses_are_converted_as_the_case_says(tmp_path: Path) ->
 def test_a_link_loses_in_both_directions(tmp_path: Path, ends: str, used: str) -> None:
     case = read_case(changed(tmp_path, "links.csv", "town-water,city-water", ends))
     result = Study(case, Settings()).couple(market_intervals(case, "")[0])
-    flows = {link.id: link.flow_mw for link in result.links if link.id.startswith("aqueduct") and link.flow_mw}
+    flows = {
+        link["id"]: link["flow_mw"] for link in result.links if link["id"].startswith("aqueduct") and link["flow_mw"]
+    }
     assert flows == pytest.approx({f"aqueduct{used}": 6, f"aqueduct{used}:losses": 6 * 0.95})
-    price = {one.bus: one.lmp for one in result.prices}
+    price = {one["bus"]: one["lmp"] for one in result.prices}
     assert price["valley-gas"] == pytest.approx(price["town-gas"] / 0.99)
 
 
@@ -88,10 +90,10 @@ def test_five_carriers_reach_the_optimum_in_one_round_and_keep_offers_private() 
     study, shares = Study(case, Settings()), []
     for interval in market_intervals(case, "")[:24]:
         found = study.couple(interval)
-        assert found.rounds <= (1 if shares else 3), "only the first interval searches for its prices"
+        assert found.coupling.rounds <= (1 if shares else 3), "only the first interval searches for its prices"
         # Converters draw whole watts.
         assert found.objective == pytest.approx(study.central(interval).objective, rel=1e-8)
-        shares.append(found.disclosed_share)
+        shares.append(found.coupling.disclosed_share)
     assert sum(shares) / len(shares) < 0.55
 
 

@@ -1,7 +1,6 @@
 """`gridaccord couple` and `clear`: the intervals of a case, coupled by the loop of `gridaccord.simulation`.
 
-coupled     the outcome of an interval, in MW and money per MWh
-reading     builds that outcome from the market's integer results
+coupled     the tables of an interval, from the outcome of the loop
 day_ahead   the plans of the day-ahead stage, and what units cost and earn under them
 summary     sums over all intervals
 output      the outcome as CSV files

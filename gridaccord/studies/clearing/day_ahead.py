@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from coordinator.commitment.check import broken_limits
 from coordinator.commitment.costs import switches, switching_costs_micro
-from coordinator.commitment.model import MILLION, CommitmentError
-from coordinator.market.offers import Offer
+from coordinator.commitment.model import MILLION
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import broken_in_real_time
 from gridaccord.scenario.day_ahead.inputs import store_name
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.simulation.commitment import RealDay, Sold
+from gridaccord.scenario.day_ahead.planning import DayPlans
+from gridaccord.simulation.commitment import Sold
+from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.setting import Setting
-from gridaccord.studies.clearing.coupled import UnitDispatch
+from gridaccord.simulation.simulation import Simulation
 from topology.arrays import FloatArray
 from topology.grid import Case
-from topology.units import W_PER_MW, watts
+from topology.units import W_PER_MW
 
 COMMITTED = "day-ahead commitment: units keep their minimums, minimum times, ramps and reserve"
 SOLD_COLUMNS = {
@@ -30,7 +30,6 @@ SOLD_COLUMNS = {
 }
 """The tables of a market in two stages."""
 _Cells = Sequence[str | float]
-_Results = dict[int, dict[str, tuple[int, float]]]
 
 
 class PlanRow(NamedTuple):
@@ -69,9 +68,9 @@ class DayAheadReport:
     side_payments: dict[str, float]
     broken_limits: int
     bytes: int
-    plans: tuple[dict[str, Any], ...] = ()
+    plans: tuple[dict[str, Any], ...]
     """The fields of each day's `PlanCost`."""
-    real_time: dict[str, float] | None = None
+    real_time: dict[str, float] | None
     """The totals that only a market in two stages has."""
 
 
@@ -83,43 +82,18 @@ def shown_names(case: Case) -> dict[str, str]:
 
 
 class DayAhead:
-    """The plans of a study. `days` yields them in order of time."""
+    """The plans so far of a simulation that has planned days."""
 
-    def __init__(
-        self,
-        case: Case,
-        days: Iterator[PlannedDay] | DayPlans,
-        passed: Sequence[RealDay] | None = None,
-    ) -> None:
-        """A simulation gives the days that have `passed`. Without them, call `record`."""
-        self._passed = passed
-        self._plans = days if isinstance(days, DayPlans) else DayPlans(days)
-        self._id_of = shown_names(case)
-        self._cleared: _Results = {}
-
-    def offers(self, interval: MarketInterval, usual: Sequence[Offer], asset: str) -> list[Offer]:
-        """Return the usual offers with those of planned units replaced, and the offers of stores."""
-        day, number = self._place(interval)
-        planned = (replace(one, id=self._id_of[name], asset=asset) for name, one in day.offers(number).items())
-        return list({offer.id: offer for offer in (*usual, *planned)}.values())
-
-    def _place(self, interval: MarketInterval) -> tuple[PlannedDay, int]:
-        try:
-            return self._plans.place(interval.start_s)
-        except KeyError:
-            raise CommitmentError(f"no day has an interval at {interval.time}; give an interval of the case") from None
-
-    def record(self, interval: MarketInterval, dispatch: Sequence[UnitDispatch], price_at: Mapping[str, float]) -> None:
-        """Note the market's result. `price_at` has the price of each site, per MWh."""
-        cleared = {unit.unit: (watts(unit.mw), price_at[unit.bus]) for unit in dispatch}
-        self._cleared[interval.start_s] = {name: cleared[unit] for name, unit in self._id_of.items() if unit in cleared}
-
-    @property
-    def warnings(self) -> tuple[str, ...]:
-        return tuple(warning for day in self._plans.reached for warning in day.warnings)
+    def __init__(self, simulation: Simulation) -> None:
+        days = simulation.days
+        assert days is not None, "the caller has checked this"
+        self._simulation = simulation
+        self._passed = days.accounts.passed
+        self._plans = DayPlans(days.planned) if days.has_positions else simulation.setting.plans
+        self._id_of = shown_names(simulation.setting.market.case)
 
     def plan_rows(self, interval: MarketInterval) -> Iterator[PlanRow]:
-        day, number = self._place(interval)
+        day, number = self._plans.place(interval.start_s)
         for region, unit, plan in day.units:
             output, cost = day.outputs[unit.name][number], switching_costs_micro(unit, plan.on)[number] / MILLION
             if day.priced and plan.on[number]:
@@ -130,13 +104,13 @@ class DayAhead:
             yield PlanRow(interval.time, name, region, is_on, planned_mw, low_mw, high_mw, reserve_mw, cost)
 
     def payment_rows(self) -> Iterator[PaymentRow]:
-        for day in self._whole_days():
+        for day in self._passed:
             for one in day.accounts:
                 if one.cost or one.revenue:
                     yield PaymentRow(day.intervals[0].time, self._id_of[one.unit], *one[1:])
 
     def report(self) -> DayAheadReport:
-        days, rows = self._whole_days(), list(self.payment_rows())
+        days, rows = self._passed, list(self.payment_rows())
         starts = broken = 0
         for day in days:
             for _, unit, real in day.units:
@@ -150,20 +124,9 @@ class DayAhead:
         sent = sum(day.planned.stage.bytes_sent for day in days)
         plans = tuple(cost._asdict() for day in days if (cost := day.planned.cost))
         switching_cost = sum(row.switching_cost for row in rows)
-        return DayAheadReport(len(days), starts, switching_cost, paid, broken, sent, plans)
-
-    def _whole_days(self) -> Sequence[RealDay]:
-        if self._passed is not None:
-            return self._passed
-        return [self._cleared_day(day) for day in self._plans.reached if day.is_cleared(self._cleared)]
-
-    def _cleared_day(self, day: PlannedDay) -> RealDay:
-        cleared = [self._cleared[one.start_s] for one in day.intervals]
-        units = [
-            (region, unit, replace(plan, power_w=tuple(one[unit.name][0] for one in cleared)))
-            for region, unit, plan in day.units
-        ]
-        return RealDay(day, day.intervals, units, [*day.accounts(self._cleared)])
+        totals = self._simulation.totals
+        real_time = {name: totals[name] for name in TOTALS} if self._simulation.stages else None
+        return DayAheadReport(len(days), starts, switching_cost, paid, broken, sent, plans, real_time)
 
 
 def sold_rows(setting: Setting, sold: Sold, power_mw: FloatArray) -> dict[str, list[_Cells]]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict
 from typing import Any
 
 from rich.console import Console
@@ -23,31 +22,22 @@ from gridaccord.screen import (
 )
 from gridaccord.simulation.security.verdict import security_lines
 from gridaccord.studies.clearing.coupled import (
-    BranchFlow,
-    BranchOverload,
     IntervalResult,
-    LimitFlow,
-    NamedPower,
-    OutageFlow,
-    Penalties,
-    RegionResult,
+    Row,
+    area_label,
+    dearest_first,
+    demand_weighted,
+    flow_name,
+    outage_name,
+    total_mw,
 )
-from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport
-from gridaccord.studies.clearing.documents import (
-    ClearReport,
-    Json,
-    Record,
-    ac_records,
-    by_shadow_price,
-    overload_records,
-    region_records,
-)
-from gridaccord.studies.clearing.output import records
+from gridaccord.studies.clearing.day_ahead import COMMITTED
+from gridaccord.studies.clearing.documents import ClearReport, Json, Record, ac_tables, overload_records, region_records
 from gridaccord.studies.clearing.saved import SavedReport
-from gridaccord.studies.clearing.study import Settings
-from gridaccord.studies.clearing.summary import RunSummary, commitment_note
+from gridaccord.studies.clearing.study import Settings, Study
+from gridaccord.studies.clearing.summary import Summary, commitment_note
 from gridaccord.terminal import echo, show_diagnostics, table_console
-from gridaccord_base.diagnostics import Diagnostic, restored, without
+from gridaccord_base.diagnostics import Diagnostic, without
 from gridaccord_base.text import count_of, counted, some_of
 from topology import codes
 from topology.ac.check import summary_lines
@@ -88,52 +78,50 @@ def show_case(facts: Json, warnings: Sequence[Diagnostic]) -> None:
     sizes = shown["islands"] if isinstance(shown["islands"], list) else []
     shown["islands"] = f"{len(sizes)} (buses: {', '.join(map(str, sizes[:8]))}{', ...' if len(sizes) > 8 else ''})"
     echo("\n".join(labelled({key.replace("_", " "): str(value) for key, value in shown.items()})))
-    show_diagnostics(map(restored, warnings), err=False, in_full=True)
+    show_diagnostics(warnings, err=False, in_full=True)
 
 
-def show_clear(
-    report: ClearReport,
-    case: str,
-    checks: Checks | None = None,
-    controls: Controls | None = None,
-    details: bool = False,
-) -> None:
-    """Print the summary of one interval, and then the tables that were asked for."""
+def show_clear(report: ClearReport, tables: Sequence[str], *, details: bool) -> None:
+    """Print the summary of one interval, and then those of `prices`, `dispatch` and `flows` that are in `tables`."""
+    study = report.study
     result = report.result
-    settings = report.settings
+    settings = study.settings
     saved = report.saved
     asset = CHANGE if saved else settings.asset
-    diagnostics = [*map(restored, report.warnings)]
+    diagnostics = study.diagnostics
+    labels = Labels(study.case.grid)
     # The prices of a redispatch are no money, so the tables of the saved point get their rows.
     of_prices = Priority.DETAIL if saved else Priority.HIGH
-    overloads = [_named(overload, report.labels) for overload in result.overloads]
+    overloads = [_named(overload, labels) for overload in result.overloads]
     remedies = _remedies(result.penalties, "these prices", settings, is_secure=bool(settings.security))
     sections = [
         doubt_section(diagnostics),
         *(_saved_sections(saved, is_secure=bool(settings.security)) if saved else ()),
-        *_check_sections(checks, "after the redispatch" if saved else ""),
-        whole(labelled(_main_figures(report, case, asset, details))),
+        *_check_sections(study.checks, "after the redispatch" if saved else ""),
+        whole(labelled(_main_figures(report, asset, details))),
         Section(labelled(_prices(result, asset)), of_prices),
         Section([*remedies]),
         Section(labelled(_further_figures(report, asset, details))),
-        Section(labelled(_controls(result, controls or {}))),
+        Section(labelled(_controls(result, study.controls))),
         Section(labelled(_method(report)), Priority.DETAIL),
         _listed("[overload remains|overloads remain]", overloads),
         table_section(_region_lines(result, asset, details), of_prices),
         table_section(_congested_lines(result, asset), of_prices),
         *_remark_sections(diagnostics),
     ]
-    show_screen(sections, details=details, folded=_FOLDED, named=report.labels.in_text)
-    if report.with_prices:
+    show_screen(sections, details=details, folded=_FOLDED, named=labels.in_text)
+    if "prices" in tables:
         _show_prices(_console(), result, asset, with_voltage=settings.voltage)
-    for name in report.tables:
-        echo("\n".join(["", *_record_lines(records(result, name))]))
-        if name == "flows" and report.ac_rows:
+    if "dispatch" in tables:
+        echo("\n".join(["", *_record_lines(result.dispatch)]))
+    if "flows" in tables:
+        echo("\n".join(["", *_record_lines(result.flows)]))
+        if of_ac := ac_tables(study):
             for table, heading in _AC_HEADINGS.items():
-                echo("\n".join(["", heading, *_record_lines(ac_records(report, table))]))
+                echo("\n".join(["", heading, *_record_lines(of_ac[table])]))
 
 
-def _main_figures(report: ClearReport, case: str, asset: str, details: bool) -> dict[str, str]:
+def _main_figures(report: ClearReport, asset: str, details: bool) -> dict[str, str]:
     result = report.result
     unit = _per_hour(asset)
     pairs = {
@@ -144,11 +132,11 @@ def _main_figures(report: ClearReport, case: str, asset: str, details: bool) -> 
             is_violated=bool(result.violations),
             is_local=result.is_local_optimum,
         ),
-        "case": f"{case} {result.interval.time}".rstrip(),
+        "case": f"{report.case} {result.interval.time}".rstrip(),
     }
     if report.saved:
         pairs["redispatch"] = f"{sum(map(sum, report.saved.by_region.values())):,.2f} MW of change"
-    pairs |= _cost_pairs(result, unit, is_saved=asset == CHANGE)
+    pairs |= _cost_pairs(result.figures, result.penalties, unit, is_saved=asset == CHANGE)
     if central := report.central:
         difference = _relative(report.relative_difference)
         pairs["central"] = (
@@ -166,10 +154,12 @@ def _verdict(gap: float, unit: str, *, is_shed: bool, is_violated: bool, is_loca
 
 def _prices(result: IntervalResult, asset: str) -> dict[str, str]:
     pairs = {}
-    for carrier in result.carriers:
-        own, measure = result.of_carrier(carrier), result.measures[carrier]
-        low, high, mean = (_per_unit(price, measure) for price in (*own.real_range(), own.lmp_weighted))
-        pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
+    for carrier in dict.fromkeys(region["carrier"] for region in result.regions):
+        regions = [region for region in result.regions if region["carrier"] == carrier]
+        measure = result.measures[carrier]
+        prices = (*result.real_range(carrier=carrier), demand_weighted(regions))
+        low, high, mean = (_per_unit(price, measure) for price in prices)
+        pairs["LMP" if regions == result.regions else f"LMP of {carrier}"] = (
             f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
     return pairs
@@ -179,10 +169,10 @@ def _further_figures(report: ClearReport, asset: str, details: bool) -> dict[str
     result = report.result
     surplus = f"their prices leave a surplus of {result.loss_surplus:,.2f} {_per_hour(asset)}"
     return {
-        "losses": f"{result.loss_mw:,.3f} MW; {surplus}" if report.settings.losses else "",
+        "losses": f"{result.figures['loss_mw']:,.3f} MW; {surplus}" if report.study.settings.losses else "",
         "CO2": f"{result.co2_t_per_h:,.2f} t/h" if result.co2_t_per_h else "",
         "curtailed": _powers(result.curtailed, details),
-        "commitment": COMMITTED if report.settings.commitment else commitment_note(report.relaxed_minimum),
+        "commitment": COMMITTED if report.study.settings.commitment else commitment_note(report.relaxed_minimum),
     }
 
 
@@ -191,23 +181,24 @@ def _controls(result: IntervalResult, controls: Controls) -> dict[str, str]:
     pairs = {f"tap of {branch}": f"{position:g}" for branch, position in controls.get("taps", {}).items()}
     pairs |= {f"shift of {branch}": f"{deg:z.3f} degrees" for branch, deg in controls.get("phase_shifts", {}).items()}
     pairs |= {f"Mvar of {unit}": f"{mvar:.6f}" for unit, mvar in controls.get("reactive_power", {}).items() if mvar}
-    measure_at = {price.bus: result.measures[price.carrier] for price in result.prices}
+    measure_at = {price["bus"]: result.measures[price["carrier"]] for price in result.prices}
     for link in result.links:
-        measure = measure_at[link.to_bus]
-        pairs[link.name] = f"{link.flow_mw / measure.mwh_per_unit:.1f} {measure.rate}"
+        measure = measure_at[link["to_bus"]]
+        pairs[flow_name(link)] = f"{link['flow_mw'] / measure.mwh_per_unit:.1f} {measure.rate}"
     return pairs
 
 
 def _method(report: ClearReport) -> dict[str, str]:
     result = report.result
-    total = report.bytes_setup + result.bytes_sent
+    bytes_setup = report.study.simulation.markets.setup_bytes
+    total = bytes_setup + result.bytes_sent
     return {
         "relative gap": _relative(result.gap_relative),
-        "rounds": str(result.rounds),
-        "regions": str(len({region.name for region in result.regions})),
-        "bytes": f"{total:,} ({report.bytes_setup:,} before the first round, hub {result.bytes_by_sender['hub']:,})",
-        "seconds": f"{result.seconds:.3f} on the critical path",
-        "convention": str(report.settings.convention),
+        "rounds": str(result.coupling.rounds),
+        "regions": str(len({region["name"] for region in result.regions})),
+        "bytes": f"{total:,} ({bytes_setup:,} before the first round, hub {result.bytes_by_sender['hub']:,})",
+        "seconds": f"{result.coupling.seconds:.3f} on the critical path",
+        "convention": str(report.study.settings.convention),
     }
 
 
@@ -215,36 +206,41 @@ def _per_hour(asset: str) -> str:
     return "MW of change" if asset == CHANGE else f"{asset}/h"
 
 
-def _named(overload: BranchOverload, labels: Labels) -> Record:
-    return asdict(overload) | {
-        "branch": labels.branch_name(overload.branch),
-        "from_bus": labels.bus(overload.from_bus),
-        "to_bus": labels.bus(overload.to_bus),
-        "outage": overload.outage and labels.outage(overload.outage),
+def _named(overload: Row, labels: Labels) -> Record:
+    return overload | {
+        "branch": labels.branch_name(overload["branch"]),
+        "from_bus": labels.bus(overload["from_bus"]),
+        "to_bus": labels.bus(overload["to_bus"]),
+        "outage": overload["outage"] and labels.outage(overload["outage"]),
     }
 
 
-def _cost_pairs(result: IntervalResult | RunSummary, unit: str, period: str = "", *, is_saved: bool) -> dict[str, str]:
-    parts = ", ".join(f"{name} {money:,.2f}" for name, money in asdict(result.penalties).items() if money)
+def _cost_pairs(
+    costs: Row, penalties: Mapping[str, float], unit: str, period: str = "", *, is_saved: bool
+) -> dict[str, str]:
+    parts = ", ".join(f"{name} {money:,.2f}" for name, money in penalties.items() if money)
     if is_saved and parts:
         unit = "points"  # A penalty is no change of power.
     return {
-        "objective": f"{result.objective:,.2f} {unit}{period}",
-        **({} if is_saved else {"production cost": f"{result.production_cost:,.2f} {unit}"}),
-        **({"penalties": f"{result.penalties.total:,.2f} {unit} of the objective: {parts}"} if parts else {}),
+        "objective": f"{costs['objective']:,.2f} {unit}{period}",
+        **({} if is_saved else {"production cost": f"{costs['production_cost']:,.2f} {unit}"}),
+        **({"penalties": f"{sum(penalties.values()):,.2f} {unit} of the objective: {parts}"} if parts else {}),
     }
 
 
-def _check_sections(checks: Checks | None, heading: str = "") -> Iterator[Section]:
+def _check_sections(checks: Checks, heading: str = "") -> Iterator[Section]:
     if checks:
         yield whole([heading] if heading else [])
         yield Section([*security_lines(checks.get("security"))], least=1)
         yield Section([*summary_lines(checks["ac"])] if checks.get("ac") else [], Priority.HIGH, least=1)
 
 
-def _remedies(penalties: Penalties, prices: str, settings: Settings, *, is_secure: bool) -> Iterator[str]:
+def _remedies(penalties: Mapping[str, float], prices: str, settings: Settings, *, is_secure: bool) -> Iterator[str]:
     """Say which penalties set prices, and which of the options that change them are still unset."""
-    sizes = {"the value of lost load": penalties.shed + penalties.curtailed, "the violation price": penalties.violated}
+    sizes = {
+        "the value of lost load": penalties["shed"] + penalties["curtailed"],
+        "the violation price": penalties["violated"],
+    }
     if causes := " and ".join(name for name, money in sizes.items() if money):
         given = {"--value-of-lost-load": settings.value_of_lost_load, "--violation-price": settings.violation_price}
         unset = " and ".join(option for option, price in given.items() if price is None)
@@ -304,9 +300,9 @@ def _per_unit(price_per_mwh: float | None, measure: Measure) -> str:
     return _money(None if price_per_mwh is None else price_per_mwh * measure.mwh_per_unit)
 
 
-def _region_prices(result: IntervalResult, region: RegionResult) -> list[str]:
-    low, high = result.real_range(region)
-    return [_money(price) for price in (low, region.lmp_weighted, high)]
+def _region_prices(result: IntervalResult, region: Row) -> list[str]:
+    low, high = result.real_range(region=region["name"], carrier=region["carrier"])
+    return [_money(price) for price in (low, region["lmp_weighted"], high)]
 
 
 def _region_lines(result: IntervalResult, asset: str, details: bool) -> list[str]:
@@ -314,8 +310,9 @@ def _region_lines(result: IntervalResult, asset: str, details: bool) -> list[str
     table = _table("region", "buses", *["bytes"] * details, *lmps, "supply MW", "demand MW", "net export MW")
     for region in result.regions:
         prices = _region_prices(result, region)
-        powers = (f"{power:.1f}" for power in (region.supply_mw, region.demand_mw, region.net_position_mw))
-        table.add_row(region.label, str(region.buses), *[f"{region.bytes_sent:,}"] * details, *prices, *powers)
+        powers = (f"{region[name]:.1f}" for name in ("supply_mw", "demand_mw", "net_position_mw"))
+        label = area_label(region["name"], region["carrier"])
+        table.add_row(label, str(region["buses"]), *[f"{region['bytes_sent']:,}"] * details, *prices, *powers)
     return _lines(table)
 
 
@@ -323,20 +320,21 @@ def _congested_lines(result: IntervalResult, asset: str) -> list[str]:
     if not (result.congested or result.outages or result.limits):
         return ["no line is congested"]
     table = _table("congested", "flow MW", "limit MW", f"shadow price {asset}/MWh")
-    flows: list[BranchFlow | OutageFlow | LimitFlow] = [*result.congested, *result.outages, *result.limits]
-    for flow in sorted(flows, key=lambda flow: -abs(flow.shadow_price)):
+    flows = [branch | {"name": flow_name(branch)} for branch in result.congested]
+    flows += (limit | {"name": outage_name(limit)} for limit in result.outages)
+    for flow in dearest_first((*flows, *result.limits)):
         # The row of a voltage is a weighted sum that means nothing to a reader. Its name has the limit.
-        is_power = not (isinstance(flow, LimitFlow) and flow.kind == "voltage")
-        powers = ("none" if mw is None else f"{mw:.1f}" * is_power for mw in (flow.flow_mw, flow.limit_mw))
-        table.add_row(flow.name, *powers, f"{flow.shadow_price:.4f}")
+        is_power = flow.get("kind") != "voltage"
+        powers = ("none" if mw is None else f"{mw:.1f}" * is_power for mw in (flow["flow_mw"], flow["limit_mw"]))
+        table.add_row(flow["name"], *powers, f"{flow['shadow_price']:.4f}")
     return _lines(table)
 
 
 def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_voltage: bool) -> None:
-    table = _table("bus", f"LMP {asset}/MWh", "energy", "congestion", "loss", *["voltage"] * with_voltage)
+    parts = ("energy", "congestion", "loss", *["voltage"] * with_voltage)
+    table = _table("bus", f"LMP {asset}/MWh", *parts)
     for price in result.prices:
-        parts = (price.lmp, price.energy, price.congestion, price.loss, *[price.voltage] * with_voltage)
-        table.add_row(price.bus, *(_money(part, 4) for part in parts))
+        table.add_row(price["bus"], *(_money(price[part], 4) for part in ("lmp", *parts)))
     console.print()
     console.print(table)
     if result.own_lmp:
@@ -375,102 +373,99 @@ def interval_line(result: IntervalResult) -> str:
     """Return one line about an interval."""
     prices = "  ".join("".join(f"{price:>8}" for price in _region_prices(result, region)) for region in result.regions)
     ties = ", ".join(
-        f"{tie.from_bus}-{tie.to_bus} {tie.shadow_price:.2f}" for tie in by_shadow_price(result.congested_ties)
+        f"{tie['from_bus']}-{tie['to_bus']} {tie['shadow_price']:.2f}" for tie in dearest_first(result.congested_ties)
     )
-    unserved = sum(power.mw for power in result.shed)
+    unserved = total_mw(result.shed)
     note = f"  SHED {unserved:.1f} MW" if unserved else ""
-    start = f"{result.interval.time:<{_TIME_WIDTH}} {result.rounds:>6} {result.bytes_sent / 1e3:>7.1f}"
-    return f"{start} {result.seconds:>6.3f}  {prices}  {ties or '-'}{note}"
+    start = f"{result.interval.time:<{_TIME_WIDTH}} {result.coupling.rounds:>6} {result.bytes_sent / 1e3:>7.1f}"
+    return f"{start} {result.coupling.seconds:>6.3f}  {prices}  {ties or '-'}{note}"
 
 
 def show_summary(
-    name: str,
-    summary: RunSummary,
-    asset: str,
-    warnings: Sequence[Diagnostic],
-    settings: Settings | None = None,
-    checks: Checks | None = None,
-    details: bool = False,
-    labels: Labels | None = None,
+    study: Study, summary: Summary, document: Row, asset: str, diagnostics: Sequence[Diagnostic], *, details: bool
 ) -> None:
-    """Print the summary of a scenario."""
-    diagnostics = [*map(restored, warnings)]
+    """Print the summary of a scenario, given its object for `--json`."""
+    plans = document["day_ahead"]
     verdict = _verdict(
-        summary.gap_max,
+        document["gap_max"],
         _per_hour(asset),
-        is_shed=bool(summary.shed_mwh),
-        is_violated=bool(summary.violation_mwh),
+        is_shed=bool(document["shed_mwh"]),
+        is_violated=bool(document["violation_mwh"]),
         is_local=summary.has_local_optimum,
     )
     main = {
         "result": verdict,
-        **_cost_pairs(summary, asset, f" in {summary.hours:g} h", is_saved=asset == CHANGE),
-        "total cost": f"{summary.totals['total_cost']:z,.2f} {asset}" if summary.totals else "",
+        **_cost_pairs(document, document["penalties"], asset, f" in {document['hours']:g} h", is_saved=asset == CHANGE),
+        "total cost": f"{document['totals']['total_cost']:z,.2f} {asset}",
         "LMP": f"{' to '.join(map(_money, summary.real_range))} {asset}/MWh",
-        "shed": _total(summary.shed_mwh, details),
-        "violated": _total(summary.violation_mwh, details),
-        "missing": f"{summary.missing_mwh:,.3f} MWh in stores" if summary.missing_mwh else "",
+        "shed": _total(document["shed_mwh"], details),
+        "violated": _total(document["violation_mwh"], details),
+        "missing": f"{document['missing_mwh']:,.3f} MWh in stores" if document["missing_mwh"] else "",
     }
     method = {
-        "relative gap": f"at most {_relative(summary.gap_relative_max)}",
-        "rounds": f"mean {summary.rounds_mean:.2f}, max {summary.rounds_max}; "
-        f"one round in {summary.one_round_share:.1%} of the intervals",
-        "bytes": f"{summary.bytes:,} in the rounds, {summary.bytes_setup:,} before the first",
-        "disclosed": f"{summary.disclosed_share:.1%} of the offers on average",
-        "seconds": f"{summary.seconds:.2f} on the critical path",
-        "bytes of plans": f"{summary.day_ahead.bytes:,}" if summary.day_ahead else "",
-        "convention": (settings and settings.convention) or "",
+        "relative gap": f"at most {_relative(document['gap_relative_max'])}",
+        "rounds": f"mean {document['rounds_mean']:.2f}, max {document['rounds_max']}; "
+        f"one round in {document['one_round_share']:.1%} of the intervals",
+        "bytes": f"{document['bytes']:,} in the rounds, {document['bytes_setup']:,} before the first",
+        "disclosed": f"{document['disclosed_share']:.1%} of the offers on average",
+        "seconds": f"{document['seconds']:.2f} on the critical path",
+        "bytes of plans": f"{plans['bytes']:,}" if plans else "",
+        "convention": study.settings.convention or "",
     }
-    commitment = _day_ahead_pairs(summary.day_ahead, asset) if summary.day_ahead else _commitment_pairs(summary)
-    is_secure = bool(summary.outage_hours)
-    remedies = _remedies(summary.penalties, "the prices of some intervals", settings or Settings(), is_secure=is_secure)
+    commitment = _day_ahead_pairs(plans, asset) if plans else _commitment_pairs(document)
+    is_secure = bool(document["outage_hours"])
+    remedies = _remedies(document["penalties"], "the prices of some intervals", study.settings, is_secure=is_secure)
     sections = [
-        whole(["", name]),
+        whole(["", document["case"]]),
         doubt_section(diagnostics),
-        *_check_sections(checks),
+        *_check_sections(study.checks),
         whole(labelled(main)),
         Section([*remedies]),
-        Section(labelled(_further_totals(summary, asset, details)), Priority.HIGH),
+        Section(labelled(_further_totals(document, asset, details)), Priority.HIGH),
         Section(labelled(commitment), Priority.HIGH),
         Section(labelled(method), Priority.DETAIL),
         *_remark_sections(diagnostics),
     ]
-    show_screen(sections, details=details, folded=_FOLDED, named=(labels or Labels(None)).in_text)
+    show_screen(sections, details=details, folded=_FOLDED, named=Labels(study.case.grid).in_text)
 
 
-def _further_totals(summary: RunSummary, asset: str, details: bool) -> dict[str, str]:
-    means = [f"{_money(mean)} in region {name}" for name, mean in summary.region_lmp_weighted.items()]
-    ties = _largest(summary.tie_hours.items(), "h", details)
-    surplus = f"their prices leave a surplus of {summary.loss_surplus:,.2f} {asset}"
+def _further_totals(document: Row, asset: str, details: bool) -> dict[str, str]:
+    means = [f"{_money(mean)} in region {name}" for name, mean in document["region_lmp_weighted"].items()]
+    ties = _largest(document["tie_hours"].items(), "h", details)
+    surplus = f"their prices leave a surplus of {document['loss_surplus']:,.2f} {asset}"
     return {
         "mean LMP": f"{some_of(means, len(means) if details else 3)}, weighted by demand",
-        "losses": f"{summary.loss_mwh:,.1f} MWh; {surplus}" if summary.loss_mwh else "",
-        "CO2": f"{summary.co2_t:,.2f} t" if summary.co2_t else "",
-        "curtailed": _total(summary.curtailed_mwh, details),
-        "ties bind": f"in {summary.tie_bound_hours:g} of {summary.hours:g} h" + (f": {ties}" if ties else ""),
-        "outages bind": _largest(summary.outage_hours.items(), "h", details),
-        "limits bind": _largest(summary.limit_hours.items(), "h", details),
-        "spilled": f"{summary.spilled_mwh:,.3f} MWh" if round(summary.spilled_mwh, 3) else "",
+        "losses": f"{document['loss_mwh']:,.1f} MWh; {surplus}" if document["loss_mwh"] else "",
+        "CO2": f"{document['co2_t']:,.2f} t" if document["co2_t"] else "",
+        "curtailed": _total(document["curtailed_mwh"], details),
+        "ties bind": f"in {document['tie_bound_hours']:g} of {document['hours']:g} h" + (f": {ties}" if ties else ""),
+        "outages bind": _largest(document["outage_hours"].items(), "h", details),
+        "limits bind": _largest(document["limit_hours"].items(), "h", details),
+        "spilled": f"{document['spilled_mwh']:,.3f} MWh" if round(document["spilled_mwh"], 3) else "",
     }
 
 
-def _commitment_pairs(summary: RunSummary) -> dict[str, str]:
-    commitment = summary.commitment
-    hours = f"{commitment.below_minimum_unit_hours:g} of {commitment.running_unit_hours:g} unit-hours"
-    ramps = count_of(commitment.ramp_breaches, "[ramp is|ramps are] exceeded")
-    return {"commitment": commitment.note, "limits of units": f"units run below their minimum in {hours}, and {ramps}"}
-
-
-def _day_ahead_pairs(report: DayAheadReport, asset: str) -> dict[str, str]:
-    paid = ", ".join(f"{region} {money:,.2f}" for region, money in report.side_payments.items())
+def _commitment_pairs(document: Row) -> dict[str, str]:
+    commitment = document["commitment"]
+    hours = f"{commitment['below_minimum_unit_hours']:g} of {commitment['running_unit_hours']:g} unit-hours"
+    ramps = count_of(commitment["ramp_breaches"], "[ramp is|ramps are] exceeded")
     return {
-        "commitment": f"{COMMITTED}; {count_of(report.broken_limits, '[limit is|limits are] broken')}",
-        "starts": f"{report.starts}; starts and stops cost {report.switching_cost:,.2f} {asset} of the totals above",
-        "uplift": f"{sum(report.side_payments.values()):,.2f} {asset}, by region: {paid}",
-        **({} if report.real_time is None else _real_time_pairs(report.real_time, asset)),
+        "commitment": commitment["note"],
+        "limits of units": f"units run below their minimum in {hours}, and {ramps}",
+    }
+
+
+def _day_ahead_pairs(report: Row, asset: str) -> dict[str, str]:
+    paid = ", ".join(f"{region} {money:,.2f}" for region, money in report["side_payments"].items())
+    switching = f"{report['switching_cost']:,.2f} {asset}"
+    return {
+        "commitment": f"{COMMITTED}; {count_of(report['broken_limits'], '[limit is|limits are] broken')}",
+        "starts": f"{report['starts']}; starts and stops cost {switching} of the totals above",
+        "uplift": f"{sum(report['side_payments'].values()):,.2f} {asset}, by region: {paid}",
+        **({} if report["real_time"] is None else _real_time_pairs(report["real_time"], asset)),
         **{
             f"plan {number}": f"from {one['time']}, {PlanCost(**one)}"
-            for number, one in enumerate(report.plans, start=1)
+            for number, one in enumerate(report["plans"], start=1)
         },
     }
 
@@ -500,9 +495,9 @@ def _largest(amounts: Iterable[tuple[str, float]], unit: str, details: bool, dig
     return some_of(texts, len(texts) if details else _MOST_NAMES)
 
 
-def _powers(powers: Sequence[NamedPower], details: bool) -> str:
-    largest = _largest(((power.name, power.mw) for power in powers), "MW", details, digits=3)
-    return largest and f"{sum(power.mw for power in powers):,.3f} MW: {largest}"
+def _powers(powers: Sequence[Row], details: bool) -> str:
+    largest = _largest(((power["name"], power["mw"]) for power in powers), "MW", details, digits=3)
+    return largest and f"{total_mw(powers):,.3f} MW: {largest}"
 
 
 def _relative(value: float | None) -> str:

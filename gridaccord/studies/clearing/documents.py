@@ -5,48 +5,39 @@ docs/reference/output.md explains names, units and signs.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from math import copysign
 
-from gridaccord.studies.clearing.coupled import (
-    BranchFlow,
-    CentralReference,
-    IntervalResult,
-)
+from gridaccord.studies.clearing.coupled import TIE, IntervalResult, dearest_first, flow_name, rows_of
 from gridaccord.studies.clearing.day_ahead import PlanRow
-from gridaccord.studies.clearing.output import records
 from gridaccord.studies.clearing.saved import SavedReport
-from gridaccord.studies.clearing.study import Settings
-from gridaccord.studies.clearing.summary import RunSummary
-from gridaccord_base.diagnostics import Diagnostic, diagnostics_json, restored
+from gridaccord.studies.clearing.study import STORE_COLUMNS, CentralReference, Settings, Study
+from gridaccord_base.diagnostics import diagnostics_json
 from gridaccord_base.release import release
 from topology.ac import check
 from topology.grid import INSIDE, Case, Grid
-from topology.labels import Labels
 
 Record = Mapping[str, str | int | float | None]
 
 Json = dict[str, object]
+_FIGURES = (
+    *("objective", "production_cost", "co2_t_per_h", "rounds", "gap", "seconds", "disclosed_share"),
+    *("lmp_min", "lmp_weighted", "lmp_mean", "lmp_max"),
+)
 
 
 @dataclass(frozen=True)
 class ClearReport:
     """Everything that `gridaccord clear` prints."""
 
-    settings: Settings
+    study: Study
+    case: str
     relaxed_minimum: bool
     result: IntervalResult
-    bytes_setup: int
-    warnings: Sequence[Diagnostic]
-    central: CentralReference | None = None
-    with_prices: bool = False
-    tables: Sequence[str] = ()
-    """Names of the tables to print in full: dispatch, flows."""
-    plan: Sequence[PlanRow] | None = None
-    saved: SavedReport | None = None
-    labels: Labels = field(default=Labels(None), compare=False, repr=False)
-    ac_rows: check.Rows = field(default_factory=dict, compare=False, repr=False)
+    central: CentralReference | None
+    saved: SavedReport | None
+    plan: Sequence[PlanRow] | None
 
     @property
     def relative_difference(self) -> float | None:
@@ -56,26 +47,28 @@ class ClearReport:
         return (self.result.objective - self.central.objective) / abs(self.central.objective)
 
 
-def clear_json(report: ClearReport, case: str) -> Json:
+def clear_json(report: ClearReport, *, with_prices: bool) -> Json:
     """Return the object that `gridaccord clear --json` prints."""
+    study = report.study
     result = report.result
-    document = _heading(report.settings) | {
-        "case": case,
+    bytes_setup = study.simulation.markets.setup_bytes
+    document = _heading(study.settings) | {
+        "case": report.case,
         "time": result.interval.time or None,
-        "convention": report.settings.convention,
+        "convention": study.settings.convention,
         "relaxed_minimum": report.relaxed_minimum,
         **_result_json(result),
-        "regions": len({region.name for region in result.regions}),
-        "bytes": report.bytes_setup + result.bytes_sent,
-        "bytes_setup": report.bytes_setup,
-        "bytes_by_sender": dict(result.bytes_by_sender),
+        "regions": len({region["name"] for region in result.regions}),
+        "bytes": bytes_setup + result.bytes_sent,
+        "bytes_setup": bytes_setup,
+        "bytes_by_sender": result.bytes_by_sender,
         "gap_relative": result.gap_relative,
-        "gate_closure_seconds": result.gate_closure_seconds,
-        "links": [{"name": link.name, "flow_mw": link.flow_mw} for link in result.links],
-        **diagnostics_json([*map(restored, report.warnings)]),
+        "gate_closure_seconds": result.coupling.gate_closure_seconds,
+        "links": [{"name": flow_name(link), "flow_mw": link["flow_mw"]} for link in result.links],
+        **diagnostics_json(study.diagnostics),
     }
     if report.central is not None:
-        document["central"] = asdict(report.central) | {"relative_difference": report.relative_difference}
+        document["central"] = report.central._asdict() | {"relative_difference": report.relative_difference}
     if report.plan is not None:
         document["plan"] = [row._asdict() for row in report.plan]
     if (saved := report.saved) is not None:
@@ -88,39 +81,28 @@ def clear_json(report: ClearReport, case: str) -> Json:
             "security": saved.security,
             "ac": saved.ac,
         }
-    if report.ac_rows:
-        document |= {table: ac_records(report, table) for table in ("ac_buses", "ac_branches")}
-    if report.with_prices:
-        document["prices"] = [asdict(price) for price in result.prices]
-    return document
+    document |= ac_tables(study)
+    if with_prices:
+        document["prices"] = result.prices
+    return document | {"totals": study.simulation.totals} | study.controls | study.checks
 
 
-def ac_records(report: ClearReport, table: str) -> list[Record]:
-    """Return the rows of a table of the AC check as dictionaries by column."""
-    return [dict(zip(check.COLUMNS[table], row, strict=True)) for row in report.ac_rows[table]]
+def ac_tables(study: Study) -> dict[str, list[Record]]:
+    """Return the buses and branches of any AC check in the latest interval, as dictionaries by column."""
+    tables = (table for table in ("ac_buses", "ac_branches") if table in study.rows)
+    return {table: [dict(zip(check.COLUMNS[table], row, strict=True)) for row in study.rows[table]] for table in tables}
 
 
-def interval_json(result: IntervalResult) -> Json:
-    """Return one interval of the object that `gridaccord couple --json` prints."""
+def interval_json(study: Study, result: IntervalResult) -> Json:
+    """Return the latest interval, as `gridaccord couple --json` prints it."""
     return {
         "time": result.interval.time,
         "duration_s": result.interval.duration_s,
         "weight_h": result.interval.hours,
         **_result_json(result),
         "bytes": result.bytes_sent,
-    }
-
-
-def scenario_json(
-    folder: str, name: str, warnings: Sequence[Diagnostic], summary: RunSummary, intervals: list[Json]
-) -> Json:
-    """Return one scenario of the object that `gridaccord couple --json` prints."""
-    return {
-        "folder": folder,
-        "case": name,
-        **{key: value for key, value in asdict(summary).items() if key not in ("real_range", "has_local_optimum")},
-        **diagnostics_json([*map(restored, warnings)]),
-        "interval_results": intervals,
+        "stores": rows_of(STORE_COLUMNS, study.rows["stores"]),
+        **study.controls,
     }
 
 
@@ -137,45 +119,31 @@ def _heading(settings: Settings) -> Json:
 
 def _result_json(result: IntervalResult) -> Json:
     """Return what both `clear` and `couple` print about an interval."""
+    figures = result.figures
     return {
-        "objective": result.objective,
-        "production_cost": result.production_cost,
-        "co2_t_per_h": result.co2_t_per_h,
-        "rounds": result.rounds,
-        "gap": result.gap,
-        "seconds": result.seconds,
-        "disclosed_share": result.disclosed_share,
-        "lmp_min": result.lmp_min,
-        "lmp_weighted": result.lmp_weighted,
-        "lmp_mean": result.lmp_mean,
-        "lmp_max": result.lmp_max,
-        "by_region": [asdict(region) for region in result.regions],
+        **{name: figures[name] for name in _FIGURES},
+        "by_region": result.regions,
         "congested": [
             {
-                "name": branch.name,
-                "tie": branch.tie,
-                "shadow_price": branch.shadow_price,
-                "flow_mw": branch.flow_mw,
-                "limit_mw": branch.limit_mw,
+                "name": flow_name(branch),
+                "tie": branch["kind"] == TIE,
+                **{name: branch[name] for name in ("shadow_price", "flow_mw", "limit_mw")},
             }
-            for branch in by_shadow_price(result.congested)
+            for branch in dearest_first(result.congested)
         ],
-        "outages": [asdict(limit) for limit in result.outages],
-        "limits": [asdict(limit) for limit in result.limits],
-        "loss_mw": result.loss_mw,
+        "outages": result.outages,
+        "limits": result.limits,
+        "loss_mw": figures["loss_mw"],
         "loss_surplus": result.loss_surplus,
-        "shed": [asdict(power) for power in result.shed],
-        "curtailed": [asdict(power) for power in result.curtailed],
-        "violations": [asdict(power) for power in result.violations],
-        "overloads": [asdict(overload) for overload in result.overloads],
-        "penalties": asdict(result.penalties),
-        **{name: records(result, name) for name in ("dispatch", "flows")},
-        **({"own_lmp": dict(result.own_lmp)} if result.own_lmp else {}),
+        "shed": result.shed,
+        "curtailed": result.curtailed,
+        "violations": result.violations,
+        "overloads": result.overloads,
+        "penalties": result.penalties,
+        "dispatch": result.dispatch,
+        "flows": result.flows,
+        **({"own_lmp": result.own_lmp} if result.own_lmp else {}),
     }
-
-
-def by_shadow_price(branches: Iterable[BranchFlow]) -> list[BranchFlow]:
-    return sorted(branches, key=lambda branch: -branch.shadow_price)
 
 
 def case_facts(case: Case, intervals: int) -> Json:

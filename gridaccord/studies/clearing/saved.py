@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -66,9 +67,9 @@ def saved_report(market: ScenarioMarket, result: IntervalResult, say: Say, *, ac
     """Return the report of a market that `is_saved`."""
     saved_w = {unit.id: watts(unit.saved_mw or 0) for unit in market.case.grid.resources if unit.kind != LINK_LOSSES}
     changes = (
-        Redispatch(market.region_of_site[one.bus], one.unit, saved_w[one.unit] / W_PER_MW, change_w / W_PER_MW)
-        for one in result.dispatch
-        if one.unit in saved_w and (change_w := watts(one.mw) - saved_w[one.unit])
+        Redispatch(market.region_of_site[bus], unit, saved_w[unit] / W_PER_MW, change_w / W_PER_MW)
+        for unit, bus, power_mw in map(itemgetter("unit", "bus", "dispatched_mw"), result.dispatch)
+        if unit in saved_w and (change_w := watts(power_mw) - saved_w[unit])
     )
     report = check_saved_point(market.case, say, ac=ac)
     return replace(report, redispatch=sorted(changes, key=lambda one: -abs(one.change_mw)))

@@ -6,39 +6,47 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from math import isnan
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from coordinator.commitment.model import DEFAULT_NODES, CommitmentError
+from coordinator.commitment.model import DEFAULT_NODES
 from coordinator.commitment.stage import Say, quiet
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.direct.refinement import focused, refined, true_optimum
-from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book, tabulate
+from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book
 from coordinator.settings.security import PriceReference
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.ac_check import SimulatedAcCheck, with_assumptions
-from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.outcome import ClearedOutcome
+from gridaccord.simulation.security import verdict
 from gridaccord.simulation.security.simulated import SimulatedSecurity
-from gridaccord.simulation.security.verdict import ac_failures
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
-from gridaccord.studies.clearing.coupled import CentralReference, IntervalResult, area_label
-from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAhead, shown_names, sold_rows
-from gridaccord.studies.clearing.reading import CoupledInterval, read_outcome
+from gridaccord.studies.clearing.coupled import IntervalResult, area_label
+from gridaccord.studies.clearing.day_ahead import COMMITTED, SOLD_COLUMNS, DayAhead, shown_names, sold_rows
 from gridaccord.studies.clearing.saved import SavedReport, saved_report
 from gridaccord.studies.clearing.summary import commitment_note
-from gridaccord.studies.clearing.true_costs import at_true_costs, lost_centrally, lost_decimals
+from gridaccord.studies.clearing.true_costs import add_lost_decimals, lost_centrally, lost_decimals
 from gridaccord_base.diagnostics import Diagnostic
-from topology.ac.check import Rows
+from gridaccord_base.errors import ConfigurationError
+from topology.ac import check
 from topology.case_files import BY_AREA
 from topology.dc import Convention, build_dc_network
 from topology.grid import Case, Outages
 from topology.units import W_PER_MW
 from topology.varying import varied_grid
+
+STORE_COLUMNS = "time store bus stored_mwh spilled_mwh missing_mwh energy_value"
+
+
+class CentralReference(NamedTuple):
+    """The central optimum of an interval: one optimization with the data of all regions."""
+
+    objective: float
+    seconds: float
 
 
 @dataclass(frozen=True)
@@ -114,53 +122,55 @@ class Study:
         say: Say = quiet,
     ) -> None:
         self._say = say
-        self._checks_ac = ac
-        intervals = intervals or market_intervals(case, case.grid.name)
+        intervals = [*map(_dated, intervals or market_intervals(case, case.grid.name))]
         if settings.idle_stores is None:
             settings = replace(settings, idle_stores=len(intervals) == 1)
-        self._scenario, self._names = settings.scenario(case.grid.name), shown_names(case)
-        self._given = case
-        self._begin(intervals)
-        setting = self._simulation.setting
+        setting = Setting(settings.scenario(case.grid.name), case, intervals=intervals, say=say)
+        self.simulation = Simulation(setting, coupled=True, say=setting.say)
+        self._ac_check = SimulatedAcCheck.of(setting, say) if ac else None
+        self._security_check = SimulatedSecurity.of(setting, self.simulation.monitor.log, for_ac=ac)
+        self._names = shown_names(case)
         self.case = setting.market.case
         self.settings = replace(settings, convention=self.case.grid.convention)
-        self._cut = self._simulation.markets.latest.cut
-        self._coupled: MarketInterval | None = None
+        self.cut = self.simulation.markets.latest.cut
+        self.intervals = setting.market.intervals
         self.expected = (setting.market.ahead or setting.market).intervals
         """The intervals of the plans. With two stages, `intervals` are those of real time."""
-        self.sold: dict[str, list[Sequence[str | float]]] = {}
-        """With two stages: the rows of the `SOLD_COLUMNS` in the interval that was coupled last."""
-        self.store_rows: list[Sequence[str | float | None]] = []
-        """The rows of the `STORE_COLUMNS` in the same interval."""
-        self.controls: dict[str, dict[str, float]] = {}
-        """The values for the `CONTROL_COLUMNS` and `SHIFT_COLUMNS` that the study has in the same interval, by id."""
-        self.ac_rows: Rows = {}
-        """With `ac`: the rows of the AC check in the same interval."""
-        self.security_rows: Rows = {}
-        """With `security`: the rows of the security check in the same interval."""
+        self._number_at = {timed.start_s: number for number, timed in enumerate(self.intervals)}
+        self._given_at = {timed.start_s: timed for timed in intervals}
+        self._moved = {timed.moved_from_s: timed for timed in reversed(self.expected)}
+        self._coupled: MarketInterval | None = None
         self._offers: list[Offer] = []
-        identities = setting.market.identities
-        self._identities = {shown: identities[name] for name, shown in self._names.items() if name in identities}
+        self.rows: dict[str, Sequence[Sequence[Any]]] = {}
+        """The rows of the `further_columns` in the interval that was coupled last, without its time."""
+        self.controls: dict[str, dict[str, float]] = {}
+        """Its tables `taps`, `reactive_power` and `phase_shifts`, as far as the study has them, by id."""
 
     @property
-    def has_stores(self) -> bool:
-        """Whether any store takes part in the market."""
-        return bool(self._simulation.setting.market.parameters.stores)
+    def further_columns(self) -> dict[str, str]:
+        """The tables with rows for each interval that only some markets have."""
+        columns = dict(SOLD_COLUMNS) if self.settings.day_ahead else {}
+        if self.simulation.setting.market.parameters.stores:
+            columns["stores"] = STORE_COLUMNS
+        of_checks = {**(check.COLUMNS if self._ac_check else {}), **(verdict.COLUMNS if self.settings.security else {})}
+        columns |= {table: " ".join(("time", *names)) for table, names in of_checks.items()}
+        if self._has_controls:
+            columns |= {"taps": "time branch position", "reactive_power": "time unit reactive_mvar"}
+        if self.case.grid.shifters:
+            columns["phase_shifts"] = "time branch shift_deg"
+        if self.case.grid.terminals:
+            columns["own_lmp"] = "time element lmp"
+        return columns
 
     @property
-    def has_controls(self) -> bool:
+    def _has_controls(self) -> bool:
         """Whether any feeder has a tap changer, or a resource that varies its reactive power."""
-        return any(feeder.taps or feeder.inverters for feeder in self._cut.network.feeders)
-
-    @property
-    def totals(self) -> dict[str, float]:
-        """The sums of the simulation so far."""
-        return self._simulation.totals
+        return any(feeder.taps or feeder.inverters for feeder in self.cut.network.feeders)
 
     @property
     def store_excess_cost(self) -> float:
         """What one program for the stores could save at most, after all intervals of a study without planned days."""
-        simulation = self._simulation
+        simulation = self.simulation
         if simulation.days or not simulation.is_over:
             return 0.0
         return simulation.setting.tables.outlook.excess_cost(self.intervals[0].start_s, self.intervals[-1].end_s)
@@ -168,124 +178,69 @@ class Study:
     @property
     def day_ahead(self) -> DayAhead | None:
         """The plans so far, if the study has a day-ahead stage."""
-        days = self._simulation.days
-        if days is None:
-            return None
-        return DayAhead(
-            self.case,
-            iter(days.planned) if days.has_positions else self._simulation.setting.plans,
-            passed=days.accounts.passed,
-        )
+        return DayAhead(self.simulation) if self.simulation.days else None
 
     @property
-    def real_time(self) -> dict[str, float] | None:
-        """The totals that only a market in two stages has."""
-        totals = self._simulation.totals
-        return {name: totals[name] for name in TOTALS} if self._simulation.stages else None
-
-    @property
-    def security(self) -> dict[str, Any] | None:
-        """The verdict and the findings of the security check so far, if the market has `security`."""
-        if self._security_check is None:
-            return None
-        return self._security_check.findings.summary(*ac_failures(self.ac_check.summary if self.ac_check else None))
-
-    def _begin(self, intervals: Sequence[MarketInterval]) -> None:
-        setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]), say=self._say)
-        self._simulation = Simulation(setting, coupled=True, say=setting.say)
-        self.ac_check = SimulatedAcCheck.of(setting, self._say) if self._checks_ac else None
-        self._security_check = SimulatedSecurity.of(setting, self._simulation.monitor.log, for_ac=self._checks_ac)
-        self.intervals = setting.market.intervals
-        self._number_at = {one.start_s: number for number, one in enumerate(self.intervals)}
-        self._given_at = {one.start_s: one for one in dated}
-        expected = (setting.market.ahead or setting.market).intervals
-        self._moved = {one.moved_from_s: one for one in reversed(expected)}
-
-    @property
-    def region_names(self) -> tuple[str, ...]:
-        """The names of the regions, in their order."""
-        return tuple(region.name for region in self._cut.members)
+    def checks(self) -> dict[str, Any]:
+        """The summaries `security` and `ac` so far, as far as these checks are made."""
+        checks = {"ac": self._ac_check.summary} if self._ac_check else {}
+        if self._security_check:
+            return {"security": self._security_check.findings.summary(*verdict.ac_failures(checks.get("ac"))), **checks}
+        return checks
 
     @property
     def area_labels(self) -> tuple[str, ...]:
         """The names of the regions' markets: one for each region and carrier."""
-        return tuple(
-            area_label(one.name, carrier) for one in self._cut.members for carrier in self._cut.markets_of(one)
-        )
-
-    @property
-    def setup_bytes(self) -> int:
-        """The size of the boundary equivalents in bytes. Regions send them once for each topology."""
-        return self._simulation.markets.setup_bytes
-
-    @property
-    def warnings(self) -> tuple[str, ...]:
-        """The warnings of the simulation so far."""
-        return self._simulation.warnings
+        return tuple(area_label(one.name, carrier) for one in self.cut.members for carrier in self.cut.markets_of(one))
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:
         """The diagnostics of the simulation and of the AC check so far."""
-        return with_assumptions(self._simulation.diagnostics, self.ac_check)
+        return with_assumptions(self.simulation.diagnostics, self._ac_check)
 
     def couple(self, interval: MarketInterval, *, restarts_totals: bool = False) -> IntervalResult:
         """Couple one interval. Raises OfferError, RoundLimitError, CertificateError, SolverError."""
         number = self._number(interval)
-        self._simulation.go_to(number)
+        self.simulation.go_to(number)
         if restarts_totals:
-            self._simulation.restart_totals()
-        outcome, self._coupled = self._simulation.step(), interval
-        assert outcome.cleared.coupling is not None
-        market, tables = self._simulation.markets.latest, self._simulation.setting.tables
-        named = zip(tables.names, tables.sites, outcome.book.curves(), strict=True)
-        self._offers = offers = self._shown(curve.offer(name, site) for name, site, curve in named)
-        self.store_rows = [*self._store_rows(outcome)]
+            self.simulation.restart_totals()
+        outcome, self._coupled = self.simulation.step(), interval
+        setting = self.simulation.setting
+        timed = self.intervals[number]
+        named = zip(setting.tables.names, setting.tables.sites, outcome.book.curves(), strict=True)
+        self._offers = self._shown(curve.offer(name, site) for name, site, curve in named)
+        result = IntervalResult(self.simulation, outcome, timed if outcome.sold else interval, self._names)
+        add_lost_decimals(result, self._offers, lost_decimals(self.case, timed, self._offers))
         self.controls = {}
-        if self.has_controls and (stated := outcome.cleared.voltages):
+        if self._has_controls and (stated := outcome.cleared.voltages):
             reactive_mvar = {unit: var / W_PER_MW for unit, var in stated.reactive_var.items()}
             self.controls = {"taps": stated.tap_positions, "reactive_power": reactive_mvar}
-        self._check(self.intervals[number], outcome)
+        if self.case.grid.shifters:
+            self.controls["phase_shifts"] = outcome.cleared.shift_deg
+        by_id = {**self.controls, "own_lmp": result.own_lmp}
+        self.rows = {table: [*values.items()] for table, values in by_id.items()}
+        self.rows |= {"stores": [*self._store_rows(outcome)], **self._check(timed, outcome)}
         if outcome.sold:
-            interval = self.intervals[number]
-            self.sold = sold_rows(self._simulation.setting, outcome.sold, outcome.power_mw)
-        book, cut = _book(self.case, interval, offers, market.rules), market.cut
-        own = [tabulate(regional_book(cut, book, region.index), market.rules) for region in cut.regions]
-        coupled = CoupledInterval(
-            cut,
-            market.rules,
-            interval,
-            offers,
-            book,
-            own,
-            outcome.cleared.coupling,
-            self._identities,
-            self.settings.price_reference,
-            outcome.cleared.flow_w,
-        )
-        # The offers of stores are no costs, so only the simulation knows the cost of production.
-        cost_per_h, _, _ = outcome.honest.money_per_h(outcome.cleared.power_w, self._simulation.tally.resources)
-        cost = cost_per_h[self._simulation.setting.is_unit].sum()
-        result = replace(read_outcome(coupled), production_cost=float(cost), co2_t_per_h=outcome.total_co2_t_per_h)
-        # The certificate covers only the chosen pick-up of lost power.
-        result = replace(result, gap=result.gap + outcome.cleared.pickup_gap_per_h)
-        return at_true_costs(result, offers, lost_decimals(self.case, self.intervals[number], offers))
+            self.rows |= sold_rows(setting, outcome.sold, outcome.power_mw)
+        return result
 
-    def _check(self, timed: MarketInterval, outcome: ClearedOutcome) -> None:
+    def _check(self, timed: MarketInterval, outcome: ClearedOutcome) -> dict[str, Sequence[Sequence[Any]]]:
+        """Give an interval to the security check and to the AC check. Return their rows."""
+        rows: dict[str, Sequence[Sequence[Any]]] = {}
         checked = None
         if self._security_check:
             checked = self._security_check.checked(timed, outcome)
-            self.security_rows = {"security_intervals": [checked.coverage], "security_violations": checked.violations}
-        if self.case.grid.shifters:
-            self.controls["phase_shifts"] = outcome.cleared.shift_deg
-        if self.ac_check:
-            self.ac_rows = self.ac_check.add(timed, outcome.cleared, checked.ac_outages if checked else ())
+            rows = {"security_intervals": [checked.coverage], "security_violations": checked.violations}
+        if self._ac_check:
+            rows |= self._ac_check.add(timed, outcome.cleared, checked.ac_outages if checked else ())
+        return rows
 
     def _store_rows(self, outcome: ClearedOutcome) -> Iterator[Sequence[str | float | None]]:
-        sites = self._simulation.setting.market.parameters.stores
+        sites = self.simulation.setting.market.parameters.stores
         columns = (outcome.stored_mwh.tolist(), outcome.spilled_mwh.tolist(), outcome.energy_value_per_mwh.tolist())
         for site, stored_mwh, spilled_mwh, value in zip(sites, *columns, strict=True):
             name = site.store.name
-            missing_mwh = self._simulation.monitor.lacking_mwh.get(name, 0.0)
+            missing_mwh = self.simulation.monitor.lacking_mwh.get(name, 0.0)
             yield self._names[name], site.bus, stored_mwh, spilled_mwh, missing_mwh, None if isnan(value) else value
 
     def central(self, interval: MarketInterval) -> CentralReference:
@@ -293,17 +248,17 @@ class Study:
 
         If the interval was the last to be coupled, its agreed rows apply. Stores without a plan stay idle.
         """
-        number, market = self._number(interval), self._simulation.setting.market
+        number, market = self._number(interval), self.simulation.setting.market
         if (market.ahead or market.case.grid.terminals) and interval is not self._coupled:
             self.couple(interval)
         is_latest, interval = interval is self._coupled, self.intervals[number] if market.ahead else interval
         demand_w = interval_demand_w(self.case.grid, interval)
         grid = varied_grid(self.case.grid, self.intervals[number].changes)
-        latest = self._simulation.markets.latest
+        latest = self.simulation.markets.latest
         # The limits for the pick-up of lost power, and the ranges of shifters, belong to the coupled interval.
         network = latest.cut.network if grid.terminals or (grid.shifters and is_latest) else market.network_of(grid)
         rules = market.parameters.rules
-        days = self._simulation.days
+        days = self.simulation.days
         offers = (
             self._offers
             if market.ahead or (days and days.lacks_units)
@@ -318,12 +273,12 @@ class Study:
     @property
     def is_saved(self) -> bool:
         """True if the market keeps the saved dispatch, so that its costs count MWh of change."""
-        return self._simulation.setting.market.is_saved
+        return self.simulation.setting.market.is_saved
 
     def saved(self, result: IntervalResult) -> SavedReport | None:
         """Return the checks of the saved point and the redispatch of a result, if the market keeps that point."""
-        market = self._simulation.setting.market
-        return saved_report(market, result, self._say, ac=self._checks_ac) if market.is_saved else None
+        market = self.simulation.setting.market
+        return saved_report(market, result, self._say, ac=bool(self._ac_check)) if market.is_saved else None
 
     def in_market(self, interval: MarketInterval) -> MarketInterval:
         """Return an interval of the case at its time in the market, which differs if stores have moved it."""
@@ -332,15 +287,12 @@ class Study:
         return interval
 
     def _number(self, interval: MarketInterval) -> int:
-        """Return the number of an interval. One that the simulation does not have gets a simulation of its own."""
-        dated = _dated(self.in_market(interval))
+        """Return the number of an interval. Raises ConfigurationError."""
+        dated = self.in_market(_dated(interval))
         number = self._number_at.get(dated.start_s)
-        if number is not None and dated in (self.intervals[number], self._given_at.get(dated.start_s)):
-            return number
-        if self.settings.commitment:
-            raise CommitmentError(f"no day has this interval at {interval.time}; give an interval of the case")
-        self._begin([interval])
-        return 0
+        if number is None or dated not in (self.intervals[number], self._given_at.get(dated.start_s)):
+            raise ConfigurationError(f"the study has no such interval at {interval.time}; give one of its intervals")
+        return number
 
     def _shown(self, offers: Iterable[Offer]) -> list[Offer]:
         """Return the offers of units and stores under their ids, in the order of the case."""

@@ -6,7 +6,6 @@ The difference matters if most power is nearly free: a cost of 0.0123456789 per 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 import numpy as np
 
@@ -32,16 +31,13 @@ def lost_decimals(case: Case, interval: MarketInterval, offers: Sequence[Offer])
     return lost
 
 
-def at_true_costs(result: IntervalResult, offers: Sequence[Offer], lost: FloatArray) -> IntervalResult:
-    """Return a result whose costs include the lost decimals."""
-    power_mw = np.array([unit.mw for unit in result.dispatch])
+def add_lost_decimals(result: IntervalResult, offers: Sequence[Offer], lost: FloatArray) -> None:
+    """Add the lost decimals to the costs of a result."""
+    power_mw = np.array([unit["dispatched_mw"] for unit in result.dispatch])
     lowest_mw = np.array([offer.fixed_w for offer in offers]) / W_PER_MW
     accepted_mw, produced_mw = ((power_mw - start_mw).clip(min=0) for start_mw in (lowest_mw, lowest_mw.clip(min=0)))
-    return replace(
-        result,
-        objective=result.objective + float(lost @ accepted_mw),
-        production_cost=result.production_cost + float(lost @ produced_mw),
-    )
+    result.objective += float(lost @ accepted_mw)
+    result.production_cost += float(lost @ produced_mw)
 
 
 def lost_centrally(network: DcNetwork, book: OfferBook, rules: MarketRules, lost: FloatArray) -> float:

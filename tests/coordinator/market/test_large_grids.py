@@ -100,7 +100,7 @@ def test_regions_reach_the_central_optimum_in_as_many_rounds(seed, monkeypatch):
     count_as_large(monkeypatch)
     result = Study(case, Settings(security="n-1")).couple(MarketInterval())
     assert result.objective == pytest.approx(central.objective, rel=1e-7)
-    assert result.rounds == expected.rounds
+    assert result.coupling.rounds == expected.coupling.rounds
 
 
 def test_factors_by_site_give_the_integers_of_the_whole_matrix():

@@ -119,7 +119,7 @@ def test_an_area_has_the_same_price_as_in_couple(tables: dict[str, pa.Table]) ->
     first = [row for row in rows(tables["regions"]) if row["interval"] == rows(tables["intervals"])[0]["interval"]]
     for name in ("lmp_weighted", "lmp_min", "lmp_max"):
         found = {row["region"]: row[f"{name}_eur_per_mwh"] for row in first}
-        assert found == pytest.approx({region.name: getattr(region, name) for region in coupled.regions}, abs=1e-6)
+        assert found == pytest.approx({region["name"]: region[name] for region in coupled.regions}, abs=1e-6)
 
 
 @pytest.mark.slow

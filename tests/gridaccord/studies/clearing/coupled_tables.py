@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from gridaccord.runs.results.tables import PROOFS, TABLES
 from gridaccord.scenario.cases import run_intervals
-from gridaccord.studies.clearing.coupled import IntervalResult
+from gridaccord.studies.clearing.coupled import TIE, IntervalResult
 from gridaccord.studies.clearing.study import Settings, Study
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow
 
@@ -67,25 +67,35 @@ def _rows(case: Case, result: IntervalResult) -> Iterator[tuple[str, Row]]:
     yield (
         "intervals",
         {"case_time": interval.time, "duration_s": interval.duration_s, "coupled": True, "excluded": [], "attempts": 1}
-        | {"rounds": result.rounds, "message_bytes": result.bytes_sent, **costs},
+        | {"rounds": result.coupling.rounds, "message_bytes": result.bytes_sent, **costs},
     )
     for region in result.regions:
-        lmps = {f"lmp_{name}_eur_per_mwh": getattr(region, f"lmp_{name}") for name in ("weighted", "min", "max")}
-        yield "regions", {"region": region.name, "demand_mw": region.demand_mw, **lmps}
+        lmps = {f"lmp_{name}_eur_per_mwh": region[f"lmp_{name}"] for name in ("weighted", "min", "max")}
+        yield "regions", {"region": region["name"], "demand_mw": region["demand_mw"], **lmps}
     for price in result.prices:
         yield (
             "prices",
-            {"region": price.region, "bus": price.bus, "carrier": price.carrier, "lmp_eur_per_mwh": price.lmp},
+            {
+                "region": price["region"],
+                "bus": price["bus"],
+                "carrier": price["carrier"],
+                "lmp_eur_per_mwh": price["lmp"],
+            },
         )
     for unit in result.dispatch:
         yield (
             "dispatch",
-            {"region": area[unit.bus], "resource": unit.unit, "kind": kind[unit.unit], "power_mw": unit.mw},
+            {
+                "region": area[unit["bus"]],
+                "resource": unit["unit"],
+                "kind": kind[unit["unit"]],
+                "power_mw": unit["dispatched_mw"],
+            },
         )
-    for flow in result.flows:
-        row = {"branch": flow.id, "from_bus": flow.from_bus, "to_bus": flow.to_bus, "flow_mw": flow.flow_mw}
-        row |= {"limit_mw": flow.limit_mw and abs(flow.limit_mw), "binding": flow.shadow_price >= 1e-6}
-        row |= {"shadow_price_eur_per_mwh": flow.shadow_price}
-        yield "flows", row | {"region": None if flow.tie else area[flow.from_bus]}
-        if flow.tie:
-            yield "tie_lines", row | {"from_region": area[flow.from_bus], "to_region": area[flow.to_bus]}
+    for flow in result.branches:
+        row = {"branch": flow["id"], "from_bus": flow["from_bus"], "to_bus": flow["to_bus"], "flow_mw": flow["flow_mw"]}
+        row |= {"limit_mw": flow["limit_mw"] and abs(flow["limit_mw"]), "binding": flow["shadow_price"] >= 1e-6}
+        row |= {"shadow_price_eur_per_mwh": flow["shadow_price"]}
+        yield "flows", row | {"region": None if flow["kind"] == TIE else area[flow["from_bus"]]}
+        if flow["kind"] == TIE:
+            yield "tie_lines", row | {"from_region": area[flow["from_bus"]], "to_region": area[flow["to_bus"]]}

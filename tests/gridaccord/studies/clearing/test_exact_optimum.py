@@ -49,4 +49,4 @@ def test_quadratic_costs_give_the_exact_cost_and_prices(seed):
     case = random_case(seed, quadratic=True)
     result, (cost, prices) = cleared(case), exact_dispatch(case)
     assert result.objective == pytest.approx(cost, rel=1e-7)
-    assert {one.bus: one.lmp for one in result.prices} == pytest.approx(prices, abs=0.002)
+    assert {one["bus"]: one["lmp"] for one in result.prices} == pytest.approx(prices, abs=0.002)

@@ -48,9 +48,9 @@ def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
         assert ours.objective == pytest.approx(theirs.objective)
         assert ours.operation.production_cost == pytest.approx(theirs.production_cost)
         assert {name: price.lmp for name, price in ours.prices.items()} == pytest.approx(
-            {region.name: region.lmp_weighted for region in theirs.regions}
+            {region["name"]: region["lmp_weighted"] for region in theirs.regions}
         )
-        assert ours.operation.curtailed_mw == pytest.approx(sum(power.mw for power in theirs.curtailed))
+        assert ours.operation.curtailed_mw == pytest.approx(sum(power["mw"] for power in theirs.curtailed))
 
 
 @pytest.mark.heavy
